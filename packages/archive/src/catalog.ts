@@ -6,23 +6,26 @@ import { ByteReader, ByteWriter, utf8Encode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
 import type { RestorePoint } from '@relevo/rpc/gen/client/backups';
-import { PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
+import { ClusterHeartbeatCodec, PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ClusterHeartbeat, Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import {
   CLUSTERS,
   PINS,
+  RELEASED,
   erasedFolder,
+  heartbeatsFolder,
   isPointId,
   pointsFolder,
+  stampOf,
   topicKey,
   uniqueKey,
 } from './keys.ts';
 import type { Scope } from './keys.ts';
-import { inParallel, isLost, unavailable } from './objects.ts';
-import type { Objects } from './objects.ts';
+import { inParallel, isLost, unavailable, unlessLost } from './objects.ts';
+import type { NewObject, Objects } from './objects.ts';
 
 const FORMAT = 1;
-/** Size of the prefix of a stored restore point head: the format version and the checksum. */
+/** Size of the prefix of a stored head or heartbeat: the format version and the checksum. */
 const PREFIX_BYTES = 5;
 
 export type PointSummary = RestorePoint;
@@ -56,7 +59,12 @@ export class Catalog {
   }
 
   publish(head: Head): Promise<void> {
-    return this.#write(pointsFolder(head.point.generation) + head.point.id, head);
+    return this.#objects.put(this.#publication(head));
+  }
+
+  /** Publishes a point that a former controller may have published already. */
+  publishOnce(head: Head): Promise<void> {
+    return this.#objects.putOnce(this.#publication(head));
   }
 
   withdraw(generation: string, id: string): Promise<void> {
@@ -109,15 +117,19 @@ export class Catalog {
    * point is published. So at least one side sees the other's change.
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
-    await this.#write(uniqueKey(PINS + scope.generation, scope, random), head);
+    const key = uniqueKey(PINS + scope.generation, scope, random);
+await this.#objects.put({ ...this.#publication(head), key });
     return (await this.published(head.point.generation, head.point.id)) !== undefined;
   }
 
-  /** Returns the heads of all pinned restore points, by the object key of the pin. */
-  async pins(): Promise<Map<string, Head>> {
-    const pins = new Map<string, Head>();
+  /** Returns the heads of all pinned restore points, by the key of the pin. A damaged pin has its error. */
+  async pins(): Promise<Map<string, Head | StoreError>> {
+    const pins = new Map<string, Head | StoreError>();
     for (const name of await this.#objects.names(PINS)) {
-      const head = await this.#read(PINS + name);
+      const head = await this.#read(PINS + name).catch((error: unknown) => {
+if (isLost(error)) return error;
+throw error;
+});
       // A pin protects a restore point from garbage collection. If a pin was removed after the
       // listing, fail instead of skipping it. A cluster that was restored from the pin's owner may
       // have added its own pin meanwhile, and the listing would lack that new pin.
@@ -129,7 +141,7 @@ export class Catalog {
 
   markErased(generation: string, topicId: string): Promise<void> {
     const key = erasedFolder(generation) + topicKey(topicId);
-    return this.#objects.put({ key, parts: [utf8Encode(`${topicId}\n`)] });
+    return this.#objects.putOnce({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
   /**
@@ -140,13 +152,49 @@ export class Catalog {
     return (topicId) => erased.size > 0 && erased.has(topicKey(topicId));
   }
 
-  #write(key: string, head: Head): Promise<void> {
-    const body = PointHeadCodec.encode(head);
+  /** Hands the folder of a cluster that is gone to the garbage collection of all other clusters. */
+  markReleased(generation: string, clusterId: string): Promise<void> {
+    return this.#objects.putOnce({ key: RELEASED + generation, parts: [utf8Encode(`${clusterId}\n`)] });
+  }
+
+  putHeartbeat(scope: Scope, heartbeat: ClusterHeartbeat, random: Random): Promise<void> {
+    const key = uniqueKey(`${heartbeatsFolder(scope.generation)}${heartbeat.timeMs}`, scope, random);
+    return this.#objects.put({ key, parts: this.#prefixed(ClusterHeartbeatCodec.encode(heartbeat)) });
+  }
+
+  /** The keys of a cluster's heartbeats, newest first. Rounds count before clocks, which may be wrong. */
+  async heartbeatKeys(generation: string): Promise<string[]> {
+    const folder = heartbeatsFolder(generation);
+    const roundOf = (name: string): number => stampOf(name)?.round ?? -1;
+    const names = (await this.#objects.names(folder)).reverse();
+    return names.sort((a, b) => roundOf(b) - roundOf(a)).map((name) => folder + name);
+  }
+
+  /** A cluster's newest heartbeat that is intact. */
+  async lastHeartbeat(generation: string): Promise<ClusterHeartbeat | undefined> {
+    for (const key of await this.heartbeatKeys(generation)) {
+      const body = await unlessLost(this.#readBody(key));
+      if (body !== undefined) return ClusterHeartbeatCodec.decode(body);
+    }
+    return undefined;
+  }
+
+  #publication(head: Head): NewObject {
+    const key = pointsFolder(head.point.generation) + head.point.id;
+    return { key, parts: this.#prefixed(PointHeadCodec.encode(head)) };
+  }
+
+  #prefixed(body: Uint8Array): Uint8Array[] {
     const prefix = new ByteWriter(PREFIX_BYTES).int8(FORMAT).uint32(this.#objects.crc32c(body));
-    return this.#objects.put({ key, parts: [prefix.finish(), body] });
+    return [prefix.finish(), body];
   }
 
   async #read(key: string): Promise<Head | undefined> {
+    const body = await this.#readBody(key);
+    return body && this.#decode(key, body);
+  }
+
+  async #readBody(key: string): Promise<Uint8Array | undefined> {
     const objects = this.#objects;
     const bytes = await objects.find(key);
     if (bytes === undefined) return undefined;
@@ -156,7 +204,7 @@ export class Catalog {
     if (prefix.int8() !== FORMAT) throw objects.damaged(key, 'or it is from a newer version');
     if (prefix.uint32() !== objects.crc32c(body))
       throw objects.damaged(key, 'its checksum is wrong');
-    return this.#decode(key, body);
+    return body;
   }
 
   #decode(key: string, bytes: Uint8Array): Head {

@@ -9,19 +9,27 @@
  *     previous round stay, and the controller refuses a pointer that adds an older object.
  *   - A partition's new pointer inherits objects only from its current pointer.
  *   - Making a restore point, or restoring from one, must end in the round in which it began.
+ *
+ * A round also empties the folders that an operator has released, as far as pins allow.
  */
 import { isMutated } from '@relevo/base/mutations';
+import { StoreError } from '@relevo/base/object-store';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
 import { idOf } from './extent-cache.ts';
-import { PINS, metadataFolder, rangesFolder, stampOf, tailsFolder, topicKey } from './keys.ts';
+import { CLUSTERS, PINS, RELEASED, erasedFolder, originalKey, ownerOfPin, pointsFolder, stampOf, tailsFolder, topicKey } from './keys.ts';
 import type { Scope } from './keys.ts';
-import { inParallel, unlessMissing } from './objects.ts';
+import { inParallel, unavailable } from './objects.ts';
 import type { Objects } from './objects.ts';
 import { Reachable } from './reachable.ts';
 import type { Pointer } from './reachable.ts';
 import { eraseBlocks } from './tails.ts';
+
+/** After so many objects in a row without an answer, the store counts as down, and the round fails. */
+const UNANSWERED_MAX = 50;
+/** An erasure loads whole objects into memory, so it handles only so many at a time. */
+const ERASED_AT_ONCE = 4;
 
 /**
  * The starting points from which garbage collection finds the objects that are still in use in the
@@ -50,11 +58,10 @@ export interface Collected {
    * topic or cluster still uses them.
    */
   readonly keepsErased: boolean;
-  /**
-   * The error of a manifest page that could not be read, if any. Some garbage may then have been
-   * kept. See `Reachable.problem`.
-   */
+  /** Why some garbage may have stayed: an object could not be read or deleted. */
   readonly problem: string | undefined;
+  /** Why an object with records of the erased topics could not be changed or deleted. */
+  readonly erasureFailure: string | undefined;
 }
 
 /**
@@ -63,69 +70,160 @@ export interface Collected {
  * with other topics. An erasure also covers all permanently deleted topics that no restore point
  * holds, because they can no longer be identified by name.
  */
-export async function collectGarbage(
+export const collectGarbage = (
   objects: Objects,
   roots: Roots,
   erased?: readonly string[],
-): Promise<Collected> {
-  const { generation, round } = roots;
-  const { reachable, isErased, unusedPins } = await mark(objects, roots);
-  const unnamed = [...roots.purged].filter((topicId) => !reachable.topics.has(topicId));
-  const gone = new Set(erased && [...erased, ...unnamed]);
-  const goneByKey = new Map([...gone].map((topicId) => [topicKey(topicId), topicId]));
-  const isOld = (key: string): boolean =>
-    (stampOf(key)?.round ?? Infinity) < round + (isMutated('young-objects-collected') ? 1 : -1);
-  let deleted = 0;
-  let keepsErased = false;
+): Promise<Collected> => new Collection(objects, roots).run(erased);
 
-  const sweep = async (key: string): Promise<void> => {
-    const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
-    if ((isOld(key) || goneTopic !== undefined) && !reachable.has(key)) {
-      deleted++;
-      return objects.delete(key);
+class Collection {
+  readonly #objects: Objects;
+  readonly #catalog: Catalog;
+  readonly #roots: Roots;
+  readonly #reachable: Reachable;
+  #deleted = 0;
+  #unanswered = 0;
+  #keepsErased = false;
+  #failure: string | undefined;
+  #erasureFailure: string | undefined;
+
+  constructor(objects: Objects, roots: Roots) {
+    this.#objects = objects;
+    this.#catalog = new Catalog(objects);
+    this.#roots = roots;
+    this.#reachable = new Reachable(objects, roots.generation);
+  }
+
+  async run(erased: readonly string[] | undefined): Promise<Collected> {
+    const { generation } = this.#roots;
+    const released: string[] = [];
+    for (const folder of await this.#objects.names(RELEASED)) {
+      if (folder === generation) throw unavailable(`the folder ${generation} was released`);
+      if (await this.#attempt(this.#unregister(folder))) released.push(folder);
     }
-    if (erased === undefined) return;
-    keepsErased ||= erased.includes(goneTopic ?? '');
-    if (!key.startsWith(tailsFolder(generation))) return;
-    await eraseBlocks(objects, key, ({ topicId, position }: TailBlock) => {
-      const isBorrowed = reachable.borrowed.has(idOf({ key, position }));
-      keepsErased ||= isBorrowed && erased.includes(topicId);
-      return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
-    });
-  };
-  for (const folderOf of [rangesFolder, tailsFolder, metadataFolder]) {
-    // Erasing a topic from the backups loads whole objects into memory, so fewer objects are then
-    // processed at a time.
-    for await (const keys of objects.list(folderOf(generation)))
-      await inParallel(keys, sweep, erased ? 4 : undefined);
+    const isErased = await this.#catalog.erasures(generation);
+    const unusedPins = await this.#mark(isErased, released.length > 0);
+    await this.#sweep(isErased, erased);
+    for (const folder of released) await this.#sweepReleased(folder);
+    for (const key of unusedPins) if (this.#isOld(key)) await this.#attempt(this.#delete(key));
+    return {
+      deleted: this.#deleted,
+      keepsErased: this.#keepsErased,
+      problem: this.#reachable.problem ?? this.#failure,
+      erasureFailure: this.#erasureFailure,
+    };
   }
-  for (const key of unusedPins.filter(isOld)) await objects.delete(key);
-  return { deleted, keepsErased, problem: reachable.problem };
-}
 
-async function mark(
-  objects: Objects,
-  { generation, restoredFrom, pointers, points, strays }: Roots,
-): Promise<{ reachable: Reachable; isErased: (topicId: string) => boolean; unusedPins: string[] }> {
-  const catalog = new Catalog(objects);
-  const reachable = new Reachable(objects);
-  const isErased = await catalog.erasures(generation);
-  for (const extent of isMutated('points-keep-nothing') ? [] : points) {
-    reachable.add(extent);
-    // This throws if a restore point's lists of partitions cannot be read. Garbage collection then
-    // deletes nothing until the unreadable object is replaced or the restore point has expired.
-    await reachable.addPoint(await catalog.headAt(extent), isErased);
+  /**
+   * Withdraws the points of a released cluster, and then its pins. This comes before the marking,
+   * for the reason that `Catalog.pin` gives.
+   */
+  async #unregister(folder: string): Promise<void> {
+    const objects = this.#objects;
+    await objects.delete(CLUSTERS + folder);
+    const ids = await objects.names(pointsFolder(folder));
+    await inParallel(ids, (id) => this.#catalog.withdraw(folder, id));
+    for (const name of await objects.names(PINS))
+      if (ownerOfPin(PINS + name) === folder) await objects.delete(PINS + name);
   }
-  for (const head of strays) await unlessMissing(reachable.addPoint(head, isErased));
-  await inParallel(pointers, (pointer) => reachable.addPointer(pointer));
 
-  const borrows =
-    reachable.problem !== undefined ||
-    [...reachable.generations].some((other) => other !== generation);
-  const unusedPins: string[] = [];
-  for (const [key, head] of isMutated('pins-ignored') ? [] : await catalog.pins()) {
-    if (!key.startsWith(PINS + generation)) await unlessMissing(reachable.addPoint(head));
-    else if (!borrows || head.point.id !== restoredFrom) unusedPins.push(key);
+  /**
+   * Returns this cluster's pins that it no longer needs. Its pins keep nothing in its own folder,
+   * so they are marked only if released folders are swept too.
+   */
+  async #mark(isErased: (topicId: string) => boolean, marksOwnPins: boolean): Promise<string[]> {
+    const reachable = this.#reachable;
+    const { generation, restoredFrom, pointers, points, strays } = this.#roots;
+    for (const extent of isMutated('points-keep-nothing') ? [] : points)
+      await reachable.addPointAt(extent, isErased);
+    for (const head of strays) await reachable.addPoint(head, isErased);
+    await inParallel(pointers, (pointer) => reachable.addPointer(pointer));
+
+    const borrows =
+      reachable.problem !== undefined ||
+      [...reachable.generations].some((other) => other !== generation);
+    const unusedPins: string[] = [];
+    for (const [key, head] of isMutated('pins-ignored') ? [] : await this.#catalog.pins()) {
+      const isOwn = ownerOfPin(key) === generation;
+      const isUsed = borrows && (head instanceof StoreError || head.point.id === restoredFrom);
+      if (isOwn && !isUsed) unusedPins.push(key);
+      if (!isOwn || marksOwnPins) await reachable.addPin(key, head);
+    }
+    return unusedPins;
   }
-  return { reachable, isErased, unusedPins };
+
+  async #sweep(isErased: (topicId: string) => boolean, erased?: readonly string[]): Promise<void> {
+    const reachable = this.#reachable;
+    const { generation, round, purged } = this.#roots;
+    const unnamed = [...purged].filter((topicId) => !reachable.topics.has(topicId));
+    const gone = new Set(erased && [...erased, ...unnamed]);
+    const goneByKey = new Map([...gone].map((topicId) => [topicKey(topicId), topicId]));
+    const [lastHeartbeat] = await this.#catalog.heartbeatKeys(generation);
+
+    const redact = (key: string): Promise<void> =>
+      eraseBlocks(this.#objects, { key, round }, ({ topicId, position }: TailBlock) => {
+        const isBorrowed = reachable.borrowed.has(idOf({ key: originalKey(key), position }));
+        this.#keepsErased ||= isBorrowed && erased?.includes(topicId) === true;
+        return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
+      });
+    const sweep = async ({ key }: { readonly key: string }): Promise<void> => {
+      const original = originalKey(key);
+      // Published points and the marks of erased topics have no stamp.
+      if (key === lastHeartbeat || stampOf(original) === undefined) return;
+      const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
+      const isGone = goneTopic !== undefined;
+      const mayHoldErased = erased !== undefined && original.startsWith(tailsFolder(generation));
+      let change: Promise<void> | undefined;
+      if ((isGone || this.#isOld(original)) && !this.#isNeeded(key, isGone))
+        change = this.#delete(key);
+      else if (mayHoldErased) change = redact(key);
+      else this.#keepsErased ||= isGone && erased?.includes(goneTopic) === true;
+      if (change && !(await this.#attempt(change)) && (isGone || mayHoldErased))
+        this.#erasureFailure = this.#failure;
+    };
+    for await (const page of this.#objects.list(`${generation}/`))
+      await inParallel(page, sweep, erased && ERASED_AT_ONCE);
+  }
+
+  async #sweepReleased(folder: string): Promise<void> {
+    // The marks of erased topics explain why a pinned point lacks objects.
+    const isPinned = this.#reachable.generations.has(folder);
+    let isEmpty = true;
+    for await (const page of this.#objects.list(`${folder}/`)) {
+      await inParallel(page, async ({ key }) => {
+        const stays = this.#isNeeded(key) || (isPinned && key.startsWith(erasedFolder(folder)));
+        if (stays || !(await this.#attempt(this.#delete(key)))) isEmpty = false;
+      });
+    }
+    if (isEmpty) await this.#attempt(this.#delete(RELEASED + folder));
+  }
+
+  #isNeeded(key: string, isErased = false): boolean {
+    const original = originalKey(key);
+    return this.#reachable.has(original) || this.#reachable.mayHave(original, isErased);
+  }
+
+  #isOld(key: string): boolean {
+    const limit = this.#roots.round + (isMutated('young-objects-collected') ? 1 : -1);
+    return (stampOf(key)?.round ?? Infinity) < limit;
+  }
+
+  async #delete(key: string): Promise<void> {
+    await this.#objects.delete(key);
+    this.#deleted++;
+  }
+
+  /** Whether a change of the store has worked. If not, the round goes on, and the next one tries again. */
+  async #attempt(change: Promise<void>): Promise<boolean> {
+    try {
+      await change;
+      this.#unanswered = 0;
+      return true;
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error;
+      if (error.code === 'UNAVAILABLE' && ++this.#unanswered >= UNANSWERED_MAX) throw error;
+      this.#failure = error.message;
+      return false;
+    }
+  }
 }

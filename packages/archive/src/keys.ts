@@ -17,12 +17,30 @@ export interface PartitionKey {
 
 export const CLUSTERS = 'clusters/';
 export const PINS = 'pins/';
+export const RELEASED = 'released/';
 
 export const pointsFolder = (generation: string): string => `${generation}/points/`;
 export const erasedFolder = (generation: string): string => `${generation}/erased/`;
 export const tailsFolder = (generation: string): string => `${generation}/tails/`;
 export const metadataFolder = (generation: string): string => `${generation}/metadata/`;
-export const rangesFolder = (generation: string): string => `${generation}/ranges/`;
+const rangesFolder = (generation: string): string => `${generation}/ranges/`;
+export const heartbeatsFolder = (generation: string): string => `${generation}/heartbeats/`;
+
+/** The generation in whose folder an object is. */
+export const generationOf = (key: string): string => key.slice(0, key.indexOf('/'));
+
+/** The generation of the cluster that has written a pin. */
+export const ownerOfPin = (key: string): string => key.slice(PINS.length, key.indexOf('-'));
+
+/** The key of the second copy of the manifest pages in a range's object. */
+export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
+
+/** The folder for the copies of an object in `tails/` from which topics were erased. */
+export const redactedFolder = (key: string): string => `${key.replace('/tails/', '/redacted/')}/`;
+
+/** For a copy in `indexes/` or `redacted/`, the key that extents name. Other keys stay as they are. */
+export const originalKey = (key: string): string =>
+  key.replace('/indexes/', '/ranges/').replace(/\/redacted\/([^/]+)\/.*/, '/tails/$1');
 
 export const randomHex = (random: Random, bytes: number): string =>
   Array.from(random.bytes(bytes), (byte) => byte.toString(16).padStart(2, '0')).join('');

@@ -8,6 +8,7 @@
  *
  * When the root ends with 64 entries of one height, they become a page. So an upload writes one root and rarely a page,
  * and a lookup reads one page per height. Deleting records writes nothing: readers ignore what lies below their start.
+ * After a repair, an entry may cover less than its page lists. Readers ignore the rest.
  */
 import { defined } from '@relevo/base/assert';
 import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -37,7 +38,8 @@ export function withRange(
   object: ObjectBuilder,
 ): ManifestEntry[] {
   const entries = [...root, addPage(blocks, object)];
-  while (entries.at(-PAGE_ENTRIES)?.height === entries.at(-1)?.height)
+  const isAsLast = ({ height }: ManifestEntry): boolean => height === entries.at(-1)?.height;
+  while (entries.length >= PAGE_ENTRIES && entries.slice(-PAGE_ENTRIES).every(isAsLast))
     entries.push(addPage(entries.splice(-PAGE_ENTRIES), object));
   return entries;
 }
@@ -67,11 +69,26 @@ export async function* walk(
   page: Extent | undefined,
   from: number,
   opens: (entry: ManifestEntry) => boolean = () => true,
+  upTo: number = Infinity,
 ): AsyncGenerator<ManifestEntry> {
   if (page === undefined) return;
-  for (const entry of (await read(page)).entries) {
-    if (entry.endOffset <= from) continue;
-    if (entry.height > BLOCK && opens(entry)) yield* walk(read, entry.extent, from, opens);
-    else yield entry;
+  for (const entry of within((await read(page)).entries, from, upTo)) {
+    if (entry.height === BLOCK || !opens(entry)) yield entry;
+    else yield* walk(read, entry.extent, from, opens, entry.endOffset);
   }
+}
+
+/** The entries with offsets between `from` and `upTo`. The last one is cut off at `upTo`. */
+export const within = (
+  entries: readonly ManifestEntry[],
+  from: number,
+  upTo: number,
+): ManifestEntry[] =>
+  entries
+    .filter(({ startOffset, endOffset }) => Math.max(startOffset, from) < Math.min(endOffset, upTo))
+    .map((entry) => (entry.endOffset > upTo ? cutOff(entry, upTo) : entry));
+
+function cutOff(entry: ManifestEntry, endOffset: number): ManifestEntry {
+  const share = (endOffset - entry.startOffset) / (entry.endOffset - entry.startOffset);
+  return { ...entry, endOffset, bytes: Math.ceil(share * entry.bytes) };
 }

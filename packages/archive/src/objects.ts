@@ -2,10 +2,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
-import type { ByteRange, ObjectStore } from '@relevo/base/object-store';
+import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
+import { partOfIndexCopy } from './index-copy.ts';
+import { indexCopyKey, redactedFolder } from './keys.ts';
 
 export interface ObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
   /** The node's object store. Without one, every request is refused. */
@@ -33,6 +35,8 @@ export class ObjectBuilder {
     return { key: this.key, position, length: bytes.length, crc: this.#crc32c(bytes) };
   }
 }
+
+export type NewObject = Pick<ObjectBuilder, 'key' | 'parts'>;
 
 export class Objects {
   /** Where the object store is; empty if this node has none. */
@@ -80,9 +84,14 @@ export class Objects {
     );
   }
 
-  async put({ key, parts }: Pick<ObjectBuilder, 'key' | 'parts'>): Promise<void> {
+  async put({ key, parts }: NewObject): Promise<void> {
     await this.#request('put', (store) => store.put(key, parts));
     for (const { length } of parts) this.#uploaded.add(length);
+  }
+
+  /** Stores an object unless its key is taken, because some buckets refuse to replace one. */
+  async putOnce(object: NewObject): Promise<void> {
+    if ((await this.find(object.key)) === undefined) await this.put(object);
   }
 
   /** Reads a whole object without verifying a checksum. Returns undefined if it does not exist. */
@@ -90,22 +99,25 @@ export class Objects {
     return this.#request('get', (store) => unlessMissing(this.#get(store, key)));
   }
 
+  /** Reads and checks an extent. If its object is lost, a copy of it may still have the bytes. */
   async read(extent: Extent | undefined, into?: Uint8Array): Promise<Uint8Array> {
     if (extent === undefined || extent.length === 0) return new Uint8Array(0);
-    const { key, position, length, crc } = extent;
-    const bytes = await this.#request('get', (store) =>
-      this.#get(store, key, { position, length, into }),
-    );
-    if (this.crc32c(bytes) === crc || isMutated('objects-unchecked')) return bytes;
-    throw this.damaged(key, `the checksum of the part at byte ${position} is wrong`);
+    try {
+      return await this.#readExtent(extent, into);
+    } catch (error) {
+      const copy = isLost(error) ? await unlessLost(this.#readCopy(extent)) : undefined;
+      if (copy !== undefined) return copy;
+      if (error instanceof StoreError && error.code === 'NOT_FOUND') this.#errors.NOT_FOUND.add(1);
+      throw error;
+    }
   }
 
   async decode<Message>(extent: Extent | undefined, codec: Codec<Message>): Promise<Message> {
     return codec.decode(await this.read(extent));
   }
 
-  async *list(folder: string): AsyncGenerator<readonly string[]> {
-    let pages: AsyncIterator<readonly string[]> | undefined;
+  async *list(folder: string): AsyncGenerator<readonly StoredObject[]> {
+    let pages: AsyncIterator<readonly StoredObject[]> | undefined;
     for (;;) {
       const next = await this.#request('list', (store) =>
         (pages ??= store.list(folder)[Symbol.asyncIterator]()).next(),
@@ -118,8 +130,8 @@ export class Objects {
   /** The sorted names in a small folder. */
   async names(folder: string): Promise<string[]> {
     const names: string[] = [];
-    for await (const keys of this.list(folder))
-      for (const key of keys) names.push(key.slice(folder.length));
+    for await (const page of this.list(folder))
+      for (const { key } of page) names.push(key.slice(folder.length));
     // Skip the files that file managers and sync tools leave in a directory.
     return names.filter((name) => /^[\da-f-]+$/.test(name)).sort();
   }
@@ -132,6 +144,26 @@ export class Objects {
     this.#errors.DAMAGED.add(1);
     const what = `the object ${key} in ${this.location} is damaged (${why})`;
     return new StoreError('DAMAGED', `${what}: put an intact copy in its place`);
+  }
+
+  async #readExtent({ key, position, length, crc }: Extent, into?: Uint8Array): Promise<Uint8Array> {
+    const bytes = await this.#request('get', (store) =>
+      this.#get(store, key, { position, length, into }),
+    );
+    if (this.crc32c(bytes) === crc || isMutated('objects-unchecked')) return bytes;
+    throw this.damaged(key, `the checksum of the part at byte ${position} is wrong`);
+  }
+
+  async #readCopy(extent: Extent): Promise<Uint8Array | undefined> {
+    if (extent.key.includes('/tails/')) {
+      const folder = redactedFolder(extent.key);
+      const name = (await this.names(folder)).at(-1);
+      return name === undefined ? undefined : this.#readExtent({ ...extent, key: folder + name });
+    }
+    if (!extent.key.includes('/ranges/')) return undefined;
+    const copy = await this.find(indexCopyKey(extent.key));
+    const bytes = copy && partOfIndexCopy(copy, extent);
+    return bytes && this.crc32c(bytes) === extent.crc ? bytes : undefined;
   }
 
   async #get(store: ObjectStore, key: string, range?: ByteRange): Promise<Uint8Array> {
@@ -153,7 +185,8 @@ export class Objects {
       this.#requests[operation].add(1);
       return await send(this.#store);
     } catch (error) {
-      if (error instanceof StoreError) this.#errors[error.code].add(1);
+      // `read` counts a missing object, once it knows that there is no copy.
+      if (error instanceof StoreError && error.code !== 'NOT_FOUND') this.#errors[error.code].add(1);
       throw error;
     }
   }
@@ -163,7 +196,13 @@ export class Objects {
 export const isLost = (error: unknown): error is StoreError =>
   error instanceof StoreError && (error.code === 'NOT_FOUND' || error.code === 'DAMAGED');
 
-export const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+export const unlessLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+  work.catch((error: unknown) => {
+    if (isLost(error)) return undefined;
+    throw error;
+  });
+
+const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
     if (error instanceof StoreError && error.code === 'NOT_FOUND') return undefined;
     throw error;

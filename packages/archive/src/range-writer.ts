@@ -1,6 +1,6 @@
 /**
  * Builds the object that stores one range of a partition's offsets. It holds the records and all
- * changes to their index (the manifest), so an upload takes only one request:
+ * changes to their index (the manifest):
  *
  *     blocks of batches │ the page that lists them │ full pages │ producer snapshot │ root of the manifest
  */
@@ -20,8 +20,11 @@ import type {
   Manifest,
   ManifestEntry,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import { BLOCK, withRange } from './manifest.ts';
+import { encodeIndexCopy } from './index-copy.ts';
+import { indexCopyKey } from './keys.ts';
+import { BLOCK, RANGE, bytesOf, withRange } from './manifest.ts';
 import { ObjectBuilder } from './objects.ts';
+import type { NewObject } from './objects.ts';
 
 /**
  * The target size of a block, the unit that one request reads from the object store. A larger batch
@@ -113,10 +116,10 @@ export class RangeWriter {
   }
 
   /**
-   * Completes the object to upload, and returns the location of the new root of the manifest, the
-   * index of the partition's uploaded records.
+   * Adds the new root of the manifest, the index of the partition's uploaded records, and returns
+   * what must be uploaded.
    */
-  finish({ startOffset, gapsBelow, knowsProducer }: LogFacts): Extent {
+  finish({ startOffset, gapsBelow, knowsProducer }: LogFacts): FinishedRange {
     const { object } = this;
     const kept = this.#before.entries.filter(({ endOffset }) => endOffset > startOffset);
     const producers = this.#producers
@@ -130,7 +133,27 @@ export class RangeWriter {
       producers:
         producers.length === 0 ? undefined : object.add(encodeSnapshot(producers, this.#crc32c)),
       gapsBelow: Math.max(gapsBelow, this.#before.gapsBelow),
+      refreshedMs: this.#before.refreshedMs,
     };
-    return object.add(ManifestCodec.encode(root));
+    return finishRange(object, this.#blocks, root);
   }
+}
+
+export interface FinishedRange {
+  /** Where the new root of the manifest is, once all `objects` are stored. */
+  readonly manifest: Extent;
+  readonly objects: readonly NewObject[];
+}
+
+/** Ends a range's object, which begins with `blocks`, with the root of the manifest. */
+export function finishRange(
+  object: ObjectBuilder,
+  blocks: readonly ManifestEntry[],
+  root: Manifest,
+): FinishedRange {
+  const manifest = object.add(ManifestCodec.encode(root));
+  const listsOnlyItself = root.entries.length === 1 && root.entries[0]?.height === RANGE;
+  if (listsOnlyItself) return { manifest, objects: [object] };
+  const parts = encodeIndexCopy(bytesOf(blocks), object.parts.slice(blocks.length));
+  return { manifest, objects: [object, { key: indexCopyKey(object.key), parts }] };
 }

@@ -13,6 +13,7 @@ import type {
   PartitionBackup,
   TailBlock,
 } from '@relevo/rpc/gen/cluster/archive-objects';
+import { originalKey, redactedFolder } from './keys.ts';
 import { ObjectBuilder } from './objects.ts';
 import type { Objects } from './objects.ts';
 import { BLOCK_BYTES, addBlock } from './range-writer.ts';
@@ -82,12 +83,19 @@ export function reusedBlocks(
   return earlier.slice(0, earlier.findLastIndex(stays) + 1);
 }
 
-/** Overwrites some blocks of an object with zeros. All other bytes keep their place, so their readers notice nothing. */
+/**
+ * Replaces an object with a copy in which some blocks are zeros. All other bytes keep their place,
+ * so extents stay valid. No key is written twice: the copy is named after the `round` of garbage
+ * collection, and readers look for it when the object is missing.
+ */
 export async function eraseBlocks(
   objects: Objects,
-  key: string,
+  { key, round }: { readonly key: string; readonly round: number },
   isErased: (block: TailBlock) => boolean,
 ): Promise<void> {
+  const folder = redactedFolder(originalKey(key));
+  // Copies move only to later rounds, so two controllers cannot delete each other's last one.
+  if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;
   const bytes = await objects.find(key);
   if (bytes === undefined) return;
   if (bytes.length < SUFFIX_BYTES) throw objects.damaged(key, 'it is cut off');
@@ -100,5 +108,7 @@ export async function eraseBlocks(
     .map(({ position, length }) => bytes.subarray(position, position + length))
     .filter((block) => block.some((byte) => byte !== 0));
   for (const block of erased) block.fill(0);
-  if (erased.length > 0) await objects.put({ key, parts: [bytes] });
+  if (erased.length === 0) return;
+  await objects.putOnce({ key: folder + round, parts: [bytes] });
+  await objects.delete(key);
 }

@@ -1,11 +1,10 @@
 /** Checks that a restore point can be read whole. It works in steps, so that the caller can show its progress. */
 import { ApiError } from '@relevo/base/errors';
 import { ManifestCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { ManifestEntry, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { DamagedSpan, ManifestEntry, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { blocksOf, partitionsOf } from './backups.ts';
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
-import type { PartitionKey } from './keys.ts';
 import { bytesOf } from './manifest.ts';
 import { inParallel, isLost } from './objects.ts';
 import type { Objects } from './objects.ts';
@@ -20,8 +19,8 @@ export interface VerifiedStep {
   readonly cursor: string;
   readonly checkedBytes: number;
   readonly problems: readonly string[];
-  /** The partitions with a damaged or missing object. */
-  readonly damaged: readonly PartitionKey[];
+  /** The offsets with a damaged or missing object. Of a lost page, only the first is known. */
+  readonly damaged: readonly DamagedSpan[];
 }
 
 /**
@@ -39,7 +38,6 @@ export async function verifyStep(
     throw new ApiError('INVALID_REQUEST', 'the cursor is not one that a broker has returned');
   const [first = 0, offset = 0] = cursor.split(':').map(Number);
   const step = new Step(objects);
-  const partitions = new Map<string, PartitionKey>();
   let next = '';
   if (cursor === '') await step.check('the metadata', checkMetadata);
   await step.check('the list of partitions', async () => {
@@ -49,40 +47,42 @@ export async function verifyStep(
       const topic = names.get(backup.topicId);
       if (at < first || topic === undefined || isErased(backup.topicId)) continue;
       const name = `${topic}-${backup.partition}`;
-      partitions.set(name, backup);
       const from = Math.max(backup.startOffset, at === first ? offset : 0);
-      const stop = await step.check(name, () => step.collect(name, backup, from));
+      const stop = await step.collect(name, backup, from);
       if (stop === undefined) continue;
       next = `${at}:${stop}`;
       return;
     }
   });
-  const { blocks, problems } = step;
-  await inParallel(blocks, ({ name, extent }) => step.check(name, () => objects.read(extent)));
+  const { blocks, problems, damaged } = step;
+  await inParallel(blocks, (block) => step.check(block.name, () => objects.read(block.extent), () => block));
   return {
     cursor: next,
     checkedBytes: bytesOf(blocks),
     problems: [...problems].sort(),
-    damaged: [...step.failed].flatMap((name) => partitions.get(name) ?? []),
+    damaged,
   };
 }
 
+type Place = Omit<DamagedSpan, 'problem' | 'isLost'>;
+
 class Step {
-  readonly blocks: (ManifestEntry & { readonly name: string })[] = [];
+  readonly blocks: (ManifestEntry & Place & { readonly name: string })[] = [];
   readonly problems = new Set<string>();
-  readonly failed = new Set<string>();
+  readonly damaged: DamagedSpan[] = [];
   readonly #objects: Objects;
 
   constructor(objects: Objects) {
     this.#objects = objects;
   }
 
-  async check<Result>(name: string, read: () => Promise<Result>): Promise<Result | undefined> {
+  /** Notes a problem if `read` meets a lost object. `place` then tells which offsets it was reading. */
+  async check<Result>(name: string, read: () => Promise<Result>, place?: () => Place): Promise<Result | undefined> {
     try {
       return await read();
     } catch (error) {
       if (!isLost(error)) throw error;
-      this.failed.add(name);
+      if (place) this.damaged.push({ ...place(), problem: error.message, isLost: false });
       this.problems.add(`${name}: ${error.message}`);
       return undefined;
     }
@@ -92,20 +92,24 @@ class Step {
    * Queues a partition's backed-up blocks of batches, from offset `from` on, for this verification
    * step. If the step reaches its size limit, returns the offset at which the next step continues.
    */
-  async collect(name: string, backup: PartitionBackup, from: number): Promise<number | undefined> {
+  collect(name: string, backup: PartitionBackup, from: number): Promise<number | undefined> {
     const objects = this.#objects;
-    await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);
+    const { topicId, partition } = backup;
     let end = from;
     const expect = (next: number): void => {
       if (next > end) this.problems.add(`${name}: offsets ${end} to ${next - 1} are missing`);
     };
+    const queue = async (): Promise<number | undefined> => {
+    await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);
     for await (const block of blocksOf(objects, backup, from)) {
       if (this.blocks.length === STEP_BLOCKS) return end;
       expect(block.startOffset);
-      this.blocks.push({ ...block, name });
+      this.blocks.push({ ...block, name, topicId, partition });
       end = block.endOffset;
     }
     expect(backup.endOffset);
     return undefined;
+};
+return this.check(name, queue, () => ({ topicId, partition, startOffset: end, endOffset: end + 1 }));
   }
 }

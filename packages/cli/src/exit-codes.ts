@@ -14,6 +14,8 @@ export const EXIT = {
   recordGone: 3,
   /** `schema`: the check has run, and its answer is no. */
   checkFailed: 3,
+  /** `backup verify` and `backup drill`: the store or the cluster did not answer, so nothing is known. EX_TEMPFAIL. */
+  unavailable: 75,
   /** Invalid configuration file or environment. */
   configuration: 78,
 } as const;

@@ -17,7 +17,23 @@ export type ArchiveStatus = wire.DescribeArchiveResponse;
 export type RestorePoint = wire.RestorePoint;
 export type ListedPoints = wire.ListPointsResponse;
 export type RestoredPointTopic = wire.RestoredPointTopic;
+export type ClusterFolder = wire.ClusterFolder;
+export type RemoteOnlyRecords = wire.RemoteOnlyRecords;
 export type TopicPoints = wire.TopicPointsResponse;
+
+export interface ArchiveResetOptions extends AdminCallOptions {
+  /** Give up the records that `planReset` lists. Without it, they make the reset fail. Default: false. */
+  readonly acceptLoss?: boolean;
+}
+
+export interface FolderReleaseOptions extends AdminCallOptions {
+  /** Only tell what is at risk. Default: false. */
+  readonly validateOnly?: boolean;
+}
+
+export interface ReleasedFolder extends wire.ReleaseFolderResponse {
+  readonly folder: ClusterFolder;
+}
 
 export interface PointCheck {
   readonly point: RestorePoint;
@@ -174,9 +190,37 @@ export class BackupsAdmin {
   }
 
   /** For a store that was lost or replaced: forgets all points, and uploads everything again. Deletes no object. */
-  async reset(options: AdminCallOptions = {}): Promise<{ readonly generation: string }> {
-    checkCall('call of backups.reset', options);
-    return this.#call(methods.resetArchive, {}, 'resetting the archive', options);
+  async reset(options: ArchiveResetOptions = {}): Promise<{ readonly generation: string }> {
+    checkCall('call of backups.reset', options, { acceptLoss: true });
+const acceptLoss = flag('acceptLoss', options.acceptLoss ?? false);
+    return this.#call(methods.resetArchive, { acceptLoss }, 'resetting the archive', options);
+  }
+
+  /** The records that are only in the store, and that `reset` would give up. */
+  async planReset(options: AdminCallOptions = {}): Promise<readonly RemoteOnlyRecords[]> {
+    checkCall('call of backups.planReset', options);
+    return (await this.#call(methods.planReset, {}, 'planning the reset', options)).losses;
+  }
+
+  /** The folders and pins of all clusters in the store. The cluster lists every object for it. */
+  async folders(options: AdminCallOptions = {}): Promise<readonly ClusterFolder[]> {
+    checkCall('call of backups.folders', options);
+    return (await this.#call(methods.listFolders, {}, 'listing the folders', options)).folders;
+  }
+
+  /**
+   * Deletes the points, pins and objects of a cluster that is gone, except for what other clusters have pinned.
+   * Rejects with POLICY_VIOLATION while that cluster shows life.
+   */
+  async release(generation: string, options: FolderReleaseOptions = {}): Promise<ReleasedFolder> {
+    checkCall('call of backups.release', options, { validateOnly: true });
+    const request = {
+      generation: text('generation', generation),
+      validateOnly: flag('validateOnly', options.validateOnly ?? false),
+    };
+    const answer = await this.#call(methods.releaseFolder, request, 'releasing the folder', options);
+    assert(answer.folder !== undefined, 'the answer names its folder');
+    return { ...answer, folder: answer.folder };
   }
 
   readonly #call: Call = (method, request, what, options) => {

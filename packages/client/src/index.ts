@@ -174,14 +174,19 @@ export type { Suggestions } from './security/suggestions.ts';
 export type { NeededRight, RightPattern, Tasks } from './security/tasks.ts';
 export type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/base/mqtt-clients';
 export type {
+  ArchiveResetOptions,
   ArchiveStatus,
   BackupsAdmin,
+  ClusterFolder,
   ClusterRestoreOptions,
+  FolderReleaseOptions,
   ListedPoints,
   PointCheck,
   PointCheckOptions,
   PointRestoreOptions,
   PointTopicOptions,
+  ReleasedFolder,
+  RemoteOnlyRecords,
   RestoredCluster,
   RestoredPointTopic,
   RestorePoint,

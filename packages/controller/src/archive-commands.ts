@@ -53,27 +53,44 @@ function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
 
 export function decideChangeArchive(
   image: ClusterImage,
-  { scope, record }: ChangeArchive,
+  { scope, record, dropsRemoteParts = false }: ChangeArchive,
 ): Decision<Nothing> {
   checkScope(image, scope);
-  if (record.kind === 'archiveChange' && record.generation !== scope?.generation)
-    checkAllLocal(image);
-  return { records: [record], atomic: true, response: {} };
+  const isReset = record.kind === 'archiveChange' && record.generation !== scope?.generation;
+  if (!isReset) return { records: [record], atomic: true, response: {} };
+  if (!dropsRemoteParts) checkAllLocal(image);
+  return { records: [record, ...retentionPauses(image, record.roundMs)], atomic: false, response: {} };
 }
+
+/** A new generation drops all pointers. These records keep up the pause of retention after a restore. */
+const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): PointerChange[] =>
+  [...pointers].flatMap(([topicId, ofTopic]) =>
+    [...ofTopic]
+      .filter(([, { pausedUntilMs }]) => pausedUntilMs > nowMs)
+      .map(([partition, { pausedUntilMs }]): PointerChange => ({
+        kind: 'pointerChange',
+        topicId,
+        partition,
+        pointer: { ...NO_POINTER, pausedUntilMs },
+      })),
+  );
 
 export function checkScope({ archive }: ClusterImage, scope: ArchiveScope | undefined): void {
   if (archive?.generation === scope?.generation && archive?.round === scope?.round) return;
   throw new ApiError('ARCHIVE_UNAVAILABLE', 'a garbage collection has begun meanwhile: try again');
 }
 
-export function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
+function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
   for (const [topicId, ofTopic] of pointers) {
     if (![...ofTopic.values()].some((one) => hasRemotePart(one) || one.seed)) continue;
     const topic = storedTopics.get(topicId);
-    throw new ApiError(
-      'POLICY_VIOLATION',
-      `topic "${topic ? labelOf(topic) : topicId}" has records only in the present store: copy its objects to the ` +
-        'new one, or delete those records or purge the topic first',
-    );
+    throw remoteOnlyRefusal(topic ? labelOf(topic) : topicId);
   }
 }
+
+export const remoteOnlyRefusal = (topic: string): ApiError =>
+  new ApiError(
+    'POLICY_VIOLATION',
+    `topic "${topic}" may have records only in the present store: copy its objects to the new one, ` +
+      'or give those records up; see "relevo backup reset"',
+  );

@@ -547,6 +547,8 @@ export interface ChangeArchive {
    */
   readonly scope: ArchiveScope | undefined;
   readonly record: ArchiveChange | PointChange;
+  /** Allows a new generation although tiered logs have uploads. They then begin with their local records. */
+  readonly dropsRemoteParts?: boolean;
 }
 
 export interface TopicFromPoint {

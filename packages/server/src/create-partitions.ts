@@ -73,6 +73,7 @@ export function createPartitions(
         backsUp: current['backup.interval.ms'] > 0,
         rangeBytes: current['archive.range.bytes'],
         rangeMs: current['archive.range.ms'],
+        refreshMs: current['backup.retention.ms'],
         cacheBytes: config['archive.cache.bytes'],
         fetchBytesPerSecond: current['remote.log.manager.fetch.max.bytes.per.second'],
         copyBytesPerSecond: current['remote.log.manager.copy.max.bytes.per.second'],

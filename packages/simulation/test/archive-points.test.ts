@@ -263,13 +263,13 @@ test('while a manifest cannot be read, the ranges that it took over from another
     await backups.restoreTopic((await backups.create()).id, { topic: 't', as: 'copy' });
     await stage.write('copy', 50, 55);
     await stage.untilRemote('copy');
-    const [root] = store.keys('/0/50-');
-    store.damage(root, -1);
+    const flipRoots = () => store.keys('/0/50-').forEach((key) => store.damage(key, -1));
+    flipRoots();
     await stage.admin.deleteTopic('t', { purge: true });
     await backups.create();
     await world.sleep(12_000);
     const { problems } = await backups.status();
-    store.damage(root, -1);
+    flipRoots();
     expect(await stage.read('copy')).toEqual(numbers(0, 55));
     expect(problems.join()).toContain('has left garbage');
   }));

@@ -53,7 +53,8 @@ test('a point costs the same for any number of partitions, unlike ranges and col
     });
     await write(10);
     const point = await requestsOf(() => backups.create());
-    expect(ranges.put).toBe(PARTITIONS);
+    // Each range but the first has a copy of its index.
+    expect(ranges.put).toBe(Math.min(round, 2) * PARTITIONS);
     expect(point.put).toBe(5);
     // A leader reads the producers of its last upload, and its new manifest, which it may do during the point.
     expect(ranges.get + point.get).toBeLessThanOrEqual(2 * PARTITIONS + 4);

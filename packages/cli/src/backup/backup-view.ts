@@ -1,5 +1,5 @@
 /** Shows the archive and its restore points as text. */
-import type { ArchiveStatus, ListedPoints, RestoredCluster, RestorePoint } from '@relevo/client';
+import type { ArchiveStatus, ClusterFolder, ListedPoints, ReleasedFolder, RemoteOnlyRecords, RestoredCluster, RestorePoint } from '@relevo/client';
 import { table } from '../output.ts';
 import { rulesTable } from '../security/rules-table.ts';
 import type { Style } from '../style.ts';
@@ -103,6 +103,46 @@ export function restoreText(restored: RestoredCluster, style: Style): string {
     warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
   );
 }
+
+export function lossesText(losses: readonly RemoteOnlyRecords[], style: Style): string {
+  const rows = losses.map(({ topic, partition, startOffset, endOffset }) => {
+    if (endOffset < 0) return [topic, partition, `from ${startOffset}`, 'unknown'];
+    const lost = endOffset > startOffset ? `${startOffset} to ${endOffset - 1}` : 'none yet';
+    return [topic, partition, lost, Math.max(startOffset, endOffset)];
+  });
+  return table(['topic', 'partition', 'offsets only in the store', 'the disks begin at'], rows, style);
+}
+
+export function foldersText(folders: readonly ClusterFolder[], nowMs: number, style: Style): string {
+  const age = (timeMs: number): string => durationText(Math.max(0, nowMs - timeMs));
+  const rows = folders.map((folder) => [
+    folder.generation,
+    folder.clusterId,
+    folder.state,
+    folder.lastSeenMs > 0 ? `${age(folder.lastSeenMs)} ago` : '',
+    folder.points,
+    bytesText(folder.bytes),
+  ]);
+  const pins = folders.flatMap((folder) =>
+    folder.pins.map(({ id, generation, timeMs, bytes }) => [folder.generation, id, generation, age(timeMs), bytesText(bytes)]),
+  );
+  return paragraphs(
+    table(['folder', 'cluster', 'state', 'last seen', 'points', 'size'], rows, style),
+    pins.length > 0 && table(['pin of', 'keeps point', 'in folder', 'age', 'size'], pins, style),
+  );
+}
+
+export const releaseText = (
+  { folder, topics, warnings, executed }: ReleasedFolder & { readonly executed: boolean },
+  nowMs: number,
+  style: Style,
+): string =>
+  paragraphs(
+    foldersText([folder], nowMs, style),
+    topics.length > 0 && `if that cluster runs again, it may lack records of: ${topics.join(', ')}`,
+    warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
+    `${executed ? 'released' : 'would release'} folder ${folder.generation}, with ${plural(folder.points, 'restore point')} and ${plural(folder.pins.length, 'pin')}`,
+  );
 
 const paragraphs = (...parts: readonly (string | false)[]): string =>
   parts.filter(Boolean).join('\n\n');

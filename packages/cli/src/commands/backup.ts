@@ -1,15 +1,18 @@
-/** `relevo backup`: status, list, create, verify, restore, reset. */
+/** `relevo backup`: status, list, create, verify and restore. */
 import { Command } from 'commander';
 import type { Admin, PointRestoreOptions } from '@relevo/client';
 import { pointText, pointsText, restoreText, statusText } from '../backup/backup-view.ts';
 import { choosePoint, parsePoint } from '../backup/point-choice.ts';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { action, explain, printError, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { progressOn } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { bytesText, count, plural } from '../units.ts';
+import { drillCommand } from './backup-drill.ts';
+import { addStoreCommands } from './backup-store.ts';
 
 const POINT = 'an id, latest, or the last point up to a time (2026-11-21T08:00:00Z) or age (15m)';
+const UNANSWERED = new Set(['ARCHIVE_UNAVAILABLE', 'NO_BROKER', 'TIMED_OUT', 'REQUEST_TIMED_OUT']);
 
 export function backupCommand(host: Host): Command {
   const backup = new Command('backup').description(
@@ -28,9 +31,9 @@ export function backupCommand(host: Host): Command {
   backup.command('create').description('make a point now').action(action(host, create));
   backup
     .command('verify')
-    .description('let the cluster download and check a point; exit code 1 if it is damaged')
+    .description('let the cluster download and check a point; exit code 1 if it is damaged, and 75 if it could not be checked')
     .argument('[point]', POINT, 'latest')
-    .action(action(host, verify));
+    .action(action(host, (context, given: string) => verify(context, given).catch((error: unknown) => reportUnchecked(context.out, error))));
   backup
     .command('restore')
     .description(
@@ -42,15 +45,9 @@ export function backupCommand(host: Host): Command {
     .option('--execute', 'restore the cluster')
     .option('--no-wait', 'do not wait until the partitions serve clients')
     .action(action(host, restore));
-  backup
-    .command('reset')
-    .description(
-      'begin anew in a store that was lost or replaced. Only shows what would be forgotten, unless --execute is given',
-    )
-    .option('--execute', 'forget all points and uploads')
-    .action(action(host, reset));
+  addStoreCommands(backup, host);
   backup.commands.forEach(withClusterOptions);
-  return backup;
+  return backup.addCommand(drillCommand(host));
 }
 
 async function status({ connect, out }: CommandContext): Promise<ExitCode> {
@@ -88,6 +85,13 @@ async function verify({ connect, out }: CommandContext, given: string): Promise<
     [...problems, `${verdict}: ${pointText(point)}`].join('\n'),
   );
   return intact ? EXIT.ok : EXIT.failed;
+}
+
+/** A script must be able to tell a damaged point from a store or cluster that did not answer. */
+function reportUnchecked(out: Output, error: unknown): ExitCode {
+  if (!UNANSWERED.has(explain(error).code)) throw error;
+  printError(out, error);
+  return EXIT.unavailable;
 }
 
 interface RestoreOptions {
@@ -146,24 +150,6 @@ function noteRestored(out: Output, hasWaited: boolean): void {
   if (out.json) return;
   if (!hasWaited) out.note('the partitions are still loading; to follow: relevo backup status');
   out.note('retention applies again after backup.restore.pause.ms: check the settings before then');
-}
-
-async function reset(
-  { connect, out }: CommandContext,
-  { execute = false }: { readonly execute?: boolean },
-): Promise<void> {
-  const { backups } = (await connect()).admin;
-  const { points, store } = await backups.status();
-  // Without a store or the right to see it, there is no plan to show, and this call says why.
-  if (!execute && ['', '(hidden)'].includes(store)) await backups.list();
-  const done = execute ? await backups.reset() : {};
-  const forgotten = plural(points, 'restore point');
-  out.result({ store, points, ...done, executed: execute }, (shown) =>
-    execute
-      ? `the cluster has forgotten ${forgotten}, and uploads everything to ${shown.store} again`
-      : `the cluster would forget ${forgotten}, and upload everything to ${shown.store} again`,
-  );
-  if (!execute && !out.json) out.note('nothing was changed; add --execute to reset the archive');
 }
 
 function waiting(out: Output, wait: boolean): PointRestoreOptions {

@@ -2,7 +2,7 @@
  * The options, dependencies and helpers shared by a broker's code for tiered storage and backups.
  */
 import type { Catalog } from '@relevo/archive/catalog';
-import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
+import type { NewObject, Objects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
@@ -31,6 +31,11 @@ export interface ArchiveOptions extends RemoteLogsOptions {
    * if they are smaller than `rangeBytes`.
    */
   readonly rangeMs: number;
+  /**
+   * `backup.retention.ms`: new restore points share uploads that have deleted records for at most
+   * this long.
+   */
+  readonly refreshMs: number;
   /**
    * `remote.log.manager.copy.max.bytes.per.second`: limits a broker's uploads to the object store.
    */
@@ -61,7 +66,7 @@ export interface ArchiveParts extends ArchiveEnvironment {
    * Uploads an object within the broker's rate limit. Rejects if this node's object store is not
    * that of its cluster.
    */
-  readonly put: (object: ObjectBuilder) => Promise<void>;
+  readonly put: (object: NewObject) => Promise<void>;
   /**
    * Asks the controller to record which of a partition's records are in the object store. Resolves
    * when the outcome is known or the broker stops. See `PointerCommits.propose`.

@@ -4,11 +4,13 @@
  */
 import { Catalog } from '@relevo/archive/catalog';
 import { failureOf, unavailable } from '@relevo/archive/objects';
-import type { ObjectBuilder } from '@relevo/archive/objects';
+import type { NewObject } from '@relevo/archive/objects';
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { RemoteLogs } from '@relevo/archive/remote-logs';
 import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
 import { defined } from '@relevo/base/assert';
+import { checkedUuid } from '@relevo/base/checked-ids';
+import type { Offset } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
 import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
@@ -16,11 +18,13 @@ import type { Route, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
+import type { RetentionHold } from '@relevo/log/partition/retention';
 import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
-import type { BrokerUploads, TopicUploads } from '@relevo/rpc/gen/cluster/archive';
+import type { BrokerUploads, RepairedUploads, TopicUploads } from '@relevo/rpc/gen/cluster/archive';
+import type { DamagedSpan } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import type { ArchiveEnvironment, ArchiveOptions, ArchiveParts } from './archive-parts.ts';
+import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
 import { PointUploads } from './point-uploads.ts';
 import { PointerCommits } from './pointer-commits.ts';
 import type { PointerCommitsDeps } from './pointer-commits.ts';
@@ -28,6 +32,9 @@ import { StoreLoads } from './store-loads.ts';
 import { RemoteReads } from './remote-reads.ts';
 import { RemoteRetention } from './remote-retention.ts';
 import type { Expiry } from './remote-retention.ts';
+import { UploadChecks } from './upload-checks.ts';
+import type { UploadChecksDeps } from './upload-checks.ts';
+import { UploadRefresh } from './upload-refresh.ts';
 import { Uploader, startingAt } from './uploader.ts';
 
 const TICK_MS = 500;
@@ -37,6 +44,7 @@ const RANGES_AT_ONCE = 4;
  * controller.
  */
 const JOBS_AT_ONCE = 32;
+const CHECKS_AT_ONCE = 4;
 const RETRY = { initialMs: 500, maxMs: 10_000 };
 const PROBLEMS_MAX = 5;
 
@@ -48,6 +56,8 @@ export interface BrokerArchiveDeps extends ArchiveEnvironment, PointerCommitsDep
 interface Led {
   readonly uploader: Uploader;
   readonly retention: RemoteRetention;
+  readonly refresh: UploadRefresh;
+  readonly checks: UploadChecks;
   /** Set while a run of retention on the uploaded records is pending. */
   expiry?: Expiry | undefined;
   /**
@@ -55,7 +65,17 @@ interface Led {
    * topic. All replicas have the records from there on, on their own disks.
    */
   localFrom?: number | undefined;
-  isBusy: boolean;
+  readonly uploading: Loop;
+  /** Checks run beside the uploads, because reading a large segment back would hold up restore points. */
+  readonly checking: Loop;
+}
+
+/** Work on one partition that is repeated while it is due, with pauses after failures. */
+interface Loop {
+  readonly uploader: Uploader;
+  readonly isDue: () => boolean;
+  readonly run: () => Promise<void>;
+  isBusy?: boolean;
   failure?: { count: number; message: string; retryMs: number } | undefined;
 }
 
@@ -64,9 +84,12 @@ export class BrokerArchive {
   readonly storeLoads: StoreLoads;
   readonly points: PointUploads;
   readonly #deps: BrokerArchiveDeps;
-  readonly #parts: ArchiveParts;
+  readonly #parts: UploadChecksDeps;
   readonly #commits: PointerCommits;
   readonly #jobs = new Semaphore(JOBS_AT_ONCE);
+  readonly #checks = new Semaphore(CHECKS_AT_ONCE);
+  /** The last damage that was met in each partition, until the controller has fetched it. */
+  readonly #damage = new WeakMap<Partition, DamagedSpan>();
   readonly #led = new WeakMap<LeaderRole, Led>();
   /**
    * For each tiered partition that this broker follows, its local log start offset as last seen.
@@ -94,8 +117,13 @@ export class BrokerArchive {
       slots: new Semaphore(RANGES_AT_ONCE),
       put: (object) => this.#put(object),
       propose: (proposal) => this.#commits.propose(proposal),
+      uploadLimitOf: (partition) => Math.min(stableEndOf(partition), this.points.limitOf(partition)),
+      reportDamage: (partition, damage) => {
+        const { topicId, number } = partition;
+        this.#damage.set(partition, { ...damage, topicId, partition: number, isLost: false });
+      },
     };
-    this.reads = new RemoteReads(this.#parts.remote);
+    this.reads = new RemoteReads(this.#parts.remote, this.#parts.reportDamage);
     this.storeLoads = new StoreLoads(this.#parts);
     this.points = new PointUploads(this.#parts, (partition) => this.#of(partition).uploader);
     const measure = (name: string, help: string, of: (partition: Partition) => number): void =>
@@ -136,6 +164,10 @@ export class BrokerArchive {
         return {};
       }),
       route(methods.describeUploads, async () => this.#describe()),
+      route(methods.repairUploads, (damage) => this.#repair(damage).catch(explain)),
+      route(methods.listLocalStarts, async () => ({
+        starts: this.#leaders().map(({ topicId, number, localLogStartOffset }) => ({ topicId, partition: number, offset: localLogStartOffset })),
+      })),
     ];
   }
 
@@ -185,6 +217,21 @@ export class BrokerArchive {
   }
 
   /**
+   * Keeps the segments of a tiered log from local retention until their uploads were read back.
+   * That check begins when retention reports what it has kept, and then applies retention again.
+   */
+  holdUnchecked(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
+    const { checks, checking } = this.#of(partition);
+    return {
+      from: checks.checkedTo as Offset,
+      kept: (bytes) => {
+        checks.wantedBytes = bytes;
+        if (bytes > 0) this.#deps.timers.soon(() => this.#review(checking));
+      },
+    };
+  }
+
+  /**
    * Before a leader deletes the records below `offset`, no restore point may still need to upload
    * from its log, and a tiered log's new start must be in the cluster metadata. Each call starts
    * one of these steps: await it and call again, until the result is undefined.
@@ -202,7 +249,11 @@ export class BrokerArchive {
     const { table, timers, applyRetention } = this.#deps;
     this.#timer = timers.after(TICK_MS, this.#tick);
     for (const partition of table.values()) {
-      if (partition.leader !== undefined) this.#review(this.#of(partition));
+      if (partition.leader !== undefined) {
+        const { uploading, checking } = this.#of(partition);
+        this.#review(uploading);
+        this.#review(checking);
+      }
       if (partition.follower === undefined || !partition.pointer.isTiered) continue;
       // Apply retention as soon as the follower's log start has moved: a fast producer fills a
       // small disk between two regular runs.
@@ -212,23 +263,23 @@ export class BrokerArchive {
     }
   };
 
-  #review(led: Led): void {
-    if (led.isBusy || this.#deps.clock.monotonicMs() < (led.failure?.retryMs ?? 0)) return;
-    if (this.#nextJob(led) === undefined) led.failure = undefined;
-    else void this.#work(led);
+  #review(loop: Loop): void {
+    if (loop.isBusy || this.#deps.clock.monotonicMs() < (loop.failure?.retryMs ?? 0)) return;
+    if (!loop.isDue()) loop.failure = undefined;
+    else void this.#work(loop);
   }
 
-  async #work(led: Led): Promise<void> {
+  async #work(loop: Loop): Promise<void> {
     const { clock, random, logger } = this.#parts;
-    const { uploader } = led;
-    led.isBusy = true;
+    const { uploader } = loop;
+    loop.isBusy = true;
     try {
-      await this.#jobs.run(() => uploader.exclusively(async () => this.#nextJob(led)?.()));
-      led.failure = undefined;
+      await loop.run();
+      loop.failure = undefined;
     } catch (error) {
       const message = failureOf(error);
-      const count = (led.failure?.count ?? 0) + 1;
-      led.failure = {
+      const count = (loop.failure?.count ?? 0) + 1;
+      loop.failure = {
         count,
         message,
         retryMs: clock.monotonicMs() + backoffMs(RETRY, count, random),
@@ -236,8 +287,8 @@ export class BrokerArchive {
       const facts = { partition: uploader.partition.name, why: message };
       if (uploader.leads) logger.warn('could not archive a partition; will retry', facts);
     }
-    led.isBusy = false;
-    this.#deps.timers.soon(() => this.#review(led));
+    loop.isBusy = false;
+    this.#deps.timers.soon(() => this.#review(loop));
   }
 
   #nextJob(led: Led): (() => Promise<void> | void) | undefined {
@@ -263,7 +314,9 @@ export class BrokerArchive {
         return retention.run(expiry, () => isMarked() || partition.isHidden);
       };
     }
-    if (this.#deps.objects.location === '' || this.#dueBytes(partition) === 0) return undefined;
+    if (this.#deps.objects.location === '') return undefined;
+    if (led.refresh.isDue) return () => led.refresh.run();
+    if (this.#dueBytes(partition) === 0) return undefined;
     return async () => {
       await uploader.upload(stableEndOf(partition));
       if (isTiered) this.#deps.applyRetention(partition);
@@ -275,12 +328,12 @@ export class BrokerArchive {
     return this.#of(partition).uploader.dueBytes(stableEndOf(partition));
   }
 
-  async #put(object: ObjectBuilder): Promise<void> {
+  async #put(object: NewObject): Promise<void> {
     const { catalog, objects } = this.#parts;
     const [generation = ''] = object.key.split('/');
     if (generation !== this.#registered) await catalog.checkRegistered(generation);
     this.#registered = generation;
-    await this.#untilAllowed(object.length);
+    await this.#untilAllowed(object.parts.reduce((sum, { length }) => sum + length, 0));
     await objects.put(object);
   }
 
@@ -296,13 +349,28 @@ export class BrokerArchive {
       });
     }
     const problems = [...this.#deps.table.values()].flatMap((partition) => {
-      const failure = this.#find(partition)?.failure;
-      const ofUpload = failure && `${partition.name} cannot be archived: ${failure.message}`;
+      const led = this.#find(partition);
+      const why = (led?.checking.failure ?? led?.uploading.failure)?.message ?? led?.checks.damage;
+      const ofUpload = why && `${partition.name} cannot be archived: ${why}`;
       return this.storeLoads.problemOf(partition) ?? ofUpload ?? [];
     });
     if (this.#deps.objects.location === '')
       problems.unshift('it has no archive.store: set the same on all nodes');
-    return { topics: [...topics.values()], problems: problems.slice(0, PROBLEMS_MAX) };
+    const damage = [...this.#deps.table.values()].flatMap((partition) => {
+      const met = this.#damage.get(partition);
+      this.#damage.delete(partition);
+      return met ?? [];
+    });
+    return { topics: [...topics.values()], problems: problems.slice(0, PROBLEMS_MAX), damage };
+  }
+
+  async #repair(damage: DamagedSpan): Promise<RepairedUploads> {
+    const partition = this.#deps.table.find(checkedUuid(damage.topicId), damage.partition);
+    if (partition?.leader === undefined || !partition.knowsLatest)
+      throw unavailable('the partition has a new leader');
+    const { localLogStartOffset } = partition;
+    await this.#of(partition).checks.repair(damage.problem);
+    return { localLogStartOffset };
   }
 
   #leaders(): Partition[] {
@@ -319,7 +387,19 @@ export class BrokerArchive {
     if (known !== undefined) return known;
     const role = defined(partition.leader, 'the leadership of an upload');
     const uploader = new Uploader(partition, role, this.#parts);
-    const led = { uploader, retention: new RemoteRetention(uploader, this.#parts), isBusy: false };
+    const checks = new UploadChecks(uploader, this.#parts);
+    const led: Led = {
+      uploader,
+      checks,
+      retention: new RemoteRetention(uploader, this.#parts),
+      refresh: new UploadRefresh(uploader, this.#parts),
+      uploading: {
+        uploader,
+        isDue: () => this.#nextJob(led) !== undefined,
+        run: () => this.#jobs.run(() => uploader.exclusively(async () => this.#nextJob(led)?.())),
+      },
+      checking: { uploader, isDue: () => checks.isDue, run: () => this.#checks.run(() => checks.run()) },
+    };
     this.#led.set(role, led);
     return led;
   }

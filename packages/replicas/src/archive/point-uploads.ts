@@ -81,6 +81,8 @@ interface EarlierTail extends PartitionBackup {
    */
   readonly version: number;
   readonly removedBelow: number;
+  /** When the first of its blocks was uploaded, on the monotonic clock. */
+  readonly sinceMs: number;
 }
 
 export class PointUploads {
@@ -244,8 +246,11 @@ export class PointUploads {
     // objects of a failed attempt may be garbage collected.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
+    const nowMs = this.#parts.clock.monotonicMs();
+    // A reused block keeps its whole object, with all that was deleted in any partition since.
     const isContinued =
       earlier?.version === version &&
+      nowMs - earlier.sinceMs < this.#parts.options.refreshMs &&
       earlier.removedBelow === removedBelow &&
       earlier.manifest?.key === manifest?.key;
     const usable = isContinued
@@ -278,7 +283,7 @@ export class PointUploads {
       isCompacted: log.config.isCompacted && !partition.pointer.isTiered,
     };
     this.#earlier.set(uploader, [
-      { ...backup, pointId: id, version, removedBelow },
+      { ...backup, pointId: id, version, removedBelow, sinceMs: isContinued ? earlier.sinceMs : nowMs },
       ...(earlier ? [earlier] : []),
     ]);
     return backup;

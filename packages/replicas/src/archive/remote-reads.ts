@@ -3,6 +3,7 @@
  * with a StoreError.
  */
 import { Loading, untilLoaded } from '@relevo/archive/loading';
+import { isLost } from '@relevo/archive/objects';
 import type { Block } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogs } from '@relevo/archive/remote-logs';
@@ -14,12 +15,15 @@ import { LeaderEpochCache } from '@relevo/log/files/leader-epoch-cache';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
 import type { Partition } from '../partition.ts';
+import type { UploadChecksDeps } from './upload-checks.ts';
 
 export class RemoteReads {
   readonly #remote: RemoteLogs;
+  readonly #reportDamage: UploadChecksDeps['reportDamage'];
 
-  constructor(remote: RemoteLogs) {
+  constructor(remote: RemoteLogs, reportDamage: UploadChecksDeps['reportDamage']) {
     this.#remote = remote;
+this.#reportDamage = reportDamage;
   }
 
   /**
@@ -27,7 +31,13 @@ export class RemoteReads {
    * its bytes before any `await`, because their memory is reused.
    */
   blockAt(partition: Partition, offset: number): Block | Loading {
-    return this.#remote.block(partition.pointer, offset, partition);
+    try {
+      return this.#remote.block(partition.pointer, offset, partition);
+    } catch (error) {
+      const span = { startOffset: offset, endOffset: offset + 1, bytes: 0 };
+      if (isLost(error)) this.#reportDamage(partition, { ...span, problem: error.message });
+      throw error;
+    }
   }
 
   /** Returns a copy of the uploaded batch that contains `offset`. */

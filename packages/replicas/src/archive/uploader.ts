@@ -5,6 +5,8 @@
  */
 import { rangeKey } from '@relevo/archive/keys';
 import type { Scope } from '@relevo/archive/keys';
+import { bytesOf } from '@relevo/archive/manifest';
+import { trimFirstRange, truncatedRoot } from '@relevo/archive/manifest-edits';
 import { isLost, unavailable } from '@relevo/archive/objects';
 import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
 import type { Block } from '@relevo/archive/range-writer';
@@ -17,6 +19,7 @@ import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { endOffsetOf } from '@relevo/record/validate';
 import { manifest as emptyManifest } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
 import { bytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
@@ -41,6 +44,8 @@ export type Uploaded = Pick<
 
 export class Uploader {
   readonly partition: Partition;
+  /** Set when an upload could not read the manifest of a tiered log, until that is repaired. */
+  lostManifest: string | undefined;
   readonly #role: LeaderRole;
   readonly #parts: ArchiveParts;
   readonly #jobs = new Semaphore(1);
@@ -153,11 +158,8 @@ export class Uploader {
         (--rangesLeft > 0 && this.#fillsRange(after.endOffset, upTo))
       );
     } catch (error) {
-      if (isLost(error) && hasRemotePart(partition.pointer)) {
-        const otherwise = `delete the records before offset ${before.endOffset}, so that uploads go on`;
-        throw unavailable(`${error.message}. If there is no copy, ${otherwise}`);
-      }
-      if (isLost(error)) await this.commit(() => nothingAt(0));
+      if (isLost(error) && hasRemotePart(partition.pointer)) this.lostManifest = error.message;
+      else if (isLost(error)) await this.startOver();
       throw error;
     } finally {
       this.#uploadsTo = Infinity;
@@ -169,6 +171,40 @@ export class Uploader {
       return { ...startingAt(after, partition.logStartOffset), isTiered };
     }, scope);
     this.#waitingSinceMs = undefined;
+  }
+
+  /** Forgets the backup of a log that is whole on the disk, so that it is uploaded again. */
+  startOver(): Promise<void> {
+    return this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
+  }
+
+  /**
+   * Replaces a tiered log's uploads from offset `from` on with the local records up to `upTo`. One
+   * commit switches to all of them, so the uploaded part never shrinks. Call it within `exclusively`.
+   */
+  async uploadAgain(from: number, upTo: number): Promise<void> {
+    const { objects, clock, slots } = this.#parts;
+    const scope = this.#scope;
+    const { pointer } = this.partition;
+    const root = await truncatedRoot(objects, pointer, from, clock.wallMs());
+    const kept = { ...pointer, endOffset: from, bytes: bytesOf(root.entries) };
+    let after = await slots.run(() => this.#addRange(kept, upTo, scope, root));
+    while (after.endOffset < pointer.endOffset)
+      after = await slots.run(() => this.#addRange(after, upTo, scope));
+    await this.#replace(pointer, after, scope);
+  }
+
+  /** Replaces `first`, the oldest range, with a copy that lacks the deleted batches. Call it within `exclusively`. */
+  async trim(pointer: ArchivePointer, first: ManifestEntry): Promise<void> {
+    const { objects, clock, slots, put } = this.#parts;
+    const scope = this.#scope;
+    const target = { key: this.#newKey(scope, pointer.startOffset), nowMs: clock.wallMs() };
+    const manifest = await slots.run(async () => {
+      const trimmed = await trimFirstRange(objects, pointer, first, target);
+      await Promise.all(trimmed.objects.map(put));
+      return trimmed.manifest;
+    });
+    await this.#replace(pointer, { ...pointer, manifest }, scope);
   }
 
   /**
@@ -260,6 +296,20 @@ export class Uploader {
     return defined(this.#parts.image().archive, 'the archive of an upload');
   }
 
+  #replace(before: ArchivePointer, after: Uploaded, scope: Scope): Promise<void> {
+    return this.commit(({ manifest, startOffset, isTiered }) => {
+      if (manifest?.key === before.manifest?.key && isTiered === before.isTiered)
+        return startingAt(after, startOffset);
+      throw unavailable(`${this.partition.name} has changed during its upload`);
+    }, scope);
+  }
+
+  #newKey(scope: Scope, offset: number): string {
+    const { topicId, number: partition } = this.partition;
+    const { leaderEpoch } = this.#role.replica;
+    return rangeKey(scope, { topicId, partition, offset, leaderEpoch }, this.#parts.random);
+  }
+
   #compactedBelow(): number {
     this.checkLeads();
     return this.partition.log.gapsBelow;
@@ -273,28 +323,27 @@ export class Uploader {
     );
   }
 
-  async #addRange(before: Uploaded, upTo: number, scope: Scope): Promise<Uploaded> {
-    const { objects, remote, options, random, clock, crc32c, memory, put } = this.#parts;
-    const root = before.manifest ? await remote.page(before.manifest) : emptyManifest();
+  /** `edited` takes the place of the stored root of `before`. */
+  async #addRange(before: Uploaded, upTo: number, scope: Scope, edited?: Manifest): Promise<Uploaded> {
+    const { objects, remote, options, clock, crc32c, memory, put } = this.#parts;
+    const root = edited ?? (before.manifest ? await remote.page(before.manifest) : emptyManifest({ refreshedMs: clock.wallMs() }));
     const producers = await objects.read(root.producers);
     this.checkLeads();
-    const { topicId, number: partition, log } = this.partition;
-    const { leaderEpoch } = this.#role.replica;
+    const { log } = this.partition;
     let offset = Math.max(before.endOffset, log.localLogStartOffset);
-    const key = rangeKey(scope, { topicId, partition, offset, leaderEpoch }, random);
-    const range = new RangeWriter(key, root, producers, crc32c);
+    const range = new RangeWriter(this.#newKey(scope, offset), root, producers, crc32c);
     const taken: Uint8Array[] = [];
     const blockBytes = Math.min(BLOCK_BYTES, options.rangeBytes >> 2);
     do offset = range.add(await this.read(offset, upTo, blockBytes, taken), clock.wallMs());
     while (offset < upTo && range.object.length < options.rangeBytes);
     const { startOffset } = before;
     const bytes = before.bytes + range.object.length;
-    const manifest = range.finish({
+    const { manifest, objects: finished } = range.finish({
       startOffset,
       gapsBelow: log.gapsBelow,
       knowsProducer: (id) => log.producers.knows(id),
     });
-    await put(range.object);
+    await Promise.all(finished.map(put));
     for (const block of taken) memory.give(block);
     return { manifest, startOffset, endOffset: offset, lastEpoch: range.lastEpoch, bytes };
   }

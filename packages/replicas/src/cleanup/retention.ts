@@ -188,19 +188,18 @@ export class Retention {
    * settings, and delete what their leader has deleted.
    */
   #applyLocal(partition: Partition): void {
-    const { clock, space } = this.#deps;
+    const { archive, clock, space } = this.#deps;
     const { log, leader: role, highWatermark, pointer, localLogStartOffset: before } = partition;
     const settings = this.#settingsOf(partition);
     if (settings === undefined) return;
     const isUploaded = role !== undefined && hasRemotePart(pointer);
-    const uploadedTo = isMutated('local-retention-before-upload')
-      ? highWatermark
-      : pointer.endOffset;
+    let hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
+    if (isUploaded && isMutated('local-retention-before-upload')) hold = keepFrom(highWatermark);
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
     log.applyRetention(
       clock.wallMs(),
       highWatermark,
-      keepFrom(isUploaded ? uploadedTo : before),
+      hold,
       limits,
     );
     if (partition.localLogStartOffset > before) role?.boundsMoved();

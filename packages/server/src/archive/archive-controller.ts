@@ -3,10 +3,11 @@
  * packages/archive/README.md.
  */
 import { Catalog } from '@relevo/archive/catalog';
-import type { PointSummary } from '@relevo/archive/catalog';
-import type { PartitionKey } from '@relevo/archive/keys';
+import type { Head, PointSummary } from '@relevo/archive/catalog';
+import { listFolders, planRelease } from '@relevo/archive/folders';
+import { CLUSTERS } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
-import { unavailable } from '@relevo/archive/objects';
+import { isLost, unavailable } from '@relevo/archive/objects';
 import { verifyStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { overDistance } from '@relevo/base/distance';
@@ -16,10 +17,11 @@ import { limitedLogger } from '@relevo/base/limited-logger';
 import { StoreError } from '@relevo/base/object-store';
 import { route } from '@relevo/base/ports';
 import type { Method, Route } from '@relevo/base/ports';
-import { storedPartition } from '@relevo/controller/partition-image';
-import { pointerOf } from '@relevo/controller/parts/archive';
+import { remoteOnlyRefusal } from '@relevo/controller/archive-commands';
 import { isTiered } from '@relevo/controller/tiering';
 import { topicSettings } from '@relevo/controller/topic-config';
+import { restorePoint } from '@relevo/rpc/gen/client/backups';
+import type { ReleaseFolderRequest, ReleaseFolderResponse, RemoteOnlyRecords, VerifyPointRequest, VerifyPointResponse } from '@relevo/rpc/gen/client/backups';
 import {
   ArchiveBrokerService,
   ArchiveControllerService as methods,
@@ -27,6 +29,7 @@ import {
 import type { Component } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
 import { ArchiveKeeper } from './archive-keeper.ts';
+import { remoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
 import { LATEST, findPoint, imageAt, pointsWith } from './stored-points.ts';
 
@@ -75,13 +78,7 @@ export class ArchiveController implements Component {
         return { points: heads.map(({ point }) => point), generation, problems };
       }),
       this.#withStore(methods.createPoint, async () => (await keeper.requestPoint()).point),
-      this.#withStore(methods.verifyPoint, async ({ point, cursor }, generation) => {
-        const head = await findPoint(deps, point === LATEST ? (keeper.last?.id ?? point) : point);
-        const step = await verifyStep(objects, head, cursor, () => imageAt(deps, head));
-        if (step.damaged.length > 0 && head.point.generation === generation)
-          await this.#uploadAgain(step.damaged, generation);
-        return { ...step, point: head.point };
-      }),
+      this.#withStore(methods.verifyPoint, (request, generation) => this.#verify(request, generation)),
       this.#withStore(methods.restoreCluster, (request) =>
         keeper.turns.run(() => restoreCluster(deps, request)),
       ),
@@ -91,7 +88,17 @@ export class ArchiveController implements Component {
       this.#withStore(methods.eraseTopic, ({ topic }, generation) =>
         this.#erase(topic, generation),
       ),
-      this.#withStore(methods.resetArchive, () => keeper.reset()),
+      this.#withStore(methods.planReset, (_, generation) => this.#planReset(generation)),
+      this.#withStore(methods.resetArchive, async ({ acceptLoss }, generation) => {
+        const { losses, isStoreLost } = await this.#planReset(generation);
+        const loss = losses.find(({ startOffset, endOffset }) => endOffset > startOffset) ?? losses[0];
+        if (loss !== undefined && !acceptLoss) throw remoteOnlyRefusal(loss.topic);
+        return keeper.reset(acceptLoss || isStoreLost);
+      }),
+      this.#withStore(methods.listFolders, async (_, generation) => ({
+        folders: await listFolders(objects, { generation, nowMs: deps.clock.wallMs() }),
+      })),
+      this.#withStore(methods.releaseFolder, (request, generation) => this.#release(request, generation)),
     ];
   }
 
@@ -120,22 +127,45 @@ export class ArchiveController implements Component {
     });
   }
 
+  async #verify({ point, cursor }: VerifyPointRequest, generation: string): Promise<VerifyPointResponse> {
+    const deps = this.#deps;
+    const { health, last } = this.#keeper;
+    const id = point === LATEST ? (last?.id ?? point) : point;
+    let head: Head;
+    try {
+      head = await findPoint(deps, id);
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      await health.noteDamaged(id, []);
+      return { point: restorePoint({ id }), cursor: '', checkedBytes: 0, problems: [error.message] };
+    }
+    const step = await verifyStep(deps.objects, head, cursor, () => imageAt(deps, head));
+    if (cursor === '') health.recheck(id);
+    if (step.problems.length > 0) {
+      // This fails if the point has expired meanwhile, which is no damage.
+      await findPoint(deps, head.point.id);
+      if (head.point.generation === generation) await health.noteDamaged(id, step.damaged);
+    }
+    return { ...step, point: head.point };
+  }
+
   /**
-   * Makes the leaders upload these partitions again, so that later restore points do not reuse
-   * their damaged objects. It raises the version of each archive pointer (the metadata that locates
-   * a partition's objects), so that the leader also uploads its newest records again.
+   * Tiered logs that are whole on the disks lose nothing. But while the store works, local
+   * retention could change that at any moment, so then their uploads count as a loss too.
    */
-  async #uploadAgain(partitions: readonly PartitionKey[], generation: string): Promise<void> {
-    const image = this.#deps.image();
-    const proposals = partitions.map(({ topicId: id, partition }) => {
-      const topicId = uuid(id);
-      const before = pointerOf(image, topicId, partition);
-      const dropped = before.isTiered ? {} : { manifest: undefined, bytes: 0 };
-      const pointer = { ...before, ...dropped, version: before.version + 1 };
-      const leaderEpoch = storedPartition(image, topicId, partition)?.leaderEpoch ?? -1;
-      return { topicId, partition, leaderEpoch, generation, round: undefined, pointer };
-    });
-    await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
+  async #planReset(generation: string): Promise<{ losses: RemoteOnlyRecords[]; isStoreLost: boolean }> {
+    const isStoreLost = (await this.#deps.objects.find(CLUSTERS + generation)) === undefined;
+    return { losses: await remoteOnlyRecords(this.#deps, isStoreLost), isStoreLost };
+  }
+
+  async #release(request: ReleaseFolderRequest, generation: string): Promise<ReleaseFolderResponse> {
+    const { objects, catalog, clock, logger } = this.#deps;
+    const plan = await planRelease(objects, request.generation, { generation, nowMs: clock.wallMs() });
+    if (request.validateOnly) return plan;
+    await catalog.markReleased(request.generation, plan.folder?.clusterId ?? '');
+    logger.info('released the folder of another cluster', { generation: request.generation });
+    const { problem } = await this.#keeper.collect();
+    return { ...plan, warnings: plan.warnings.concat(problem ? `some objects stay: ${problem}` : []) };
   }
 
   /**
@@ -164,7 +194,9 @@ export class ArchiveController implements Component {
     // Wait for any restore point that is being made, because it may still hold the topic.
     const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
     for (const topicId of ids) await catalog.markErased(generation, topicId);
-    const { keepsErased, problem } = await this.#keeper.collect(ids);
+    const { keepsErased, problem, erasureFailure } = await this.#keeper.collect(ids);
+    if (erasureFailure !== undefined)
+      throw unavailable(`"${name}" is erased only in part, so repeat this later: ${erasureFailure}`);
     const { restoredFrom = '' } = image().archive ?? {};
     const warnings: string[] = [];
     if (problem !== undefined) warnings.push(`some records may stay in the store: ${problem}`);
@@ -183,13 +215,15 @@ export class ArchiveController implements Component {
     const { objects, settings, topicDefaults, brokerCalls, clock } = this.#deps;
     const image = this.#deps.image();
     const { archive } = image;
-    const { problems, last } = this.#keeper;
+    const { health, last } = this.#keeper;
+    const problems: string[] = [];
     const sums = new Map<string, { localBytes: number; uploadLagBytes: number }>();
     const brokers = [...image.brokers.values()].filter(({ fenced }) => archive && !fenced);
     const asked = brokers.map(async ({ id }) => {
       const uploads = await brokerCalls
         .call(id, ArchiveBrokerService.describeUploads, {}, overDistance(this.#deps, DESCRIBE_MS))
-        .catch((error: unknown) => ({ topics: [], problems: [messageOf(error)] }));
+        .catch((error: unknown) => ({ topics: [], damage: [], problems: [messageOf(error)] }));
+health.noteUnreadable(uploads.damage);
       problems.push(...uploads.problems.map((problem) => `broker ${id}: ${problem}`));
       for (const { topicId, localBytes, lagBytes } of uploads.topics) {
         const sum = sums.get(topicId) ?? { localBytes: 0, uploadLagBytes: 0 };
@@ -216,7 +250,7 @@ export class ArchiveController implements Component {
     });
     return {
       store: objects.location,
-      problems,
+      problems: [...this.#keeper.problems, ...problems],
       topics,
       generation: archive?.generation ?? '',
       restoredFrom: archive?.restoredFrom ?? '',

@@ -6,37 +6,29 @@ import type { Head } from '@relevo/archive/catalog';
 import { collectGarbage } from '@relevo/archive/collection';
 import type { Collected } from '@relevo/archive/collection';
 import { pointsFolder, randomHex } from '@relevo/archive/keys';
-import { failureOf, isLost, unavailable } from '@relevo/archive/objects';
+import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
+import { StoreError } from '@relevo/base/object-store';
 import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
-import { backoffMs } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
-import { checkAllLocal } from '@relevo/controller/archive-commands';
 import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
 import { expiredPoints } from '@relevo/controller/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
+import { ArchiveTasks } from './archive-tasks.ts';
+import type { Task } from './archive-tasks.ts';
 import { makePoint } from './make-point.ts';
+import { StoreHealth } from './store-health.ts';
 
 const TICK_MS = 100;
-const RETRY = { initialMs: 200, maxMs: 30_000 };
 /**
  * How long a restore point that a user has requested is retried, for example while leaders change.
  */
 const REQUEST_MS = 15_000;
 const REQUEST_RETRY_MS = 250;
-
-interface Task {
-  /** What the task does, worded to follow "could not" in an error message. */
-  readonly what: string;
-  readonly isDue: () => boolean;
-  readonly run: () => Promise<unknown>;
-  isRunning?: boolean;
-  failure?: { count: number; message: string; retryMs: number } | undefined;
-}
 
 export class ArchiveKeeper {
   /**
@@ -44,9 +36,15 @@ export class ArchiveKeeper {
    * new round would make a restore point or restore that is in progress fail.
    */
   readonly turns: Semaphore = new Semaphore(1);
+  readonly health: StoreHealth;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
-  readonly #tasks: readonly Task[];
+  readonly #tasks: ArchiveTasks;
+  /**
+   * Why the store has refused to delete some expired points, by their ids. The next garbage
+   * collection lets them expire again.
+   */
+  readonly #undeletable = new Map<string, string>();
   readonly #failures: Counter;
   /**
    * The id of the last restore point that this node has published in the object store. It starts
@@ -66,7 +64,8 @@ export class ArchiveKeeper {
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
-    this.#tasks = [
+    this.health = new StoreHealth(deps);
+    const tasks: Task[] = [
       { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
       {
         what: 'make a restore point',
@@ -80,6 +79,7 @@ export class ArchiveKeeper {
       },
       { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
     ];
+this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     this.#failures = metrics.counter(
       'relevo_backup_failures_total',
       'Attempts at a restore point that have failed.',
@@ -111,12 +111,12 @@ export class ArchiveKeeper {
   }
 
   get problems(): string[] {
-    const failures = this.#tasks.flatMap(({ what, failure }) =>
-      failure === undefined ? [] : `could not ${what}: ${failure.message}`,
-    );
-    return failures.concat(
-      this.#keptFor ? `the last collection has left garbage: ${this.#keptFor}` : [],
-    );
+    return [
+      ...this.#tasks.problems,
+      ...this.health.problems,
+      ...(this.#keptFor ? [`the last collection has left garbage: ${this.#keptFor}`] : []),
+      ...[...this.#undeletable.values()].slice(0, 1).map((why) => `an expired restore point stays: ${why}`),
+    ];
   }
 
   start(): void {
@@ -125,6 +125,7 @@ export class ArchiveKeeper {
 
   stop(): void {
     this.#timer?.cancel();
+    this.health.forget();
   }
 
   /** Gives the cluster its folder in the object store, unless it has one. */
@@ -133,8 +134,8 @@ export class ArchiveKeeper {
     return image().archive ?? this.turns.run(async () => image().archive ?? this.#newGeneration());
   }
 
-  reset(): Promise<ArchiveChange> {
-    return this.turns.run(() => this.#newGeneration());
+  reset(dropsRemoteParts: boolean): Promise<ArchiveChange> {
+    return this.turns.run(() => this.#newGeneration(dropsRemoteParts));
   }
 
   async requestPoint(): Promise<Head> {
@@ -171,6 +172,7 @@ export class ArchiveKeeper {
         throw error;
       });
       this.#isSwept = true;
+      this.#undeletable.clear();
       this.#keptFor = collected.problem;
       logger.info('collected garbage in the store', {
         round: roots.round,
@@ -190,31 +192,9 @@ export class ArchiveKeeper {
     const isExpected =
       isOn && this.#intervalMs > 0 && (image().points.size > 0 || hasTopics(image()));
     this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
-    for (const task of this.#tasks) {
-      if (task.isRunning === true) continue;
-      if (!isOn || !task.isDue()) task.failure = undefined;
-      else if (clock.monotonicMs() >= (task.failure?.retryMs ?? 0)) void this.#run(task);
-    }
+    if (!isOn) this.health.forget();
+    this.#tasks.review(isOn);
   };
-
-  async #run(task: Task): Promise<void> {
-    const { clock, random, logger } = this.#deps;
-    task.isRunning = true;
-    try {
-      await task.run();
-      task.failure = undefined;
-    } catch (error) {
-      const message = failureOf(error);
-      const count = (task.failure?.count ?? 0) + 1;
-      task.failure = {
-        count,
-        message,
-        retryMs: clock.monotonicMs() + backoffMs(RETRY, count, random),
-      };
-      logger.warn(`could not ${task.what}; will retry`, { why: message });
-    }
-    task.isRunning = false;
-  }
 
   get #intervalMs(): number {
     return this.#deps.settings.current['backup.interval.ms'];
@@ -250,13 +230,12 @@ export class ArchiveKeeper {
   #expired(): PointChange[] {
     const { image, clock, settings } = this.#deps;
     const points = [...image().points.values()];
-    return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']);
+    return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']).filter(({ id }) => !this.#undeletable.has(id));
   }
 
-  async #newGeneration(): Promise<ArchiveChange> {
+  async #newGeneration(dropsRemoteParts = false): Promise<ArchiveChange> {
     const { image, clock, random, catalog, controller, logger, objects } = this.#deps;
     const { archive: scope, clusterId = '' } = image();
-    checkAllLocal(image());
     const generation = randomHex(random, 8);
     await catalog.register(generation, clusterId);
     const record: ArchiveChange = {
@@ -268,7 +247,9 @@ export class ArchiveKeeper {
       round: 0,
       roundMs: clock.wallMs(),
     };
-    await controller.execute({ kind: 'changeArchive', scope, record });
+    await controller.execute({ kind: 'changeArchive', scope, record, dropsRemoteParts });
+    this.#keptFor = undefined;
+    this.#undeletable.clear();
     logger.info('the cluster has a new folder in the store', {
       store: objects.location,
       generation,
@@ -309,7 +290,7 @@ export class ArchiveKeeper {
     const last = this.#unpublished;
     if (last === undefined) return;
     try {
-      await catalog.publish(await catalog.headAt(last.head));
+      await catalog.publishOnce(await catalog.headAt(last.head));
     } catch (error) {
       // A damaged restore point must not prevent the next one from being made.
       if (!isLost(error)) throw error;
@@ -323,17 +304,29 @@ export class ArchiveKeeper {
    * objects.
    */
   async #updateList(): Promise<void> {
-    const { catalog, controller } = this.#deps;
+    const { controller } = this.#deps;
     if (this.#unpublished === undefined && this.#expired().length === 0) return;
     const scope = await this.#checked();
     await this.#publishLast();
     for (const point of this.#expired()) {
-      await catalog.withdraw(scope.generation, point.id);
+      if (!(await this.#withdraw(scope.generation, point.id))) continue;
       await controller.execute({
         kind: 'changeArchive',
         scope,
         record: { ...point, removed: true },
       });
+    }
+  }
+
+  /** False if the store refuses, for example while the object is locked. */
+  async #withdraw(generation: string, id: string): Promise<boolean> {
+    try {
+      await this.#deps.catalog.withdraw(generation, id);
+      return true;
+    } catch (error) {
+      if (!(error instanceof StoreError) || error.code !== 'REFUSED') throw error;
+      this.#undeletable.set(id, error.message);
+      return false;
     }
   }
 
@@ -366,7 +359,7 @@ export class ArchiveKeeper {
     const { points } = image();
     const strays: Head[] = [];
     for (const id of ids.filter((one) => !points.has(one))) {
-      const head = await catalog.published(generation, id);
+      const head = await unlessLost(catalog.published(generation, id));
       if (head === undefined) continue;
       const ageMs = this.#ageMs(head.point.timeMs);
       if (ageMs < roundMs) {
@@ -375,8 +368,7 @@ export class ArchiveKeeper {
             'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
         );
       }
-      if (ageMs < retentionMs) strays.push(head);
-      else await catalog.withdraw(generation, id);
+      if (ageMs < retentionMs || !(await this.#withdraw(generation, id))) strays.push(head);
     }
     return strays;
   }

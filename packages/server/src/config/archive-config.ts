@@ -1,5 +1,9 @@
 /** The settings of tiered storage and restore points. They have Kafka's names if Kafka has them. */
 import { z } from 'zod';
+import { restoreFields } from './restore-config.ts';
+import type { RestoreConfig } from './restore-config.ts';
+import { s3Fields } from './s3-config.ts';
+import type { S3Config } from './s3-config.ts';
 import { KIB, MIB, integer } from './setting-types.ts';
 
 const HOUR_MS = 3_600_000;
@@ -37,11 +41,16 @@ export const archiveFields: {
   'archive.s3.region': optionalText('must be a name such as eu-west-1', (given) =>
     /^[\w-]+$/.test(given),
   ),
+  ...s3Fields,
+  ...restoreFields,
   'archive.secret.file': z.string({ error: 'must be the path of a file' }).default(''),
   'archive.range.bytes': integer(KIB, 64 * MIB).default(16 * MIB),
   'archive.range.ms': integer(100, SAFE_MAX).default(6 * HOUR_MS),
   'archive.cache.bytes': integer(64 * KIB, SAFE_MAX).default(64 * MIB),
   'archive.gc.interval.ms': integer(1000, SAFE_MAX).default(6 * HOUR_MS),
+  'archive.scrub.interval.ms': integer(0, SAFE_MAX).default(30 * DAY_MS),
+  'archive.scrub.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(4 * MIB),
+  'archive.heartbeat.interval.ms': integer(1000, 30 * DAY_MS).default(300_000),
   'backup.interval.ms': integer(0, SAFE_MAX).default(60_000),
   'backup.retention.ms': integer(1000, 3650 * DAY_MS).default(7 * DAY_MS),
   'backup.restore.pause.ms': integer(0, 3650 * DAY_MS).default(DAY_MS),
@@ -51,7 +60,7 @@ export const archiveFields: {
   'remote.log.manager.copy.max.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
 };
 
-export interface ArchiveConfig {
+export interface ArchiveConfig extends S3Config, RestoreConfig {
   /**
    * Where tiered records and restore points are kept: `s3://bucket/prefix`, or a directory that all nodes share.
    * Default: none.
@@ -83,6 +92,15 @@ export interface ArchiveConfig {
   readonly 'archive.cache.bytes': number;
   /** How often objects are deleted that nothing refers to. An upload that takes longer may be repeated. Default: 6 h. */
   readonly 'archive.gc.interval.ms': number;
+  /** How often the cluster downloads its objects to check them. 0: never. Default: 30 days. */
+  readonly 'archive.scrub.interval.ms': number;
+  /** Limits the downloads of `archive.scrub.interval.ms`, for the whole cluster. Default: 4 MiB. */
+  readonly 'archive.scrub.bytes.per.second': number;
+  /**
+   * How often the cluster shows life in the store. After three missed heartbeats, its folder can be
+   * released. Default: 300,000.
+   */
+  readonly 'archive.heartbeat.interval.ms': number;
   /** How often a restore point is made. 0: only on request. Default: 60,000. */
   readonly 'backup.interval.ms': number;
   /** Restore points expire at this age, but never the latest. Default: 7 days. */

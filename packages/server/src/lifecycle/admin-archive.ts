@@ -70,8 +70,20 @@ export class ArchiveAdminClient {
     return this.#forward(methods.eraseTopic, request);
   }
 
-  resetArchive(): Promise<wire.ResetArchiveResponse> {
-    return this.#forward(methods.resetArchive, {});
+  listFolders(): Promise<wire.ListFoldersResponse> {
+    return this.#forward(methods.listFolders, {});
+  }
+
+  releaseFolder(request: wire.ReleaseFolderRequest): Promise<wire.ReleaseFolderResponse> {
+    return this.#forward(methods.releaseFolder, request);
+  }
+
+  planReset(): Promise<wire.PlanResetResponse> {
+    return this.#forward(methods.planReset, {});
+  }
+
+  resetArchive(request: wire.ResetArchiveRequest): Promise<wire.ResetArchiveResponse> {
+    return this.#forward(methods.resetArchive, request);
   }
 
   async #hasStore(): Promise<boolean> {

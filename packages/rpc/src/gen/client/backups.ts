@@ -14,6 +14,7 @@ import {
   int32Size,
   int64Size,
   messageCodec,
+  sint64Size,
 } from '../../wire.ts';
 import {
   type AclRule,
@@ -1202,10 +1203,19 @@ function readTopicPointsResponse(decoder: Decoder, end: number): TopicPointsResp
   return { points, warnings };
 }
 
-export interface ResetArchiveRequest {}
+export interface ResetArchiveRequest {
+  /**
+   * Give up the records that PlanReset lists. Their partitions then begin with the records on the disks.
+   */
+  readonly acceptLoss: boolean;
+}
 
 /** Creates a ResetArchiveRequest. Missing fields get proto3's default. */
-export const resetArchiveRequest = (): ResetArchiveRequest => ({});
+export const resetArchiveRequest = (
+  init: Partial<ResetArchiveRequest> = {},
+): ResetArchiveRequest => ({
+  acceptLoss: init.acceptLoss ?? false,
+});
 
 export const ResetArchiveRequestCodec: MessageCodec<ResetArchiveRequest> = messageCodec(
   sizeResetArchiveRequest,
@@ -1213,22 +1223,33 @@ export const ResetArchiveRequestCodec: MessageCodec<ResetArchiveRequest> = messa
   readResetArchiveRequest,
 );
 
-function sizeResetArchiveRequest(_message: ResetArchiveRequest, _encoder: Encoder): number {
-  return 0;
+function sizeResetArchiveRequest(message: ResetArchiveRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.acceptLoss) size += 1 + 1;
+  return size;
 }
 
-function writeResetArchiveRequest(_message: ResetArchiveRequest, _encoder: Encoder): void {}
+function writeResetArchiveRequest(message: ResetArchiveRequest, encoder: Encoder): void {
+  if (message.acceptLoss) {
+    encoder.byte(8);
+    encoder.bool(message.acceptLoss);
+  }
+}
 
 function readResetArchiveRequest(decoder: Decoder, end: number): ResetArchiveRequest {
+  let acceptLoss: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
+      case 8:
+        acceptLoss = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return {};
+  return { acceptLoss };
 }
 
 export interface ResetArchiveResponse {
@@ -1277,6 +1298,498 @@ function readResetArchiveResponse(decoder: Decoder, end: number): ResetArchiveRe
   return { generation };
 }
 
+export interface PlanResetRequest {}
+
+/** Creates a PlanResetRequest. Missing fields get proto3's default. */
+export const planResetRequest = (): PlanResetRequest => ({});
+
+export const PlanResetRequestCodec: MessageCodec<PlanResetRequest> = messageCodec(
+  sizePlanResetRequest,
+  writePlanResetRequest,
+  readPlanResetRequest,
+);
+
+function sizePlanResetRequest(_message: PlanResetRequest, _encoder: Encoder): number {
+  return 0;
+}
+
+function writePlanResetRequest(_message: PlanResetRequest, _encoder: Encoder): void {}
+
+function readPlanResetRequest(decoder: Decoder, end: number): PlanResetRequest {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
+export interface PlanResetResponse {
+  readonly losses: readonly RemoteOnlyRecords[];
+}
+
+/** Creates a PlanResetResponse. Missing fields get proto3's default. */
+export const planResetResponse = (init: Partial<PlanResetResponse> = {}): PlanResetResponse => ({
+  losses: init.losses ?? [],
+});
+
+export const PlanResetResponseCodec: MessageCodec<PlanResetResponse> = messageCodec(
+  sizePlanResetResponse,
+  writePlanResetResponse,
+  readPlanResetResponse,
+);
+
+function sizePlanResetResponse(message: PlanResetResponse, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.losses)
+    size += 1 + encoder.close(encoder.open(), sizeRemoteOnlyRecords(item, encoder));
+  return size;
+}
+
+function writePlanResetResponse(message: PlanResetResponse, encoder: Encoder): void {
+  for (const item of message.losses) {
+    encoder.byte(10);
+    encoder.nested();
+    writeRemoteOnlyRecords(item, encoder);
+  }
+}
+
+function readPlanResetResponse(decoder: Decoder, end: number): PlanResetResponse {
+  const losses: RemoteOnlyRecords[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        losses.push(readRemoteOnlyRecords(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { losses };
+}
+
+/**
+ * Records that are in the store, but not on the disk of their leader. While the store works, tiered partitions that have
+ * none are listed too, because local retention goes on.
+ */
+export interface RemoteOnlyRecords {
+  readonly topic: string;
+  readonly partition: number;
+  readonly startOffset: number;
+  /**
+   * Where the records on the disk begin. -1: unknown, because the partition has no leader or is being restored.
+   */
+  readonly endOffset: number;
+}
+
+/** Creates a RemoteOnlyRecords. Missing fields get proto3's default. */
+export const remoteOnlyRecords = (init: Partial<RemoteOnlyRecords> = {}): RemoteOnlyRecords => ({
+  topic: init.topic ?? '',
+  partition: init.partition ?? 0,
+  startOffset: init.startOffset ?? 0,
+  endOffset: init.endOffset ?? 0,
+});
+
+export const RemoteOnlyRecordsCodec: MessageCodec<RemoteOnlyRecords> = messageCodec(
+  sizeRemoteOnlyRecords,
+  writeRemoteOnlyRecords,
+  readRemoteOnlyRecords,
+);
+
+function sizeRemoteOnlyRecords(message: RemoteOnlyRecords, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.startOffset !== 0) size += 1 + int64Size(message.startOffset);
+  if (message.endOffset !== 0) size += 1 + sint64Size(message.endOffset);
+  return size;
+}
+
+function writeRemoteOnlyRecords(message: RemoteOnlyRecords, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.startOffset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.startOffset);
+  }
+  if (message.endOffset !== 0) {
+    encoder.byte(32);
+    encoder.sint64(message.endOffset);
+  }
+}
+
+function readRemoteOnlyRecords(decoder: Decoder, end: number): RemoteOnlyRecords {
+  let topic: string = '';
+  let partition: number = 0;
+  let startOffset: number = 0;
+  let endOffset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        startOffset = decoder.int64();
+        break;
+      case 32:
+        endOffset = decoder.sint64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, partition, startOffset, endOffset };
+}
+
+export interface ListFoldersRequest {}
+
+/** Creates a ListFoldersRequest. Missing fields get proto3's default. */
+export const listFoldersRequest = (): ListFoldersRequest => ({});
+
+export const ListFoldersRequestCodec: MessageCodec<ListFoldersRequest> = messageCodec(
+  sizeListFoldersRequest,
+  writeListFoldersRequest,
+  readListFoldersRequest,
+);
+
+function sizeListFoldersRequest(_message: ListFoldersRequest, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeListFoldersRequest(_message: ListFoldersRequest, _encoder: Encoder): void {}
+
+function readListFoldersRequest(decoder: Decoder, end: number): ListFoldersRequest {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
+export interface ListFoldersResponse {
+  readonly folders: readonly ClusterFolder[];
+}
+
+/** Creates a ListFoldersResponse. Missing fields get proto3's default. */
+export const listFoldersResponse = (
+  init: Partial<ListFoldersResponse> = {},
+): ListFoldersResponse => ({
+  folders: init.folders ?? [],
+});
+
+export const ListFoldersResponseCodec: MessageCodec<ListFoldersResponse> = messageCodec(
+  sizeListFoldersResponse,
+  writeListFoldersResponse,
+  readListFoldersResponse,
+);
+
+function sizeListFoldersResponse(message: ListFoldersResponse, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.folders)
+    size += 1 + encoder.close(encoder.open(), sizeClusterFolder(item, encoder));
+  return size;
+}
+
+function writeListFoldersResponse(message: ListFoldersResponse, encoder: Encoder): void {
+  for (const item of message.folders) {
+    encoder.byte(10);
+    encoder.nested();
+    writeClusterFolder(item, encoder);
+  }
+}
+
+function readListFoldersResponse(decoder: Decoder, end: number): ListFoldersResponse {
+  const folders: ClusterFolder[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        folders.push(readClusterFolder(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { folders };
+}
+
+export interface ClusterFolder {
+  readonly generation: string;
+  readonly clusterId: string;
+  /** `own`, `alive`, `silent` (no recent heartbeat or point) or `released`. */
+  readonly state: string;
+  /** The time of its last heartbeat or point; 0: it has neither. */
+  readonly lastSeenMs: number;
+  readonly points: number;
+  readonly objects: number;
+  readonly bytes: number;
+  /** The points of other clusters that it keeps from being deleted. */
+  readonly pins: readonly RestorePoint[];
+}
+
+/** Creates a ClusterFolder. Missing fields get proto3's default. */
+export const clusterFolder = (init: Partial<ClusterFolder> = {}): ClusterFolder => ({
+  generation: init.generation ?? '',
+  clusterId: init.clusterId ?? '',
+  state: init.state ?? '',
+  lastSeenMs: init.lastSeenMs ?? 0,
+  points: init.points ?? 0,
+  objects: init.objects ?? 0,
+  bytes: init.bytes ?? 0,
+  pins: init.pins ?? [],
+});
+
+export const ClusterFolderCodec: MessageCodec<ClusterFolder> = messageCodec(
+  sizeClusterFolder,
+  writeClusterFolder,
+  readClusterFolder,
+);
+
+function sizeClusterFolder(message: ClusterFolder, encoder: Encoder): number {
+  let size = 0;
+  if (message.generation !== '') size += 1 + encoder.stringSize(message.generation);
+  if (message.clusterId !== '') size += 1 + encoder.stringSize(message.clusterId);
+  if (message.state !== '') size += 1 + encoder.stringSize(message.state);
+  if (message.lastSeenMs !== 0) size += 1 + int64Size(message.lastSeenMs);
+  if (message.points !== 0) size += 1 + int32Size(message.points);
+  if (message.objects !== 0) size += 1 + int64Size(message.objects);
+  if (message.bytes !== 0) size += 1 + int64Size(message.bytes);
+  for (const item of message.pins)
+    size += 1 + encoder.close(encoder.open(), sizeRestorePoint(item, encoder));
+  return size;
+}
+
+function writeClusterFolder(message: ClusterFolder, encoder: Encoder): void {
+  if (message.generation !== '') {
+    encoder.byte(10);
+    encoder.string(message.generation);
+  }
+  if (message.clusterId !== '') {
+    encoder.byte(18);
+    encoder.string(message.clusterId);
+  }
+  if (message.state !== '') {
+    encoder.byte(26);
+    encoder.string(message.state);
+  }
+  if (message.lastSeenMs !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.lastSeenMs);
+  }
+  if (message.points !== 0) {
+    encoder.byte(40);
+    encoder.int32(message.points);
+  }
+  if (message.objects !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.objects);
+  }
+  if (message.bytes !== 0) {
+    encoder.byte(56);
+    encoder.int64(message.bytes);
+  }
+  for (const item of message.pins) {
+    encoder.byte(66);
+    encoder.nested();
+    writeRestorePoint(item, encoder);
+  }
+}
+
+function readClusterFolder(decoder: Decoder, end: number): ClusterFolder {
+  let generation: string = '';
+  let clusterId: string = '';
+  let state: string = '';
+  let lastSeenMs: number = 0;
+  let points: number = 0;
+  let objects: number = 0;
+  let bytes: number = 0;
+  const pins: RestorePoint[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        generation = decoder.string();
+        break;
+      case 18:
+        clusterId = decoder.string();
+        break;
+      case 26:
+        state = decoder.string();
+        break;
+      case 32:
+        lastSeenMs = decoder.int64();
+        break;
+      case 40:
+        points = decoder.int32();
+        break;
+      case 48:
+        objects = decoder.int64();
+        break;
+      case 56:
+        bytes = decoder.int64();
+        break;
+      case 66:
+        pins.push(readRestorePoint(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { generation, clusterId, state, lastSeenMs, points, objects, bytes, pins };
+}
+
+export interface ReleaseFolderRequest {
+  readonly generation: string;
+  /** Only tells what is at risk. */
+  readonly validateOnly: boolean;
+}
+
+/** Creates a ReleaseFolderRequest. Missing fields get proto3's default. */
+export const releaseFolderRequest = (
+  init: Partial<ReleaseFolderRequest> = {},
+): ReleaseFolderRequest => ({
+  generation: init.generation ?? '',
+  validateOnly: init.validateOnly ?? false,
+});
+
+export const ReleaseFolderRequestCodec: MessageCodec<ReleaseFolderRequest> = messageCodec(
+  sizeReleaseFolderRequest,
+  writeReleaseFolderRequest,
+  readReleaseFolderRequest,
+);
+
+function sizeReleaseFolderRequest(message: ReleaseFolderRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.generation !== '') size += 1 + encoder.stringSize(message.generation);
+  if (message.validateOnly) size += 1 + 1;
+  return size;
+}
+
+function writeReleaseFolderRequest(message: ReleaseFolderRequest, encoder: Encoder): void {
+  if (message.generation !== '') {
+    encoder.byte(10);
+    encoder.string(message.generation);
+  }
+  if (message.validateOnly) {
+    encoder.byte(16);
+    encoder.bool(message.validateOnly);
+  }
+}
+
+function readReleaseFolderRequest(decoder: Decoder, end: number): ReleaseFolderRequest {
+  let generation: string = '';
+  let validateOnly: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        generation = decoder.string();
+        break;
+      case 16:
+        validateOnly = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { generation, validateOnly };
+}
+
+export interface ReleaseFolderResponse {
+  /** As it was before. */
+  readonly folder: ClusterFolder | undefined;
+  /** The topics that this cluster would lose records of, if it ran again. */
+  readonly topics: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+/** Creates a ReleaseFolderResponse. Missing fields get proto3's default. */
+export const releaseFolderResponse = (
+  init: Partial<ReleaseFolderResponse> = {},
+): ReleaseFolderResponse => ({
+  folder: init.folder,
+  topics: init.topics ?? [],
+  warnings: init.warnings ?? [],
+});
+
+export const ReleaseFolderResponseCodec: MessageCodec<ReleaseFolderResponse> = messageCodec(
+  sizeReleaseFolderResponse,
+  writeReleaseFolderResponse,
+  readReleaseFolderResponse,
+);
+
+function sizeReleaseFolderResponse(message: ReleaseFolderResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.folder !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeClusterFolder(message.folder, encoder));
+  for (const item of message.topics) size += 1 + encoder.stringSize(item);
+  for (const item of message.warnings) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeReleaseFolderResponse(message: ReleaseFolderResponse, encoder: Encoder): void {
+  if (message.folder !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    writeClusterFolder(message.folder, encoder);
+  }
+  for (const item of message.topics) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
+  for (const item of message.warnings) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
+}
+
+function readReleaseFolderResponse(decoder: Decoder, end: number): ReleaseFolderResponse {
+  let folder: ClusterFolder | undefined = undefined;
+  const topics: string[] = [];
+  const warnings: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        folder = readClusterFolder(decoder, decoder.end());
+        break;
+      case 18:
+        topics.push(decoder.string());
+        break;
+      case 26:
+        warnings.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { folder, topics, warnings };
+}
+
 export interface BackupsService {
   readonly describeArchive: Method<DescribeArchiveRequest, DescribeArchiveResponse, 'unary'>;
   /** The points of all clusters in the store. */
@@ -1303,9 +1816,18 @@ export interface BackupsService {
   readonly eraseTopic: Method<TopicPointsRequest, TopicPointsResponse, 'unary'>;
   /**
    * Forgets all points and uploads, and starts a new generation: for a store that was lost or replaced. Deletes no object.
-   * Refused while a topic has records only in the store.
+   * Refused while a topic has records only in the store, unless their loss is accepted.
    */
   readonly resetArchive: Method<ResetArchiveRequest, ResetArchiveResponse, 'unary'>;
+  /** What ResetArchive would give up. */
+  readonly planReset: Method<PlanResetRequest, PlanResetResponse, 'unary'>;
+  /** The folders and pins of all clusters in the store. It lists every object. */
+  readonly listFolders: Method<ListFoldersRequest, ListFoldersResponse, 'unary'>;
+  /**
+   * Deletes the points, pins and objects of a cluster that is gone, except for what other clusters have pinned.
+   * Refused with POLICY_VIOLATION while that cluster shows life.
+   */
+  readonly releaseFolder: Method<ReleaseFolderRequest, ReleaseFolderResponse, 'unary'>;
 }
 export const BackupsService: BackupsService = {
   describeArchive: {
@@ -1370,5 +1892,26 @@ export const BackupsService: BackupsService = {
     audience: 'client',
     request: fromClients(ResetArchiveRequestCodec),
     response: ResetArchiveResponseCodec,
+  },
+  planReset: {
+    path: '/relevo.client.v1.Backups/PlanReset',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(PlanResetRequestCodec),
+    response: PlanResetResponseCodec,
+  },
+  listFolders: {
+    path: '/relevo.client.v1.Backups/ListFolders',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(ListFoldersRequestCodec),
+    response: ListFoldersResponseCodec,
+  },
+  releaseFolder: {
+    path: '/relevo.client.v1.Backups/ReleaseFolder',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(ReleaseFolderRequestCodec),
+    response: ReleaseFolderResponseCodec,
   },
 };

@@ -351,6 +351,8 @@ export interface Manifest {
   readonly producers: Extent | undefined;
   /** Compaction may have removed batches below this offset. */
   readonly gapsBelow: number;
+  /** When the uploads began, or were last rid of deleted records. 0: unknown. */
+  readonly refreshedMs: number;
 }
 
 /** Creates a Manifest. Missing fields get proto3's default. */
@@ -359,6 +361,7 @@ export const manifest = (init: Partial<Manifest> = {}): Manifest => ({
   epochs: init.epochs ?? [],
   producers: init.producers,
   gapsBelow: init.gapsBelow ?? 0,
+  refreshedMs: init.refreshedMs ?? 0,
 });
 
 export const ManifestCodec: MessageCodec<Manifest> = messageCodec(
@@ -376,6 +379,7 @@ function sizeManifest(message: Manifest, encoder: Encoder): number {
   if (message.producers !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeExtent(message.producers, encoder));
   if (message.gapsBelow !== 0) size += 1 + int64Size(message.gapsBelow);
+  if (message.refreshedMs !== 0) size += 1 + int64Size(message.refreshedMs);
   return size;
 }
 
@@ -399,6 +403,10 @@ function writeManifest(message: Manifest, encoder: Encoder): void {
     encoder.byte(32);
     encoder.int64(message.gapsBelow);
   }
+  if (message.refreshedMs !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.refreshedMs);
+  }
 }
 
 function readManifest(decoder: Decoder, end: number): Manifest {
@@ -406,6 +414,7 @@ function readManifest(decoder: Decoder, end: number): Manifest {
   const epochs: EpochStart[] = [];
   let producers: Extent | undefined = undefined;
   let gapsBelow: number = 0;
+  let refreshedMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -421,12 +430,15 @@ function readManifest(decoder: Decoder, end: number): Manifest {
       case 32:
         gapsBelow = decoder.int64();
         break;
+      case 40:
+        refreshedMs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { entries, epochs, producers, gapsBelow };
+  return { entries, epochs, producers, gapsBelow, refreshedMs };
 }
 
 export interface EpochStart {
@@ -1094,4 +1106,282 @@ function readTailBlock(decoder: Decoder, end: number): TailBlock {
   }
   decoder.close(end);
   return { topicId, position, length };
+}
+
+/**
+ * The objects in `heartbeats/`, with the prefix of a PointHead. They show other clusters that this one runs, and tell its
+ * next controller what the checks of the store have found.
+ */
+export interface ClusterHeartbeat {
+  readonly timeMs: number;
+  /** Without a later heartbeat, the cluster counts as gone from then on. */
+  readonly aliveUntilMs: number;
+  /** When the last pass of scrubbing began. */
+  readonly scrubBeganMs: number;
+  /** Where that pass goes on. Absent: it has ended. */
+  readonly scrubCursor: PartitionPlace | undefined;
+  readonly damage: readonly DamagedSpan[];
+  /** The id of the last point that was found damaged. */
+  readonly damagedPoint: string;
+}
+
+/** Creates a ClusterHeartbeat. Missing fields get proto3's default. */
+export const clusterHeartbeat = (init: Partial<ClusterHeartbeat> = {}): ClusterHeartbeat => ({
+  timeMs: init.timeMs ?? 0,
+  aliveUntilMs: init.aliveUntilMs ?? 0,
+  scrubBeganMs: init.scrubBeganMs ?? 0,
+  scrubCursor: init.scrubCursor,
+  damage: init.damage ?? [],
+  damagedPoint: init.damagedPoint ?? '',
+});
+
+export const ClusterHeartbeatCodec: MessageCodec<ClusterHeartbeat> = messageCodec(
+  sizeClusterHeartbeat,
+  writeClusterHeartbeat,
+  readClusterHeartbeat,
+);
+
+function sizeClusterHeartbeat(message: ClusterHeartbeat, encoder: Encoder): number {
+  let size = 0;
+  if (message.timeMs !== 0) size += 1 + int64Size(message.timeMs);
+  if (message.aliveUntilMs !== 0) size += 1 + int64Size(message.aliveUntilMs);
+  if (message.scrubBeganMs !== 0) size += 1 + int64Size(message.scrubBeganMs);
+  if (message.scrubCursor !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizePartitionPlace(message.scrubCursor, encoder));
+  for (const item of message.damage)
+    size += 1 + encoder.close(encoder.open(), sizeDamagedSpan(item, encoder));
+  if (message.damagedPoint !== '') size += 1 + encoder.stringSize(message.damagedPoint);
+  return size;
+}
+
+function writeClusterHeartbeat(message: ClusterHeartbeat, encoder: Encoder): void {
+  if (message.timeMs !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.timeMs);
+  }
+  if (message.aliveUntilMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.aliveUntilMs);
+  }
+  if (message.scrubBeganMs !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.scrubBeganMs);
+  }
+  if (message.scrubCursor !== undefined) {
+    encoder.byte(34);
+    encoder.nested();
+    writePartitionPlace(message.scrubCursor, encoder);
+  }
+  for (const item of message.damage) {
+    encoder.byte(42);
+    encoder.nested();
+    writeDamagedSpan(item, encoder);
+  }
+  if (message.damagedPoint !== '') {
+    encoder.byte(50);
+    encoder.string(message.damagedPoint);
+  }
+}
+
+function readClusterHeartbeat(decoder: Decoder, end: number): ClusterHeartbeat {
+  let timeMs: number = 0;
+  let aliveUntilMs: number = 0;
+  let scrubBeganMs: number = 0;
+  let scrubCursor: PartitionPlace | undefined = undefined;
+  const damage: DamagedSpan[] = [];
+  let damagedPoint: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        timeMs = decoder.int64();
+        break;
+      case 16:
+        aliveUntilMs = decoder.int64();
+        break;
+      case 24:
+        scrubBeganMs = decoder.int64();
+        break;
+      case 34:
+        scrubCursor = readPartitionPlace(decoder, decoder.end());
+        break;
+      case 42:
+        damage.push(readDamagedSpan(decoder, decoder.end()));
+        break;
+      case 50:
+        damagedPoint = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { timeMs, aliveUntilMs, scrubBeganMs, scrubCursor, damage, damagedPoint };
+}
+
+export interface PartitionPlace {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** Creates a PartitionPlace. Missing fields get proto3's default. */
+export const partitionPlace = (init: Partial<PartitionPlace> = {}): PartitionPlace => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+});
+
+export const PartitionPlaceCodec: MessageCodec<PartitionPlace> = messageCodec(
+  sizePartitionPlace,
+  writePartitionPlace,
+  readPartitionPlace,
+);
+
+function sizePartitionPlace(message: PartitionPlace, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  return size;
+}
+
+function writePartitionPlace(message: PartitionPlace, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+}
+
+function readPartitionPlace(decoder: Decoder, end: number): PartitionPlace {
+  let topicId: string = '';
+  let partition: number = 0;
+  let offset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, offset };
+}
+
+/** Offsets of a partition that cannot be read from the store. */
+export interface DamagedSpan {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
+  readonly problem: string;
+  /** The disks do not have these records either. */
+  readonly isLost: boolean;
+}
+
+/** Creates a DamagedSpan. Missing fields get proto3's default. */
+export const damagedSpan = (init: Partial<DamagedSpan> = {}): DamagedSpan => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  startOffset: init.startOffset ?? 0,
+  endOffset: init.endOffset ?? 0,
+  problem: init.problem ?? '',
+  isLost: init.isLost ?? false,
+});
+
+export const DamagedSpanCodec: MessageCodec<DamagedSpan> = messageCodec(
+  sizeDamagedSpan,
+  writeDamagedSpan,
+  readDamagedSpan,
+);
+
+function sizeDamagedSpan(message: DamagedSpan, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.startOffset !== 0) size += 1 + int64Size(message.startOffset);
+  if (message.endOffset !== 0) size += 1 + int64Size(message.endOffset);
+  if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
+  if (message.isLost) size += 1 + 1;
+  return size;
+}
+
+function writeDamagedSpan(message: DamagedSpan, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.startOffset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.startOffset);
+  }
+  if (message.endOffset !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.endOffset);
+  }
+  if (message.problem !== '') {
+    encoder.byte(42);
+    encoder.string(message.problem);
+  }
+  if (message.isLost) {
+    encoder.byte(48);
+    encoder.bool(message.isLost);
+  }
+}
+
+function readDamagedSpan(decoder: Decoder, end: number): DamagedSpan {
+  let topicId: string = '';
+  let partition: number = 0;
+  let startOffset: number = 0;
+  let endOffset: number = 0;
+  let problem: string = '';
+  let isLost: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        startOffset = decoder.int64();
+        break;
+      case 32:
+        endOffset = decoder.int64();
+        break;
+      case 42:
+        problem = decoder.string();
+        break;
+      case 48:
+        isLost = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, startOffset, endOffset, problem, isLost };
 }

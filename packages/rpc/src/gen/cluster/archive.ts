@@ -19,10 +19,22 @@ import {
   DescribeArchiveRequestCodec,
   type DescribeArchiveResponse,
   DescribeArchiveResponseCodec,
+  type ListFoldersRequest,
+  ListFoldersRequestCodec,
+  type ListFoldersResponse,
+  ListFoldersResponseCodec,
   type ListPointsRequest,
   ListPointsRequestCodec,
   type ListPointsResponse,
   ListPointsResponseCodec,
+  type PlanResetRequest,
+  PlanResetRequestCodec,
+  type PlanResetResponse,
+  PlanResetResponseCodec,
+  type ReleaseFolderRequest,
+  ReleaseFolderRequestCodec,
+  type ReleaseFolderResponse,
+  ReleaseFolderResponseCodec,
   type ResetArchiveRequest,
   ResetArchiveRequestCodec,
   type ResetArchiveResponse,
@@ -46,7 +58,14 @@ import {
   type VerifyPointResponse,
   VerifyPointResponseCodec,
 } from '../client/backups.ts';
-import { type Extent, ExtentCodec } from '../cluster/archive-objects.ts';
+import {
+  type DamagedSpan,
+  DamagedSpanCodec,
+  type Extent,
+  ExtentCodec,
+  type PartitionPlace,
+  PartitionPlaceCodec,
+} from '../cluster/archive-objects.ts';
 import { type ArchivePointer, ArchivePointerCodec } from '../cluster/metadata-records.ts';
 import type { Method } from '@relevo/base/ports';
 
@@ -395,12 +414,15 @@ function readUploadedPoint(decoder: Decoder, end: number): UploadedPoint {
 export interface BrokerUploads {
   readonly topics: readonly TopicUploads[];
   readonly problems: readonly string[];
+  /** What this broker has failed to read since the last call. */
+  readonly damage: readonly DamagedSpan[];
 }
 
 /** Creates a BrokerUploads. Missing fields get proto3's default. */
 export const brokerUploads = (init: Partial<BrokerUploads> = {}): BrokerUploads => ({
   topics: init.topics ?? [],
   problems: init.problems ?? [],
+  damage: init.damage ?? [],
 });
 
 export const BrokerUploadsCodec: MessageCodec<BrokerUploads> = messageCodec(
@@ -414,6 +436,8 @@ function sizeBrokerUploads(message: BrokerUploads, encoder: Encoder): number {
   for (const item of message.topics)
     size += 1 + encoder.close(encoder.open(), sizeTopicUploads(item, encoder));
   for (const item of message.problems) size += 1 + encoder.stringSize(item);
+  for (const item of message.damage)
+    size += 1 + encoder.close(encoder.open(), DamagedSpanCodec.size(item, encoder));
   return size;
 }
 
@@ -427,11 +451,17 @@ function writeBrokerUploads(message: BrokerUploads, encoder: Encoder): void {
     encoder.byte(18);
     encoder.string(item);
   }
+  for (const item of message.damage) {
+    encoder.byte(26);
+    encoder.nested();
+    DamagedSpanCodec.write(item, encoder);
+  }
 }
 
 function readBrokerUploads(decoder: Decoder, end: number): BrokerUploads {
   const topics: TopicUploads[] = [];
   const problems: string[] = [];
+  const damage: DamagedSpan[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -441,12 +471,106 @@ function readBrokerUploads(decoder: Decoder, end: number): BrokerUploads {
       case 18:
         problems.push(decoder.string());
         break;
+      case 26:
+        damage.push(DamagedSpanCodec.read(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topics, problems };
+  return { topics, problems, damage };
+}
+
+export interface LocalStarts {
+  readonly starts: readonly PartitionPlace[];
+}
+
+/** Creates a LocalStarts. Missing fields get proto3's default. */
+export const localStarts = (init: Partial<LocalStarts> = {}): LocalStarts => ({
+  starts: init.starts ?? [],
+});
+
+export const LocalStartsCodec: MessageCodec<LocalStarts> = messageCodec(
+  sizeLocalStarts,
+  writeLocalStarts,
+  readLocalStarts,
+);
+
+function sizeLocalStarts(message: LocalStarts, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.starts)
+    size += 1 + encoder.close(encoder.open(), PartitionPlaceCodec.size(item, encoder));
+  return size;
+}
+
+function writeLocalStarts(message: LocalStarts, encoder: Encoder): void {
+  for (const item of message.starts) {
+    encoder.byte(10);
+    encoder.nested();
+    PartitionPlaceCodec.write(item, encoder);
+  }
+}
+
+function readLocalStarts(decoder: Decoder, end: number): LocalStarts {
+  const starts: PartitionPlace[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        starts.push(PartitionPlaceCodec.read(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { starts };
+}
+
+export interface RepairedUploads {
+  /** The uploads are intact from this offset on. The disk has nothing before it. */
+  readonly localLogStartOffset: number;
+}
+
+/** Creates a RepairedUploads. Missing fields get proto3's default. */
+export const repairedUploads = (init: Partial<RepairedUploads> = {}): RepairedUploads => ({
+  localLogStartOffset: init.localLogStartOffset ?? 0,
+});
+
+export const RepairedUploadsCodec: MessageCodec<RepairedUploads> = messageCodec(
+  sizeRepairedUploads,
+  writeRepairedUploads,
+  readRepairedUploads,
+);
+
+function sizeRepairedUploads(message: RepairedUploads, _encoder: Encoder): number {
+  let size = 0;
+  if (message.localLogStartOffset !== 0) size += 1 + int64Size(message.localLogStartOffset);
+  return size;
+}
+
+function writeRepairedUploads(message: RepairedUploads, encoder: Encoder): void {
+  if (message.localLogStartOffset !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.localLogStartOffset);
+  }
+}
+
+function readRepairedUploads(decoder: Decoder, end: number): RepairedUploads {
+  let localLogStartOffset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        localLogStartOffset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { localLogStartOffset };
 }
 
 export interface TopicUploads {
@@ -530,6 +654,9 @@ export interface ArchiveControllerService {
   readonly listTopicPoints: Method<TopicPointsRequest, TopicPointsResponse, 'unary'>;
   readonly eraseTopic: Method<TopicPointsRequest, TopicPointsResponse, 'unary'>;
   readonly resetArchive: Method<ResetArchiveRequest, ResetArchiveResponse, 'unary'>;
+  readonly planReset: Method<PlanResetRequest, PlanResetResponse, 'unary'>;
+  readonly listFolders: Method<ListFoldersRequest, ListFoldersResponse, 'unary'>;
+  readonly releaseFolder: Method<ReleaseFolderRequest, ReleaseFolderResponse, 'unary'>;
 }
 export const ArchiveControllerService: ArchiveControllerService = {
   commitPointers: {
@@ -602,6 +729,27 @@ export const ArchiveControllerService: ArchiveControllerService = {
     request: ResetArchiveRequestCodec,
     response: ResetArchiveResponseCodec,
   },
+  planReset: {
+    path: '/relevo.cluster.v1.ArchiveController/PlanReset',
+    kind: 'unary',
+    audience: 'cluster',
+    request: PlanResetRequestCodec,
+    response: PlanResetResponseCodec,
+  },
+  listFolders: {
+    path: '/relevo.cluster.v1.ArchiveController/ListFolders',
+    kind: 'unary',
+    audience: 'cluster',
+    request: ListFoldersRequestCodec,
+    response: ListFoldersResponseCodec,
+  },
+  releaseFolder: {
+    path: '/relevo.cluster.v1.ArchiveController/ReleaseFolder',
+    kind: 'unary',
+    audience: 'cluster',
+    request: ReleaseFolderRequestCodec,
+    response: ReleaseFolderResponseCodec,
+  },
 };
 
 /**
@@ -617,6 +765,12 @@ export interface ArchiveBrokerService {
   /** Releases them, and ends the upload. */
   readonly cancelPoint: Method<PointStep, PointStepDone, 'unary'>;
   readonly describeUploads: Method<DescribeArchiveRequest, BrokerUploads, 'unary'>;
+  /**
+   * Checks the uploads of a tiered partition that its leader still has on the disk, and replaces the damaged ones.
+   */
+  readonly repairUploads: Method<DamagedSpan, RepairedUploads, 'unary'>;
+  /** Where the disk's records begin in each partition that the broker leads. */
+  readonly listLocalStarts: Method<PlanResetRequest, LocalStarts, 'unary'>;
 }
 export const ArchiveBrokerService: ArchiveBrokerService = {
   preparePoint: {
@@ -653,5 +807,19 @@ export const ArchiveBrokerService: ArchiveBrokerService = {
     audience: 'cluster',
     request: DescribeArchiveRequestCodec,
     response: BrokerUploadsCodec,
+  },
+  repairUploads: {
+    path: '/relevo.cluster.v1.ArchiveBroker/RepairUploads',
+    kind: 'unary',
+    audience: 'cluster',
+    request: DamagedSpanCodec,
+    response: RepairedUploadsCodec,
+  },
+  listLocalStarts: {
+    path: '/relevo.cluster.v1.ArchiveBroker/ListLocalStarts',
+    kind: 'unary',
+    audience: 'cluster',
+    request: PlanResetRequestCodec,
+    response: LocalStartsCodec,
   },
 };

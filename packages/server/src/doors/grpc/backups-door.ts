@@ -24,5 +24,8 @@ export const backupsRoutes = ({ backups }: BackupsDoorDeps): Route[] => [
     backups.topicPoints(grpcCaller(context), topic),
   ),
   route(methods.eraseTopic, ({ topic }, context) => backups.eraseTopic(grpcCaller(context), topic)),
-  route(methods.resetArchive, (_, context) => backups.reset(grpcCaller(context))),
+  route(methods.resetArchive, (wanted, context) => backups.reset(grpcCaller(context), wanted)),
+  route(methods.planReset, (_, context) => backups.planReset(grpcCaller(context))),
+  route(methods.listFolders, (_, context) => backups.folders(grpcCaller(context))),
+  route(methods.releaseFolder, (wanted, context) => backups.release(grpcCaller(context), wanted)),
 ];

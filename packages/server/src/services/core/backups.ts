@@ -142,10 +142,33 @@ export class Backups {
     );
   }
 
-  async reset(caller: Caller): AnswerOf<'resetArchive'> {
+  /** Lists what a reset would give up. Topics that the caller may not describe are hidden. */
+  async planReset(caller: Caller): AnswerOf<'planReset'> {
+    const { access } = this.#deps;
+    access.check(caller, 'describeBackups', 'cluster');
+    const { losses } = await this.#controller.planReset();
+    const hidden = { topic: '(hidden)', partition: 0, startOffset: 0, endOffset: -1 };
+    return {
+      losses: losses.map((loss) => (access.allows(caller, 'describeTopic', 'topic', loss.topic) ? loss : hidden)),
+    };
+  }
+
+  async reset(caller: Caller, request: RequestOf<'resetArchive'>): AnswerOf<'resetArchive'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
-    return access.audited(caller, 'resetArchive', {}, this.#controller.resetArchive());
+    return access.audited(caller, 'resetArchive', request, this.#controller.resetArchive(request));
+  }
+
+  async folders(caller: Caller): AnswerOf<'listFolders'> {
+    this.#deps.access.check(caller, 'describeBackups', 'cluster');
+    return this.#controller.listFolders();
+  }
+
+  async release(caller: Caller, request: RequestOf<'releaseFolder'>): AnswerOf<'releaseFolder'> {
+    const { access, settings } = this.#deps;
+    access.check(caller, 'alterBackups', 'cluster');
+    checkDeletionEnabled(settings.current);
+    return access.audited(caller, 'releaseFolder', request, this.#controller.releaseFolder(request));
   }
 
   #checkDeletes(caller: Caller, topic: string): void {

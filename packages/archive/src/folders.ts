@@ -1,0 +1,119 @@
+/** Describes the clusters that have a folder or a pin in the store, and what a release would cost. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { StoreError } from '@relevo/base/object-store';
+import { printable } from '@relevo/base/printable';
+import type { ClusterFolder, ReleaseFolderResponse } from '@relevo/rpc/gen/client/backups';
+import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import { Catalog } from './catalog.ts';
+import type { Head } from './catalog.ts';
+import { CLUSTERS, PINS, RELEASED, ownerOfPin, pointsFolder } from './keys.ts';
+import { unlessLost } from './objects.ts';
+import type { Objects } from './objects.ts';
+
+/** Older versions write no heartbeats. Such a cluster shows life for this long after a point. */
+const POINT_LIFE_MS = 24 * 3_600_000;
+
+/** The cluster that asks. */
+export interface Viewer {
+  readonly generation: string;
+  readonly nowMs: number;
+}
+
+interface Survey {
+  readonly folder: ClusterFolder;
+  readonly hasHeartbeat: boolean;
+  readonly aliveUntilMs: number;
+  /** Its last point, and the points that it has pinned. */
+  readonly heads: readonly Head[];
+  /** The generations of the clusters that have pinned one of its points. */
+  readonly pinnedBy: readonly string[];
+}
+
+export async function listFolders(objects: Objects, viewer: Viewer): Promise<ClusterFolder[]> {
+  const folders: ClusterFolder[] = [];
+  for (const generation of await generationsIn(objects))
+    folders.push((await survey(objects, generation, viewer)).folder);
+  return folders;
+}
+
+/** Tells what is at risk. Rejects if the folder must not be released. */
+export async function planRelease(
+  objects: Objects,
+  generation: string,
+  viewer: Viewer,
+): Promise<ReleaseFolderResponse> {
+  if (!(await generationsIn(objects)).includes(generation)) {
+    const what = `${objects.location} has no folder "${printable(generation.slice(0, 100))}"`;
+    throw new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup folders"`);
+  }
+  if (generation === viewer.generation)
+    throw new ApiError('POLICY_VIOLATION', `${generation} is the folder of this cluster`);
+  const { folder, heads, hasHeartbeat, aliveUntilMs, pinnedBy } = await survey(objects, generation, viewer);
+  const topics = await topicsOf(objects, heads);
+  if (folder.state === 'alive') {
+    const waitS = Math.ceil((aliveUntilMs - viewer.nowMs) / 1000);
+    const named = topics.slice(0, 20).map((topic) => `"${topic}"`).join(', ');
+    throw new ApiError(
+      'POLICY_VIOLATION',
+      `the cluster of the folder ${generation} shows life, and the store may have the only copy of its ` +
+        `${topics.length} topic(s) ${named}: if you have stopped it for good, try again in ${waitS} s`,
+    );
+  }
+  const warnings = pinnedBy.map((other) => `what the cluster of the folder ${other} has pinned stays`);
+  if (!hasHeartbeat && folder.state === 'silent')
+    warnings.push('the folder has no heartbeats, so its cluster may run an older version: make sure that it is gone');
+  return { folder, topics, warnings };
+}
+
+async function generationsIn(objects: Objects): Promise<string[]> {
+  const owners = (await objects.names(PINS)).map((name) => ownerOfPin(PINS + name));
+  const named = [...(await objects.names(CLUSTERS)), ...(await objects.names(RELEASED))];
+  return [...new Set([...named, ...owners])].sort();
+}
+
+async function survey(objects: Objects, generation: string, viewer: Viewer): Promise<Survey> {
+  const catalog = new Catalog(objects);
+  const size = { objects: 0, bytes: 0 };
+  for await (const page of objects.list(`${generation}/`)) {
+    size.objects += page.length;
+    for (const { bytes } of page) size.bytes += bytes;
+  }
+  const pins = [...(await catalog.pins())].flatMap(([key, head]) =>
+    head instanceof StoreError ? [] : { owner: ownerOfPin(key), head },
+  );
+  const pinned = pins.filter(({ owner }) => owner === generation).map(({ head }) => head);
+  const ids = await objects.names(pointsFolder(generation));
+  const last = await unlessLost(catalog.published(generation, ids.at(-1) ?? 'none'));
+  const lastPointMs = last?.point.timeMs ?? 0;
+  const heartbeat = await catalog.lastHeartbeat(generation);
+  // A later point than the heartbeat allows comes from a controller that writes no heartbeats.
+  const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
+  const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
+  const released = await objects.find(RELEASED + generation);
+  const identity = released ?? (await objects.find(CLUSTERS + generation));
+  let state = viewer.nowMs < aliveUntilMs ? 'alive' : 'silent';
+  if (generation === viewer.generation) state = 'own';
+  if (released !== undefined) state = 'released';
+  return {
+    folder: {
+      ...size,
+      generation,
+      clusterId: identity ? printable(utf8Decode(identity).trim()) : '',
+      state,
+      lastSeenMs: Math.max(heartbeat?.timeMs ?? 0, lastPointMs),
+      points: ids.length,
+      pins: pinned.map(({ point }) => point),
+    },
+    hasHeartbeat: heartbeat !== undefined,
+    aliveUntilMs,
+    heads: last ? [last, ...pinned] : pinned,
+    pinnedBy: pins.filter(({ head }) => head.point.generation === generation).map(({ owner }) => owner),
+  };
+}
+
+async function topicsOf(objects: Objects, heads: readonly Head[]): Promise<string[]> {
+  const lists = heads.map(({ topics }) => unlessLost(objects.decode(topics, PointTopicsCodec)));
+  const names = (await Promise.all(lists)).flatMap((list) => [...(list?.names.values() ?? [])]);
+  return [...new Set(names)].sort();
+}

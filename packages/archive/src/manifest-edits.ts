@@ -1,0 +1,76 @@
+/** Replaces the end of a manifest for a repair, or its first range to drop deleted records. */
+import { ManifestCodec, manifest as newManifest, manifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
+import { RANGE, walk, withRange, within } from './manifest.ts';
+import type { ReadPage } from './manifest.ts';
+import { ObjectBuilder, unlessLost } from './objects.ts';
+import type { Objects } from './objects.ts';
+import { finishRange } from './range-writer.ts';
+import type { FinishedRange } from './range-writer.ts';
+import { sliceBatches } from './remote-logs.ts';
+import type { RemoteLog } from './remote-logs.ts';
+
+/**
+ * Returns a root that lists only the records below `upTo`, for uploads to continue there. It knows
+ * no producers. A page that cannot be read stays listed, so it works again if somebody puts it back.
+ */
+export async function truncatedRoot(
+  objects: Objects,
+  { manifest: extent, startOffset }: RemoteLog,
+  upTo: number,
+  nowMs: number,
+): Promise<Manifest> {
+  const truncated = async (entries: readonly ManifestEntry[]): Promise<ManifestEntry[]> => {
+    const kept = within(entries, startOffset, upTo);
+    const last = kept.at(-1);
+    if (last === undefined || last.height === RANGE) return kept;
+    const page = await unlessLost(objects.decode(last.extent, ManifestCodec));
+    return page ? [...kept.slice(0, -1), ...(await truncated(page.entries))] : kept;
+  };
+  const lostRoot = manifestEntry({
+    height: RANGE + 1,
+    extent,
+    startOffset,
+    endOffset: upTo,
+    maxTimestamp: nowMs,
+    endsMs: nowMs,
+  });
+  const root =
+    (await unlessLost(objects.decode(extent, ManifestCodec))) ?? newManifest({ entries: [lostRoot] });
+  return {
+    ...root,
+    entries: await truncated(root.entries),
+    epochs: root.epochs.filter((epoch) => epoch.startOffset < upTo),
+    producers: undefined,
+  };
+}
+
+/**
+ * Copies `first`, the oldest range of a log, to a new object with this key, without the batches
+ * below the log's start. Nothing in the new manifest refers to the range's old object.
+ */
+export async function trimFirstRange(
+  objects: Objects,
+  { manifest, startOffset }: RemoteLog,
+  first: ManifestEntry,
+  { key, nowMs }: { readonly key: string; readonly nowMs: number },
+): Promise<FinishedRange> {
+  const read: ReadPage = (extent) => objects.decode(extent, ManifestCodec);
+  const object = new ObjectBuilder(key, objects.crc32c);
+  const blocks: ManifestEntry[] = [];
+  for await (const block of walk(read, first.extent, startOffset, undefined, first.endOffset)) {
+    const batches = sliceBatches(await objects.read(block.extent), startOffset);
+    blocks.push({
+      ...block,
+      extent: object.add(batches),
+      bytes: batches.length,
+      startOffset: Math.max(startOffset, block.startOffset),
+    });
+  }
+  const entries = withRange([], blocks, object);
+  const listsFirst = (entry: ManifestEntry): boolean => entry.startOffset < first.endOffset;
+  for await (const entry of walk(read, manifest, first.endOffset, listsFirst)) entries.push(entry);
+  const root = await objects.decode(manifest, ManifestCodec);
+  const producers = root.producers && object.add(await objects.read(root.producers));
+  return finishRange(object, blocks, { ...root, entries, producers, refreshedMs: nowMs });
+}

@@ -1,0 +1,91 @@
+/** Downloads a partition's uploads past all caches, to learn whether the store still has them. */
+import { StoreError } from '@relevo/base/object-store';
+import type { Ports } from '@relevo/base/ports';
+import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
+import { BLOCK, extentOf, within } from './manifest.ts';
+import { isLost } from './objects.ts';
+import type { Objects } from './objects.ts';
+
+const BLOCKS_AT_ONCE = 4;
+/** One failed or garbled answer must neither count as damage, nor end a long check. */
+const TRIES = 3;
+
+export interface ReadBackDeps extends Partial<Pick<Ports, 'memory'>> {
+  readonly objects: Objects;
+}
+
+export interface Span {
+  readonly startOffset: number;
+  readonly endOffset: number;
+}
+
+/** A block that was read back, or the offsets of a page that cannot be read. */
+export interface CheckedSpan extends Span {
+  readonly bytes: number;
+  /** Empty if the span is intact. */
+  readonly problem: string;
+}
+
+/** Yields the results for `span`, in order. Rejects if the store does not answer. */
+export async function* readBack(
+  deps: ReadBackDeps,
+  manifest: Extent | undefined,
+  { startOffset, endOffset }: Span,
+): AsyncGenerator<CheckedSpan> {
+  if (manifest === undefined || startOffset >= endOffset) return;
+  const page = await patiently(() => deps.objects.decode(manifest, ManifestCodec));
+  if (page instanceof StoreError) {
+    yield { startOffset, endOffset, bytes: 0, problem: page.message };
+    return;
+  }
+  const entries = within(page.entries, startOffset, endOffset).map((entry) => ({
+    ...entry,
+    startOffset: Math.max(startOffset, entry.startOffset),
+  }));
+  if (entries[0]?.height !== BLOCK) {
+    for (const entry of entries) yield* readBack(deps, entry.extent, entry);
+    return;
+  }
+  while (entries.length > 0) {
+    yield* await Promise.all(
+      entries.splice(0, BLOCKS_AT_ONCE).map(async (block) => ({
+        ...block,
+        problem: await problemOf(deps, extentOf(block)),
+      })),
+    );
+  }
+}
+
+export async function firstDamage(
+  deps: ReadBackDeps,
+  manifest: Extent | undefined,
+  span: Span,
+): Promise<CheckedSpan | undefined> {
+  for await (const checked of readBack(deps, manifest, span)) if (checked.problem) return checked;
+  return undefined;
+}
+
+/** Why an extent cannot be read; empty if it is intact. */
+export async function problemOf({ objects, memory }: ReadBackDeps, extent: Extent): Promise<string> {
+  const outcome = await patiently(async () => {
+    const into = memory?.take(extent.length);
+    await objects.read(extent, into);
+    // After a failure the memory is not given back, because the store may still write to it.
+    if (into !== undefined) memory?.give(into);
+  });
+  return outcome instanceof StoreError ? outcome.message : '';
+}
+
+/** Returns the error if the object is lost. */
+async function patiently<Result>(read: () => Promise<Result>): Promise<Result | StoreError> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await read();
+    } catch (error) {
+      if (error instanceof StoreError && tries < TRIES) continue;
+      if (isLost(error)) return error;
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,124 @@
+/**
+ * Keeps a tiered log's records on the disks until the store has proved that it has them (invariant
+ * B1). The leader reads the uploads of a segment back just before local retention deletes it, and
+ * replaces damaged ones from its disk. Followers delete only what their leader has deleted.
+ */
+import { unavailable } from '@relevo/archive/objects';
+import { firstDamage } from '@relevo/archive/read-back';
+import type { CheckedSpan } from '@relevo/archive/read-back';
+import { Semaphore } from '@relevo/base/semaphore';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
+import type { Partition } from '../partition.ts';
+import type { ArchiveParts } from './archive-parts.ts';
+import type { Uploader } from './uploader.ts';
+
+/** One check covers segments up to about this size, so that a full disk gets room step by step. */
+const STEP_BYTES = 64 * 1024 * 1024;
+
+export interface UploadChecksDeps extends ArchiveParts {
+  readonly applyRetention: (partition: Partition) => void;
+  /** The offset that uploads may not pass at the moment. */
+  readonly uploadLimitOf: (partition: Partition) => number;
+  readonly reportDamage: (partition: Partition, damage: CheckedSpan) => void;
+}
+
+export class UploadChecks {
+  /** Local retention may delete the records below this offset. It is 0 except just after a check. */
+  checkedTo = 0;
+  /** The size of the oldest segments that local retention would delete if they were checked. */
+  wantedBytes = 0;
+  readonly #uploader: Uploader;
+  readonly #deps: UploadChecksDeps;
+  readonly #turns = new Semaphore(1);
+  #damage: string | undefined;
+
+  constructor(uploader: Uploader, deps: UploadChecksDeps) {
+    this.#uploader = uploader;
+    this.#deps = deps;
+  }
+
+  /** The damage that waits for its repair. */
+  get damage(): string | undefined {
+    return this.#damage ?? this.#uploader.lostManifest;
+  }
+
+  get isDue(): boolean {
+    const { leads, partition } = this.#uploader;
+    if (!leads || !partition.knowsLatest) return false;
+    return this.damage !== undefined || this.#wantedTo() > partition.localLogStartOffset;
+  }
+
+  /** Repairs known damage, or else checks the next segments and lets retention delete them. */
+  run(): Promise<void> {
+    return this.#turns.run(() => {
+      this.#uploader.checkLeads();
+      return this.damage === undefined ? this.#release() : this.#repair();
+    });
+  }
+
+  /** Resolves when all uploads that the disk still has are intact. Nothing leaves the disk before. */
+  repair(problem: string): Promise<void> {
+    this.#damage ??= problem;
+    return this.run();
+  }
+
+  async #release(): Promise<void> {
+    const { partition } = this.#uploader;
+    const end = this.#wantedTo();
+    const damage = await this.#check(partition.localLogStartOffset, end);
+    this.#damage ??= damage?.problem;
+    if (this.damage !== undefined) return;
+    this.wantedBytes = 0;
+    this.checkedTo = end;
+    this.#deps.applyRetention(partition);
+    this.checkedTo = 0;
+  }
+
+  async #repair(): Promise<void> {
+    const uploader = this.#uploader;
+    const { partition } = uploader;
+    const { catalog, image, logger, uploadLimitOf, reportDamage } = this.#deps;
+    const { pointer, localLogStartOffset: start } = partition;
+    // In the wrong store, or in a directory that is not mounted, everything looks lost.
+    await catalog.checkRegistered(image().archive?.generation ?? 'none');
+    const damage = await this.#check(start, pointer.endOffset);
+    const why = damage?.problem ?? uploader.lostManifest;
+    await uploader.exclusively(async () => {
+      const { pointer: now, localLogStartOffset } = partition;
+      if (why === undefined || !hasRemotePart(now)) return;
+      const from = Math.max(damage?.startOffset ?? now.endOffset, localLogStartOffset);
+      const upTo = uploadLimitOf(partition);
+      if (upTo < now.endOffset) throw unavailable('its leader does not know yet what is committed');
+      if (from >= upTo) return;
+      await uploader.uploadAgain(from, upTo);
+      logger.warn('repaired damaged uploads from the disk', { partition: partition.name, from, why });
+    });
+    // The damaged object may have begun before the records on the disk.
+    const lost = why && (await this.#check(start - 1, start));
+    if (lost) reportDamage(partition, lost);
+    this.#damage = undefined;
+    uploader.lostManifest = undefined;
+  }
+
+  async #check(from: number, endOffset: number): Promise<CheckedSpan | undefined> {
+    const { manifest, startOffset } = this.#uploader.partition.pointer;
+    const span = { startOffset: Math.max(from, startOffset), endOffset };
+    const damage = await firstDamage(this.#deps, manifest, span);
+    this.#uploader.checkLeads();
+    return damage;
+  }
+
+  /** The end of the next segments to check: they are uploaded, and local retention waits for them. */
+  #wantedTo(): number {
+    const { log, pointer } = this.#uploader.partition;
+    let end = 0;
+    let leftBytes = hasRemotePart(pointer) ? Math.min(this.wantedBytes, STEP_BYTES) : 0;
+    if (leftBytes === 0) return end;
+    for (const { nextOffset, sizeBytes } of log.segments) {
+      if (leftBytes <= 0 || nextOffset > pointer.endOffset) break;
+      end = nextOffset;
+      leftBytes -= sizeBytes;
+    }
+    return end;
+  }
+}

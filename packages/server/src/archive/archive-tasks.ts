@@ -1,0 +1,61 @@
+/** Runs each of the controller's tasks in the object store when it is due, with pauses after failures. */
+import { failureOf } from '@relevo/archive/objects';
+import type { Ports } from '@relevo/base/ports';
+import { backoffMs } from '@relevo/base/retry';
+
+const RETRY = { initialMs: 200, maxMs: 30_000 };
+
+export interface Task {
+  /** What the task does, worded to follow "could not" in an error message. */
+  readonly what: string;
+  readonly isDue: () => boolean;
+  readonly run: () => Promise<unknown>;
+  isRunning?: boolean;
+  failure?: { count: number; message: string; retryMs: number } | undefined;
+}
+
+export class ArchiveTasks {
+  readonly #tasks: readonly Task[];
+  readonly #deps: Pick<Ports, 'clock' | 'random' | 'logger'>;
+
+  constructor(tasks: readonly Task[], deps: Pick<Ports, 'clock' | 'random' | 'logger'>) {
+    this.#tasks = tasks;
+    this.#deps = deps;
+  }
+
+  get problems(): string[] {
+    return this.#tasks.flatMap(({ what, failure }) =>
+      failure === undefined ? [] : `could not ${what}: ${failure.message}`,
+    );
+  }
+
+  /** Starts the tasks that are due. `isOn` tells whether this node is responsible for them. */
+  review(isOn: boolean): void {
+    const { clock } = this.#deps;
+    for (const task of this.#tasks) {
+      if (task.isRunning === true) continue;
+      if (!isOn || !task.isDue()) task.failure = undefined;
+      else if (clock.monotonicMs() >= (task.failure?.retryMs ?? 0)) void this.#run(task);
+    }
+  }
+
+  async #run(task: Task): Promise<void> {
+    const { clock, random, logger } = this.#deps;
+    task.isRunning = true;
+    try {
+      await task.run();
+      task.failure = undefined;
+    } catch (error) {
+      const message = failureOf(error);
+      const count = (task.failure?.count ?? 0) + 1;
+      task.failure = {
+        count,
+        message,
+        retryMs: clock.monotonicMs() + backoffMs(RETRY, count, random),
+      };
+      logger.warn(`could not ${task.what}; will retry`, { why: message });
+    }
+    task.isRunning = false;
+  }
+
+}

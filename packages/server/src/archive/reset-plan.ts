@@ -1,0 +1,35 @@
+/** Finds the records that a reset of the archive would give up. */
+import { overDistance } from '@relevo/base/distance';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { labelOf } from '@relevo/controller/topic-image';
+import type { RemoteOnlyRecords } from '@relevo/rpc/gen/client/backups';
+import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
+import type { ArchiveDeps } from './archive-deps.ts';
+
+const ASK_MS = 5000;
+const UNKNOWN = -1;
+
+/** Unless `isStoreLost`, a tiered log that is whole on the disk is listed too, with no offsets. */
+export async function remoteOnlyRecords(deps: ArchiveDeps, isStoreLost: boolean): Promise<RemoteOnlyRecords[]> {
+  const live = [...deps.image().brokers.values()].filter(({ fenced }) => !fenced);
+  const localStarts = new Map<string, number>();
+  const asked = live.map(async ({ id }) => {
+    // The partitions of a broker that does not answer are listed with an unknown end.
+    const { starts } = await deps.brokerCalls
+      .call(id, ArchiveBrokerService.listLocalStarts, {}, overDistance(deps, ASK_MS))
+      .catch(() => ({ starts: [] }));
+    for (const { topicId, partition, offset } of starts) localStarts.set(`${id} ${topicId} ${partition}`, offset);
+  });
+  await Promise.all(asked);
+  const { storedTopics, pointers } = deps.image();
+  return [...storedTopics.values()].flatMap((topic) =>
+    topic.partitions.flatMap(({ leader }, partition) => {
+      const pointer = pointers.get(topic.id)?.get(partition);
+      if (pointer === undefined || !(hasRemotePart(pointer) || pointer.seed)) return [];
+      const { startOffset } = pointer;
+      const endOffset = localStarts.get(`${leader} ${topic.id} ${partition}`) ?? UNKNOWN;
+      if (isStoreLost && endOffset !== UNKNOWN && endOffset <= startOffset) return [];
+      return { topic: labelOf(topic), partition, startOffset, endOffset };
+    }),
+  );
+}

@@ -1,0 +1,74 @@
+/**
+ * One pass over all that the cluster needs from the store: the uploads of each partition, and then
+ * what only the last restore point has. It yields after each read, so that the caller sets the pace.
+ */
+import { partitionsOf } from '@relevo/archive/backups';
+import { extentOf } from '@relevo/archive/manifest';
+import { unlessLost } from '@relevo/archive/objects';
+import type { Objects } from '@relevo/archive/objects';
+import { firstDamage, problemOf, readBack } from '@relevo/archive/read-back';
+import type { CheckedSpan } from '@relevo/archive/read-back';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
+import type { PartitionBackup, PartitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ArchiveDeps } from './archive-deps.ts';
+
+/** The offsets of one partition that were read. */
+export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
+
+/** Reads the uploads from `cursor` on, in the order of topic ids and partitions. */
+export async function* scrubUploads(
+  { objects, image }: ArchiveDeps,
+  cursor: PartitionPlace,
+): AsyncGenerator<Scrubbed> {
+  const topicIds = [...image().pointers.keys()].filter((id) => id >= cursor.topicId).sort();
+  for (const topicId of topicIds) {
+    const first = topicId === cursor.topicId ? cursor : { partition: 0, offset: 0 };
+    const count = image().storedTopics.get(topicId)?.partitions.length ?? 0;
+    for (let { partition, offset } = first; partition < count; partition++, offset = 0) {
+      const pointer = (): ArchivePointer => pointerOf(image(), topicId, partition);
+      for await (const checked of scrubPartition(objects, pointer, offset))
+        yield { ...checked, topicId, partition };
+    }
+  }
+}
+
+async function* scrubPartition(
+  objects: Objects,
+  pointer: () => ArchivePointer,
+  from: number,
+): AsyncGenerator<CheckedSpan> {
+  const { manifest, startOffset, endOffset } = pointer();
+  const span = { startOffset: Math.max(from, startOffset), endOffset };
+  for await (const checked of readBack({ objects }, manifest, span)) {
+    const now = pointer();
+    if (checked.endOffset <= now.startOffset) continue;
+    // A slow pass may outlast the objects of the manifest that it began with.
+    const damage = checked.problem ? await firstDamage({ objects }, now.manifest, checked) : undefined;
+    yield { ...checked, problem: damage?.problem ?? '' };
+  }
+}
+
+/** The partitions of a point. Undefined if its head, metadata or lists are damaged. */
+export function readPoint(
+  { objects, catalog }: ArchiveDeps,
+  point: PointChange,
+): Promise<PartitionBackup[] | undefined> {
+  const read = async (): Promise<PartitionBackup[]> => {
+    const head = await catalog.headAt(point.head);
+    await Promise.all([objects.read(head.metadata), objects.read(head.topics)]);
+    return partitionsOf(objects, head);
+  };
+  return unlessLost(read());
+}
+
+/** Reads the newest records of a point, which no regular upload has. */
+export async function* scrubTails(
+  { objects }: ArchiveDeps,
+  backups: readonly PartitionBackup[],
+): AsyncGenerator<Scrubbed> {
+  for (const { topicId, partition, tail } of backups) {
+    for (const block of tail)
+      yield { ...block, topicId, partition, problem: await problemOf({ objects }, extentOf(block)) };
+  }
+}

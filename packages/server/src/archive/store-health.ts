@@ -1,0 +1,199 @@
+/**
+ * What the active controller knows about the state of its objects: it scrubs them, and has damage
+ * repaired. It writes that knowledge into the cluster's heartbeats, where its successor finds it.
+ */
+import { rateLimit } from '@relevo/archive/rate-limit';
+import { uuid } from '@relevo/base/ids';
+import { storedPartition } from '@relevo/controller/partition-image';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import type { PointChange } from '@relevo/controller/parts/archive';
+import { partitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ClusterHeartbeat, DamagedSpan, PartitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ArchiveDeps } from './archive-deps.ts';
+import type { Task } from './archive-tasks.ts';
+import { KnownDamage } from './known-damage.ts';
+import { readPoint, scrubTails, scrubUploads } from './scrubbing.ts';
+import type { Scrubbed } from './scrubbing.ts';
+
+/** A cluster counts as gone when it has missed this many heartbeats. */
+const MISSED_HEARTBEATS = 3;
+/** New findings are written at once, but no more often than this. */
+const HEARTBEAT_PAUSE_MS = 1000;
+/** For the pace of scrubbing, a block counts with at least this size, because requests cost money too. */
+const BLOCK_BYTES_MIN = 256 * 1024;
+
+/** See `ClusterHeartbeat`. It is valid for one generation, while this node is the active controller. */
+interface State {
+  readonly generation: string;
+  readonly damage: KnownDamage;
+  damagedPoint: string;
+  scrubBeganMs: number;
+  scrubCursor: PartitionPlace | undefined;
+  written?: ClusterHeartbeat;
+}
+
+export class StoreHealth {
+  readonly tasks: readonly Task[];
+  readonly #deps: ArchiveDeps;
+  readonly #untilAllowed: (bytes: number) => Promise<void>;
+  #loaded: State | undefined;
+
+  constructor(deps: ArchiveDeps) {
+    this.#deps = deps;
+    this.#untilAllowed = rateLimit(deps, () => deps.settings.current['archive.scrub.bytes.per.second']);
+    const task = (what: string, isDue: (state: State) => boolean, run: (state: State) => Promise<void>): Task => ({
+      what,
+      isDue: () => this.#state !== undefined && isDue(this.#state),
+      run: async () => this.#state && run(this.#state),
+    });
+    this.tasks = [
+      {
+        what: 'read the last heartbeat',
+        isDue: () => deps.image().archive !== undefined && this.#state === undefined,
+        run: () => this.#load(),
+      },
+      task('write a heartbeat', (state) => this.#isHeartbeatDue(state), (state) => this.#beat(state)),
+      task('scrub the store', (state) => this.#isScrubDue(state), (state) => this.#scrub(state)),
+      task('repair the store', ({ damage }) => damage.isDue, ({ damage }) => damage.settle()),
+    ];
+  }
+
+  get problems(): string[] {
+    const { damage, damagedPoint = '' } = this.#state ?? {};
+    const problems = damage?.problems ?? [];
+    if (damagedPoint === this.#lastPoint?.id)
+      problems.push(`the last restore point, ${damagedPoint}, is damaged: make another with "relevo backup create"`);
+    return problems;
+  }
+
+  /** Call it when this node is not the active controller. It also ends a pass of scrubbing. */
+  forget(): void {
+    this.#loaded = undefined;
+  }
+
+  /** Takes note of what brokers have failed to read. */
+  noteUnreadable(spans: readonly DamagedSpan[]): void {
+    this.#state?.damage.add(spans);
+  }
+
+  /** Takes note that a point of this cluster is damaged, in its metadata or in these spans. */
+  async noteDamaged(pointId: string | undefined, spans: readonly DamagedSpan[]): Promise<void> {
+    const state = this.#state ?? (await this.#load());
+    // In the wrong store, or in a directory that is not mounted, everything looks lost.
+    await this.#deps.catalog.checkRegistered(state.generation);
+    if (pointId !== undefined && pointId === this.#lastPoint?.id) state.damagedPoint = pointId;
+    await this.#dropBackups(state.generation, spans);
+    state.damage.add(spans);
+  }
+
+  /** Call it when a check of this point begins anew: somebody may have put its objects back. */
+  recheck(pointId: string): void {
+    if (this.#state?.damagedPoint === pointId) this.#state.damagedPoint = '';
+  }
+
+  get #state(): State | undefined {
+    return this.#loaded?.generation === this.#deps.image().archive?.generation ? this.#loaded : undefined;
+  }
+
+  get #lastPoint(): PointChange | undefined {
+    return [...this.#deps.image().points.values()].at(-1);
+  }
+
+  async #load(): Promise<State> {
+    const { catalog, image, clock } = this.#deps;
+    const { generation = 'none' } = image().archive ?? {};
+    await catalog.checkRegistered(generation);
+    const last = await catalog.lastHeartbeat(generation);
+    this.#loaded = this.#state ?? {
+      generation,
+      damage: new KnownDamage(this.#deps, generation, last?.damage ?? []),
+      damagedPoint: last?.damagedPoint ?? '',
+      scrubBeganMs: last?.scrubBeganMs ?? clock.wallMs(),
+      scrubCursor: last?.scrubCursor,
+    };
+    return this.#loaded;
+  }
+
+  #isHeartbeatDue({ written, damage, damagedPoint }: State): boolean {
+    if (written === undefined) return true;
+    const hasNews =
+      written.damage !== damage.spans ||
+      written.damagedPoint !== damagedPoint ||
+      written.aliveUntilMs - written.timeMs !== MISSED_HEARTBEATS * this.#heartbeatMs;
+    return this.#ageMs(written.timeMs) >= (hasNews ? HEARTBEAT_PAUSE_MS : this.#heartbeatMs);
+  }
+
+  async #beat(state: State): Promise<void> {
+    const { catalog, clock, image, random } = this.#deps;
+    const { generation, scrubBeganMs, scrubCursor, damagedPoint, damage } = state;
+    await catalog.checkRegistered(generation);
+    const timeMs = Math.floor(clock.wallMs());
+    const aliveUntilMs = timeMs + MISSED_HEARTBEATS * this.#heartbeatMs;
+    const heartbeat = { timeMs, aliveUntilMs, scrubBeganMs, scrubCursor, damagedPoint, damage: damage.spans };
+    await catalog.putHeartbeat({ generation, round: image().archive?.round ?? 0 }, heartbeat, random);
+    state.written = heartbeat;
+  }
+
+  #isScrubDue({ scrubCursor, scrubBeganMs }: State): boolean {
+    const intervalMs = this.#deps.settings.current['archive.scrub.interval.ms'];
+    return intervalMs > 0 && (scrubCursor !== undefined || this.#ageMs(scrubBeganMs) >= intervalMs);
+  }
+
+  async #scrub(state: State): Promise<void> {
+    const { clock, logger } = this.#deps;
+    if (state.scrubCursor === undefined) state.scrubBeganMs = clock.wallMs();
+    state.scrubCursor ??= partitionPlace();
+    for await (const read of scrubUploads(this.#deps, state.scrubCursor)) {
+      if (!(await this.#scrubbed(state, read))) return;
+      state.scrubCursor = { topicId: read.topicId, partition: read.partition, offset: read.endOffset };
+    }
+    const point = this.#lastPoint;
+    const backups = point && (await readPoint(this.#deps, point));
+    if (point && !backups) await this.noteDamaged(point.id, []);
+    // The records of a purged topic may have been erased.
+    const live = backups?.filter(({ topicId }) => this.#deps.image().storedTopics.has(uuid(topicId)));
+    for await (const read of scrubTails(this.#deps, live ?? [])) {
+      if (!this.#deps.image().points.has(point?.id ?? '')) break;
+      if (!(await this.#scrubbed(state, read))) return;
+    }
+    state.scrubCursor = undefined;
+    logger.info('scrubbed the store', { tookMs: this.#ageMs(state.scrubBeganMs) });
+  }
+
+  /** Takes note of a read, and keeps the pace. Returns whether the pass goes on. */
+  async #scrubbed(state: State, read: Scrubbed): Promise<boolean> {
+    if (read.problem !== '' && this.#state === state) {
+      this.#deps.logger.warn('scrubbing has found damage in the store', { why: read.problem });
+      await this.noteDamaged(this.#lastPoint?.id, [{ ...read, isLost: false }]);
+    }
+    await this.#untilAllowed(Math.max(BLOCK_BYTES_MIN, read.bytes));
+    return this.#state === state && this.#isScrubDue(state);
+  }
+
+  /**
+   * Keeps later restore points from reusing damaged objects. A log that is whole on the disks loses
+   * its manifest. The pointer's new version also makes the leader upload its newest records again.
+   */
+  async #dropBackups(generation: string, spans: readonly DamagedSpan[]): Promise<void> {
+    const image = this.#deps.image();
+    const byPartition = new Map(spans.map((span) => [`${span.topicId}-${span.partition}`, span]));
+    const proposals = [...byPartition.values()].map(({ topicId: id, partition }) => {
+      const topicId = uuid(id);
+      const before = pointerOf(image, topicId, partition);
+      const dropped = before.isTiered ? {} : { manifest: undefined, bytes: 0 };
+      const pointer = { ...before, ...dropped, version: before.version + 1 };
+      const leaderEpoch = storedPartition(image, topicId, partition)?.leaderEpoch ?? -1;
+      return { topicId, partition, leaderEpoch, generation, round: undefined, pointer };
+    });
+    await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
+  }
+
+  get #heartbeatMs(): number {
+    return this.#deps.settings.current['archive.heartbeat.interval.ms'];
+  }
+
+  /** A time in the future comes from a wrong clock, and must not hold up the tasks. */
+  #ageMs(wallMs: number): number {
+    return Math.abs(this.#deps.clock.wallMs() - wallMs);
+  }
+}
