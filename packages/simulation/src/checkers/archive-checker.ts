@@ -37,6 +37,8 @@ export interface ModelPartition extends PartitionBackup {
 
 export interface ModelPoint {
   readonly id: string;
+  /** It names partitions that are not of its moment. */
+  readonly isPartial: boolean;
   readonly partitions: readonly ModelPartition[];
   /** The producers whose commit was decided, but not complete. */
   readonly decided: ReadonlySet<number>;
@@ -81,13 +83,16 @@ export class ArchiveChecker {
   /** The objects in the cluster's folder that no root reaches. The marks of erased topics stay, and so does one heartbeat. */
   garbage({ image }: Watched): string[] {
     const roundOf = (key: string): number => Number(key.split('-').at(-2));
-    const heartbeat = this.store.keys(`${image.archive?.generation}/heartbeats/`).sort((a, b) => roundOf(a) - roundOf(b)).at(-1);
+    const heartbeat = this.store
+      .keys(`${image.archive?.generation}/heartbeats/`)
+      .sort((a, b) => roundOf(a) - roundOf(b))
+      .at(-1);
     return this.store
       .keys(`${image.archive?.generation}/`)
       .filter(
         (key) =>
           !key.includes('/erased/') &&
-key !== heartbeat &&
+          key !== heartbeat &&
           this.#rootOf(key) === undefined &&
           !image.points.has(key.split('/points/')[1] ?? ''),
       );
@@ -130,7 +135,8 @@ key !== heartbeat &&
     } else if (operation === 'delete') {
       const root = this.#rootOf(key);
       const hasCopy = redactedCopies(this.store, originalOf(key)).some((copy) => copy !== key);
-      if (root !== undefined && !hasCopy) throw new Error(`B3: ${host} deletes ${key}, which ${root} needs`);
+      if (root !== undefined && !hasCopy)
+        throw new Error(`B3: ${host} deletes ${key}, which ${root} needs`);
       this.#world.count('archive: objects deleted');
     }
   }
@@ -194,7 +200,10 @@ key !== heartbeat &&
       const fences = walk.blocks(seed).find(({ extent }) => extent?.key === pointer.seed?.key);
       partitions.restored(
         at,
-        below(first.monitor.partitions.commits(seed, seed.leaderEpoch), fences?.startOffset ?? seed.endOffset),
+        below(
+          first.monitor.partitions.commits(seed, seed.leaderEpoch),
+          fences?.startOffset ?? seed.endOffset,
+        ),
       );
     }
     if (pointer.manifest === undefined) return;
@@ -209,6 +218,7 @@ key !== heartbeat &&
 
   #checkPoint({ image, monitor }: Watched, { id, head }: PointChange): void {
     const walk = new BucketWalk(this.store);
+    const stale = walk.head(head).point?.stalePartitions ?? [];
     let newest = { atMs: -Infinity, name: '' };
     let lacking = { atMs: Infinity, name: '' };
     const note = (name: string, commits: readonly Commit[], count: number): void => {
@@ -220,7 +230,7 @@ key !== heartbeat &&
       const commits = monitor.partitions.commits(backup, backup.leaderEpoch);
       const batches = below(commits, backup.endOffset);
       const name = partitionName(backup.topic, backup.partition);
-      note(name, commits, batches.length);
+      if (!stale.includes(name)) note(name, commits, batches.length);
       checkCopy(`${name} in point ${id}`, walk.batches(backup), batches, backup);
       return { ...backup, batches };
     });
@@ -248,6 +258,7 @@ key !== heartbeat &&
       );
     this.points.set(id, {
       id,
+      isPartial: stale.length > 0,
       partitions,
       decided: decidedIn(partitions),
       completeUntilMs: lacking.atMs,

@@ -49,7 +49,11 @@ export class BucketWalk {
     const listed = (page?.entries ?? [])
       .filter(({ endOffset }) => endOffset > startOffset)
       .flatMap((entry) =>
-        entry.height === 0 ? entry : this.blocks({ manifest: entry.extent, startOffset }).filter((block) => block.startOffset < entry.endOffset),
+        entry.height === 0
+          ? entry
+          : this.blocks({ manifest: entry.extent, startOffset }).filter(
+              (block) => block.startOffset < entry.endOffset,
+            ),
       );
     const blocks = [...listed, ...tail];
     for (const { extent } of blocks) this.#object(extent?.key ?? '');

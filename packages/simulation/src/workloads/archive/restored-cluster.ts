@@ -20,7 +20,9 @@ export function pickPoint(
   prng: Prng,
 ): ModelPoint | undefined {
   const listed = [...cluster.image.points.keys()].flatMap((id) => checker.points.get(id) ?? []);
-  return prng.shuffled(listed).sort((one, other) => other.decided.size - one.decided.size)[0];
+  return prng
+    .shuffled(listed.filter(({ isPartial }) => !isPartial))
+    .sort((one, other) => other.decided.size - one.decided.size)[0];
 }
 
 export async function restoreCluster(
@@ -39,7 +41,7 @@ export async function restoreCluster(
   await cluster.start();
   const client = await connectClient(world, `${options.name}-client`, cluster.addresses);
   await cluster.until(() =>
-    cluster.image.archive && old.cluster.image.points.size > 0 ? [] : ['no point can be restored'],
+    cluster.image.archive && [...old.cluster.image.points.keys()].some((id) => checker.points.get(id)?.isPartial === false) ? [] : ['no point can be restored'],
   );
   const faults = Promise.all(
     Array.from({ length: prng.integer(0, 3) }, (_, at) =>
