@@ -12,7 +12,10 @@ import { sliceBatches } from './remote-logs.ts';
 
 const READ_AHEAD = 8;
 
-export async function partitionsOf(objects: Objects, head: PointHead): Promise<PartitionBackup[]> {
+export async function partitionsOf(
+  objects: Objects,
+  head: Pick<PointHead, 'partitions'>,
+): Promise<PartitionBackup[]> {
   const lists = head.partitions.map((extent) => objects.decode(extent, PartitionBackupsCodec));
   return (await Promise.all(lists)).flatMap(({ partitions }) => partitions);
 }

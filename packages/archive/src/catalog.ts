@@ -25,6 +25,8 @@ import { inParallel, isLost, unavailable, unlessLost } from './objects.ts';
 import type { NewObject, Objects } from './objects.ts';
 
 const FORMAT = 1;
+/** The same format. Its number keeps earlier versions from taking a partial point for a whole one. */
+const PARTIAL_FORMAT = 2;
 /** Size of the prefix of a stored head or heartbeat: the format version and the checksum. */
 const PREFIX_BYTES = 5;
 
@@ -33,6 +35,8 @@ export type PointSummary = RestorePoint;
 export interface Head extends PointHead {
   readonly point: PointSummary;
 }
+
+export const isWhole = ({ point }: Head): boolean => point.stalePartitions.length === 0;
 
 export class Catalog {
   readonly #objects: Objects;
@@ -118,7 +122,7 @@ export class Catalog {
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
     const key = uniqueKey(PINS + scope.generation, scope, random);
-await this.#objects.put({ ...this.#publication(head), key });
+    await this.#objects.put({ ...this.#publication(head), key });
     return (await this.published(head.point.generation, head.point.id)) !== undefined;
   }
 
@@ -127,9 +131,9 @@ await this.#objects.put({ ...this.#publication(head), key });
     const pins = new Map<string, Head | StoreError>();
     for (const name of await this.#objects.names(PINS)) {
       const head = await this.#read(PINS + name).catch((error: unknown) => {
-if (isLost(error)) return error;
-throw error;
-});
+        if (isLost(error)) return error;
+        throw error;
+      });
       // A pin protects a restore point from garbage collection. If a pin was removed after the
       // listing, fail instead of skipping it. A cluster that was restored from the pin's owner may
       // have added its own pin meanwhile, and the listing would lack that new pin.
@@ -154,12 +158,22 @@ throw error;
 
   /** Hands the folder of a cluster that is gone to the garbage collection of all other clusters. */
   markReleased(generation: string, clusterId: string): Promise<void> {
-    return this.#objects.putOnce({ key: RELEASED + generation, parts: [utf8Encode(`${clusterId}\n`)] });
+    return this.#objects.putOnce({
+      key: RELEASED + generation,
+      parts: [utf8Encode(`${clusterId}\n`)],
+    });
   }
 
   putHeartbeat(scope: Scope, heartbeat: ClusterHeartbeat, random: Random): Promise<void> {
-    const key = uniqueKey(`${heartbeatsFolder(scope.generation)}${heartbeat.timeMs}`, scope, random);
-    return this.#objects.put({ key, parts: this.#prefixed(ClusterHeartbeatCodec.encode(heartbeat)) });
+    const key = uniqueKey(
+      `${heartbeatsFolder(scope.generation)}${heartbeat.timeMs}`,
+      scope,
+      random,
+    );
+    return this.#objects.put({
+      key,
+      parts: this.#prefixed(ClusterHeartbeatCodec.encode(heartbeat)),
+    });
   }
 
   /** The keys of a cluster's heartbeats, newest first. Rounds count before clocks, which may be wrong. */
@@ -181,11 +195,14 @@ throw error;
 
   #publication(head: Head): NewObject {
     const key = pointsFolder(head.point.generation) + head.point.id;
-    return { key, parts: this.#prefixed(PointHeadCodec.encode(head)) };
+    return {
+      key,
+      parts: this.#prefixed(PointHeadCodec.encode(head), isWhole(head) ? FORMAT : PARTIAL_FORMAT),
+    };
   }
 
-  #prefixed(body: Uint8Array): Uint8Array[] {
-    const prefix = new ByteWriter(PREFIX_BYTES).int8(FORMAT).uint32(this.#objects.crc32c(body));
+  #prefixed(body: Uint8Array, format = FORMAT): Uint8Array[] {
+    const prefix = new ByteWriter(PREFIX_BYTES).int8(format).uint32(this.#objects.crc32c(body));
     return [prefix.finish(), body];
   }
 
@@ -201,7 +218,8 @@ throw error;
     if (bytes.length < PREFIX_BYTES) throw objects.damaged(key, 'it is cut off');
     const prefix = new ByteReader(bytes);
     const body = bytes.subarray(PREFIX_BYTES);
-    if (prefix.int8() !== FORMAT) throw objects.damaged(key, 'or it is from a newer version');
+    if (![FORMAT, PARTIAL_FORMAT].includes(prefix.int8()))
+      throw objects.damaged(key, 'or it is from a newer version');
     if (prefix.uint32() !== objects.crc32c(body))
       throw objects.damaged(key, 'its checksum is wrong');
     return body;

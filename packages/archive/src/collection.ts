@@ -18,7 +18,18 @@ import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects'
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
 import { idOf } from './extent-cache.ts';
-import { CLUSTERS, PINS, RELEASED, erasedFolder, originalKey, ownerOfPin, pointsFolder, stampOf, tailsFolder, topicKey } from './keys.ts';
+import {
+  CLUSTERS,
+  PINS,
+  RELEASED,
+  erasedFolder,
+  originalKey,
+  ownerOfPin,
+  pointsFolder,
+  stampOf,
+  tailsFolder,
+  topicKey,
+} from './keys.ts';
 import type { Scope } from './keys.ts';
 import { inParallel, unavailable } from './objects.ts';
 import type { Objects } from './objects.ts';

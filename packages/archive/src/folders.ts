@@ -49,20 +49,31 @@ export async function planRelease(
   }
   if (generation === viewer.generation)
     throw new ApiError('POLICY_VIOLATION', `${generation} is the folder of this cluster`);
-  const { folder, heads, hasHeartbeat, aliveUntilMs, pinnedBy } = await survey(objects, generation, viewer);
+  const { folder, heads, hasHeartbeat, aliveUntilMs, pinnedBy } = await survey(
+    objects,
+    generation,
+    viewer,
+  );
   const topics = await topicsOf(objects, heads);
   if (folder.state === 'alive') {
     const waitS = Math.ceil((aliveUntilMs - viewer.nowMs) / 1000);
-    const named = topics.slice(0, 20).map((topic) => `"${topic}"`).join(', ');
+    const named = topics
+      .slice(0, 20)
+      .map((topic) => `"${topic}"`)
+      .join(', ');
     throw new ApiError(
       'POLICY_VIOLATION',
       `the cluster of the folder ${generation} shows life, and the store may have the only copy of its ` +
         `${topics.length} topic(s) ${named}: if you have stopped it for good, try again in ${waitS} s`,
     );
   }
-  const warnings = pinnedBy.map((other) => `what the cluster of the folder ${other} has pinned stays`);
+  const warnings = pinnedBy.map(
+    (other) => `what the cluster of the folder ${other} has pinned stays`,
+  );
   if (!hasHeartbeat && folder.state === 'silent')
-    warnings.push('the folder has no heartbeats, so its cluster may run an older version: make sure that it is gone');
+    warnings.push(
+      'the folder has no heartbeats, so its cluster may run an older version: make sure that it is gone',
+    );
   return { folder, topics, warnings };
 }
 
@@ -108,7 +119,9 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
     hasHeartbeat: heartbeat !== undefined,
     aliveUntilMs,
     heads: last ? [last, ...pinned] : pinned,
-    pinnedBy: pins.filter(({ head }) => head.point.generation === generation).map(({ owner }) => owner),
+    pinnedBy: pins
+      .filter(({ head }) => head.point.generation === generation)
+      .map(({ owner }) => owner),
   };
 }
 

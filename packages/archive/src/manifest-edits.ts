@@ -1,5 +1,9 @@
 /** Replaces the end of a manifest for a repair, or its first range to drop deleted records. */
-import { ManifestCodec, manifest as newManifest, manifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
+import {
+  ManifestCodec,
+  manifest as newManifest,
+  manifestEntry,
+} from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import { RANGE, walk, withRange, within } from './manifest.ts';
 import type { ReadPage } from './manifest.ts';
@@ -36,7 +40,8 @@ export async function truncatedRoot(
     endsMs: nowMs,
   });
   const root =
-    (await unlessLost(objects.decode(extent, ManifestCodec))) ?? newManifest({ entries: [lostRoot] });
+    (await unlessLost(objects.decode(extent, ManifestCodec))) ??
+    newManifest({ entries: [lostRoot] });
   return {
     ...root,
     entries: await truncated(root.entries),

@@ -146,7 +146,10 @@ export class Objects {
     return new StoreError('DAMAGED', `${what}: put an intact copy in its place`);
   }
 
-  async #readExtent({ key, position, length, crc }: Extent, into?: Uint8Array): Promise<Uint8Array> {
+  async #readExtent(
+    { key, position, length, crc }: Extent,
+    into?: Uint8Array,
+  ): Promise<Uint8Array> {
     const bytes = await this.#request('get', (store) =>
       this.#get(store, key, { position, length, into }),
     );
@@ -186,7 +189,8 @@ export class Objects {
       return await send(this.#store);
     } catch (error) {
       // `read` counts a missing object, once it knows that there is no copy.
-      if (error instanceof StoreError && error.code !== 'NOT_FOUND') this.#errors[error.code].add(1);
+      if (error instanceof StoreError && error.code !== 'NOT_FOUND')
+        this.#errors[error.code].add(1);
       throw error;
     }
   }

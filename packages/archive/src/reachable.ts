@@ -7,7 +7,12 @@
  */
 import { StoreError } from '@relevo/base/object-store';
 import type { Codec } from '@relevo/base/ports';
-import { ManifestPageCodec, PartitionBackupsCodec, PartitionSeedCodec, PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import {
+  ManifestPageCodec,
+  PartitionBackupsCodec,
+  PartitionSeedCodec,
+  PointHeadCodec,
+} from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
@@ -121,7 +126,10 @@ export class Reachable {
   }
 
   /** Like `addPoint`, for the head that is stored at `extent`. */
-  async addPointAt(extent: Extent | undefined, isErased: (topicId: string) => boolean): Promise<void> {
+  async addPointAt(
+    extent: Extent | undefined,
+    isErased: (topicId: string) => boolean,
+  ): Promise<void> {
     const head = await this.#decode(extent, PointHeadCodec, 'point');
     if (head !== undefined) await this.addPoint(head, isErased);
   }
@@ -183,7 +191,12 @@ export class Reachable {
   }
 
   #doubt(key: string, { message }: StoreError, owner: Owner): void {
-    const doubt = { generation: generationOf(key), round: roundOf(key), partition: partitionOf(key), owner };
+    const doubt = {
+      generation: generationOf(key),
+      round: roundOf(key),
+      partition: partitionOf(key),
+      owner,
+    };
     this.#doubts.set(key, doubt);
     const ofPin = '. A pin needs it: if its cluster is gone, see "relevo backup folders"';
     this.problem = owner === 'pin' ? message + ofPin : message;

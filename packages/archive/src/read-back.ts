@@ -67,7 +67,10 @@ export async function firstDamage(
 }
 
 /** Why an extent cannot be read; empty if it is intact. */
-export async function problemOf({ objects, memory }: ReadBackDeps, extent: Extent): Promise<string> {
+export async function problemOf(
+  { objects, memory }: ReadBackDeps,
+  extent: Extent,
+): Promise<string> {
   const outcome = await patiently(async () => {
     const into = memory?.take(extent.length);
     await objects.read(extent, into);

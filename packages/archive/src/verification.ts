@@ -1,7 +1,11 @@
 /** Checks that a restore point can be read whole. It works in steps, so that the caller can show its progress. */
 import { ApiError } from '@relevo/base/errors';
 import { ManifestCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { DamagedSpan, ManifestEntry, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  DamagedSpan,
+  ManifestEntry,
+  PartitionBackup,
+} from '@relevo/rpc/gen/cluster/archive-objects';
 import { blocksOf, partitionsOf } from './backups.ts';
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
@@ -55,7 +59,13 @@ export async function verifyStep(
     }
   });
   const { blocks, problems, damaged } = step;
-  await inParallel(blocks, (block) => step.check(block.name, () => objects.read(block.extent), () => block));
+  await inParallel(blocks, (block) =>
+    step.check(
+      block.name,
+      () => objects.read(block.extent),
+      () => block,
+    ),
+  );
   return {
     cursor: next,
     checkedBytes: bytesOf(blocks),
@@ -77,7 +87,11 @@ class Step {
   }
 
   /** Notes a problem if `read` meets a lost object. `place` then tells which offsets it was reading. */
-  async check<Result>(name: string, read: () => Promise<Result>, place?: () => Place): Promise<Result | undefined> {
+  async check<Result>(
+    name: string,
+    read: () => Promise<Result>,
+    place?: () => Place,
+  ): Promise<Result | undefined> {
     try {
       return await read();
     } catch (error) {
@@ -100,16 +114,21 @@ class Step {
       if (next > end) this.problems.add(`${name}: offsets ${end} to ${next - 1} are missing`);
     };
     const queue = async (): Promise<number | undefined> => {
-    await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);
-    for await (const block of blocksOf(objects, backup, from)) {
-      if (this.blocks.length === STEP_BLOCKS) return end;
-      expect(block.startOffset);
-      this.blocks.push({ ...block, name, topicId, partition });
-      end = block.endOffset;
-    }
-    expect(backup.endOffset);
-    return undefined;
-};
-return this.check(name, queue, () => ({ topicId, partition, startOffset: end, endOffset: end + 1 }));
+      await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);
+      for await (const block of blocksOf(objects, backup, from)) {
+        if (this.blocks.length === STEP_BLOCKS) return end;
+        expect(block.startOffset);
+        this.blocks.push({ ...block, name, topicId, partition });
+        end = block.endOffset;
+      }
+      expect(backup.endOffset);
+      return undefined;
+    };
+    return this.check(name, queue, () => ({
+      topicId,
+      partition,
+      startOffset: end,
+      endOffset: end + 1,
+    }));
   }
 }

@@ -21,6 +21,11 @@ export type ClusterFolder = wire.ClusterFolder;
 export type RemoteOnlyRecords = wire.RemoteOnlyRecords;
 export type TopicPoints = wire.TopicPointsResponse;
 
+export interface PointCreationOptions extends AdminCallOptions {
+  /** Do without partitions that have no working leader; `stalePartitions` names them. Default: false. */
+  readonly allowPartial?: boolean;
+}
+
 export interface ArchiveResetOptions extends AdminCallOptions {
   /** Give up the records that `planReset` lists. Without it, they make the reset fail. Default: false. */
   readonly acceptLoss?: boolean;
@@ -112,9 +117,10 @@ export class BackupsAdmin {
   }
 
   /** Stores a point with everything that was acknowledged with acks=all before the call. */
-  async create(options: AdminCallOptions = {}): Promise<RestorePoint> {
-    checkCall('call of backups.create', options);
-    return this.#call(methods.createPoint, {}, 'making a restore point', options);
+  async create(options: PointCreationOptions = {}): Promise<RestorePoint> {
+    checkCall('call of backups.create', options, { allowPartial: true });
+    const allowPartial = flag('allowPartial', options.allowPartial ?? false);
+    return this.#call(methods.createPoint, { allowPartial }, 'making a restore point', options);
   }
 
   /** Lets the cluster download and check all records of a point. Damage is reported in `problems`. */
@@ -192,7 +198,7 @@ export class BackupsAdmin {
   /** For a store that was lost or replaced: forgets all points, and uploads everything again. Deletes no object. */
   async reset(options: ArchiveResetOptions = {}): Promise<{ readonly generation: string }> {
     checkCall('call of backups.reset', options, { acceptLoss: true });
-const acceptLoss = flag('acceptLoss', options.acceptLoss ?? false);
+    const acceptLoss = flag('acceptLoss', options.acceptLoss ?? false);
     return this.#call(methods.resetArchive, { acceptLoss }, 'resetting the archive', options);
   }
 
@@ -218,7 +224,12 @@ const acceptLoss = flag('acceptLoss', options.acceptLoss ?? false);
       generation: text('generation', generation),
       validateOnly: flag('validateOnly', options.validateOnly ?? false),
     };
-    const answer = await this.#call(methods.releaseFolder, request, 'releasing the folder', options);
+    const answer = await this.#call(
+      methods.releaseFolder,
+      request,
+      'releasing the folder',
+      options,
+    );
     assert(answer.folder !== undefined, 'the answer names its folder');
     return { ...answer, folder: answer.folder };
   }

@@ -183,6 +183,7 @@ export type {
   ListedPoints,
   PointCheck,
   PointCheckOptions,
+  PointCreationOptions,
   PointRestoreOptions,
   PointTopicOptions,
   ReleasedFolder,

@@ -59,7 +59,11 @@ export function decideChangeArchive(
   const isReset = record.kind === 'archiveChange' && record.generation !== scope?.generation;
   if (!isReset) return { records: [record], atomic: true, response: {} };
   if (!dropsRemoteParts) checkAllLocal(image);
-  return { records: [record, ...retentionPauses(image, record.roundMs)], atomic: false, response: {} };
+  return {
+    records: [record, ...retentionPauses(image, record.roundMs)],
+    atomic: false,
+    response: {},
+  };
 }
 
 /** A new generation drops all pointers. These records keep up the pause of retention after a restore. */

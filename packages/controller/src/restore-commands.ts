@@ -159,7 +159,8 @@ export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): vo
 export function isUnused(image: ClusterImage): boolean {
   if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
   for (const topic of image.storedTopics.values())
-    if (labelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0) return false;
+    if (labelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0)
+      return false;
   return image.schemas.size === 0 || image.nextProducerId >= PRODUCER_IDS_PASSED;
 }
 
@@ -329,7 +330,9 @@ function topicRecords(
   // Producers may have dropped the sequence numbers that the restored batches have. Record the old
   // leader epochs, so that leaders take no new batch for a repeat of one of those.
   const hasProducers = isCopy || !(internal || isMirrored);
-  const afterEpochs = hasProducers ? partitions.map((one) => one.leaderEpoch) : source.restoredAfterEpochs;
+  const afterEpochs = hasProducers
+    ? partitions.map((one) => one.leaderEpoch)
+    : source.restoredAfterEpochs;
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
   return records;
 }

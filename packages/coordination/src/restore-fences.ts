@@ -10,7 +10,12 @@ import { classicGroupRecord, readClassicGroup } from './groups/classic-records.t
 import { epochRecord } from './groups/consumer-group-records.ts';
 import { ConsumerGroups } from './groups/consumer-groups.ts';
 import type { GroupSettings } from './groups/group-settings.ts';
-import { SHARE_RECORD_TYPES, replayShareRecord, shareEpochRecord, shareMemberRecords } from './groups/share-group.ts';
+import {
+  SHARE_RECORD_TYPES,
+  replayShareRecord,
+  shareEpochRecord,
+  shareMemberRecords,
+} from './groups/share-group.ts';
 import type { ShareGroup } from './groups/share-group.ts';
 import type { TopicCatalog } from './groups/topic-catalog.ts';
 import type { CoordinatorRecord } from './shard.ts';
@@ -64,7 +69,8 @@ export class RestoredGroups {
     const now = { wallMs, monotonicMs: 0 };
     for (const group of this.#consumers.groups.values()) {
       const memberIds = [...group.members.keys()];
-      yield* this.#consumers.removeMembers(group, memberIds, now, 'was removed by a restore').records;
+      yield* this.#consumers.removeMembers(group, memberIds, now, 'was removed by a restore')
+        .records;
       yield epochRecord(group.id, { epoch: group.epoch + EPOCHS_PASSED, topicsHash: 0 });
     }
     for (const group of this.#classic.values()) {

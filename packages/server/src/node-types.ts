@@ -90,7 +90,7 @@ export interface StartOptions {
   readonly forceNewCluster?: boolean;
   /** A metadata snapshot is taken after this many entries; default: see `RaftDriverOptions`. */
   readonly snapshotEntries?: number;
-  /** Extra components of brokers, in this process; for tests. */
+  /** Extra components of brokers, in this process; for tests and `relevo backup drill`. */
   readonly components?: (parts: BrokerParts) => readonly Component[];
   /** Called with each image that the node applies, before its components see it; for tests. */
   readonly onImage?: (image: ClusterImage) => void;

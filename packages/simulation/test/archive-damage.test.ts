@@ -22,17 +22,19 @@ test.each([
   ['the first range', 0],
   ['the range that ends a page', 63],
   ['the last range', -1],
-])('%s is lost unnoticed with its index, and is uploaded again before it leaves the disks', (_, at) =>
-  staged({ 'archive.range.bytes': '1024' }, async (stage) => {
-    await stage.create('t', KEPT_LOCAL);
-    await stage.write('t', 0, 350);
-    await stage.backups.create();
-    const key = rangesOf(stage).at(at);
-    stage.store.objects.delete(key);
-    stage.store.objects.delete(key.replace('ranges', 'indexes'));
-    await leaveDisks(stage, 't');
-    expect(await stage.world.within('the read', 9000, stage.read('t'))).toEqual(numbers(0, 350));
-  }),
+])(
+  '%s is lost unnoticed with its index, and is uploaded again before it leaves the disks',
+  (_, at) =>
+    staged({ 'archive.range.bytes': '1024' }, async (stage) => {
+      await stage.create('t', KEPT_LOCAL);
+      await stage.write('t', 0, 350);
+      await stage.backups.create();
+      const key = rangesOf(stage).at(at);
+      stage.store.objects.delete(key);
+      stage.store.objects.delete(key.replace('ranges', 'indexes'));
+      await leaveDisks(stage, 't');
+      expect(await stage.world.within('the read', 9000, stage.read('t'))).toEqual(numbers(0, 350));
+    }),
 );
 
 test('until known damage is repaired, the status fails and nothing leaves the disks', () =>
@@ -43,7 +45,9 @@ test('until known damage is repaired, the status fails and nothing leaves the di
     await backups.create();
     store.damage(rangesOf(stage)[1], 1500);
     const end = store.intercept(({ operation, key }) =>
-      operation === 'put' && key.includes('/ranges/') ? { answerMs: 5, error: 'REFUSED' } : undefined,
+      operation === 'put' && key.includes('/ranges/')
+        ? { answerMs: 5, error: 'REFUSED' }
+        : undefined,
     );
     expect((await backups.verify('latest')).problems).toHaveLength(1);
     await stage.admin.alterTopicConfig({ topic: 't', set: TIERED });
@@ -102,7 +106,8 @@ test('compacted and deleted records leave the store, although their neighbours s
     await stage.world.sleep(18_000);
     expect(holding(stage, 'private')).toEqual([]);
     await stage.backups.restoreTopic('latest', { topic: 'plain', as: 'copy' });
-    for (const topic of ['copy', 'tiered']) expect(await stage.read(topic)).toEqual(numbers(5, 100));
+    for (const topic of ['copy', 'tiered'])
+      expect(await stage.read(topic)).toEqual(numbers(5, 100));
   }));
 
 test('a bucket that replaces nothing gets points from a new controller, and can erase a topic', () =>
@@ -202,10 +207,15 @@ test('a reset names the records that were only in the lost store, and keeps the 
     store.objects.clear();
     await stage.write('t', 50, 100);
     await stage.world.sleep(3000);
-    expect(await backups.planReset()).toEqual([{ topic: 't', partition: 0, startOffset: 0, endOffset: 50 }]);
+    expect(await backups.planReset()).toEqual([
+      { topic: 't', partition: 0, startOffset: 0, endOffset: 50 },
+    ]);
     await expect(backups.reset()).rejects.toThrow('"t"');
     await backups.reset({ acceptLoss: true });
     await leaveDisks(stage, 't');
-    expect([await stage.read('t'), await stage.read('whole')]).toEqual([numbers(50, 100), numbers(0, 50)]);
+    expect([await stage.read('t'), await stage.read('whole')]).toEqual([
+      numbers(50, 100),
+      numbers(0, 50),
+    ]);
     expect(await problemsOf(stage)).toBe('');
   }));

@@ -273,3 +273,36 @@ test('while a manifest cannot be read, the ranges that it took over from another
     expect(await stage.read('copy')).toEqual(numbers(0, 55));
     expect(problems.join()).toContain('has left garbage');
   }));
+
+test('without a leader for one partition, points go on as partial ones, and the last whole one stays', () =>
+  staged({ 'backup.interval.ms': '1000', 'backup.retention.ms': '3000' }, async (stage) => {
+    const { backups, cluster, world } = stage;
+    await stage.create('t', {});
+    await stage.admin.createTopic({ topic: 'lonely', assignment: [[2]] });
+    for (const topic of ['t', 'lonely']) await stage.write(topic, 0, 5);
+    await backups.create();
+    await cluster.stop(2);
+    await stage.write('t', 5, 10);
+    await expect(backups.create()).rejects.toThrow('lonely-0 has no leader');
+    await world.sleep(15_000);
+    await stage.admin.alterBrokerSettings({ set: { 'backup.interval.ms': 0 } });
+    for (const id of [0, 1]) await cluster.process(id).kill({ unsynced: 'lose' });
+    await cluster.start([0, 1]);
+    await world.sleep(8000);
+    const { points } = await backups.list();
+    expect(points.map(({ stalePartitions }) => stalePartitions)).toEqual([[], ['lonely-0']]);
+    expect((await backups.status()).problems.join()).toContain('is partial: lonely-0');
+    expect(await backups.verify('latest')).toMatchObject({ point: points[0], problems: [] });
+
+    const fresh = await stage.another('second', 1);
+    expect((await fresh.backups.restoreCluster('latest', { validateOnly: true })).point).toEqual(
+      points[0],
+    );
+    expect((await fresh.backups.restoreCluster(points[1].id)).warnings.join()).toContain(
+      'lonely-0',
+    );
+    expect([await fresh.read('t'), await fresh.read('lonely')]).toEqual([
+      numbers(0, 10),
+      numbers(0, 5),
+    ]);
+  }));

@@ -32,7 +32,9 @@ async function kafkaOf(cluster: TestCluster) {
     until('a final answer', async () => {
       const answer = await connection.call(api, request, version);
       const codes = [...JSON.stringify(answer).matchAll(/rrorCode":(\d+)/g)].map(([, n]) => +n);
-      const retries = Object.values(ERRORS).some((one) => one.retriable && codes.includes(one.number));
+      const retries = Object.values(ERRORS).some(
+        (one) => one.retriable && codes.includes(one.number),
+      );
       return !retries && { ...answer, errorCode: Math.max(...codes) };
     });
   const write = ({ transactionalId = null, ...producer }, baseSequence: number, value: string) => {
@@ -52,14 +54,23 @@ async function kafkaOf(cluster: TestCluster) {
 
 test("a restore fences Kafka's producers and members, and drops the offsets in their transactions", async () => {
   const store = storeDirectory();
-  const settings = { 'transaction.state.log.num.partitions': 1, 'group.initial.rebalance.delay.ms': 0 };
+  const settings = {
+    'transaction.state.log.num.partitions': 1,
+    'group.initial.rebalance.delay.ms': 0,
+  };
   const [old, fresh] = await Promise.all([operate(store, { settings }), operate(store)]);
   await old.ok('topic create ledger -p 1');
   const { call, write, init } = await kafkaOf(old.cluster);
   for (const keyType of [0, 1])
     await call(apis.FindCoordinatorApi, findCoordinatorRequest({ key: 'g', keyType }), 2);
   const protocols = [{ name: 'any', metadata: new Uint8Array() }];
-  const joining = { groupId: 'g', protocolType: 'other', sessionTimeoutMs: 300_000, rebalanceTimeoutMs: 60_000, protocols };
+  const joining = {
+    groupId: 'g',
+    protocolType: 'other',
+    sessionTimeoutMs: 300_000,
+    rebalanceTimeoutMs: 60_000,
+    protocols,
+  };
   const { memberId, generationId } = await call(apis.JoinGroupApi, joinGroupRequest(joining), 3);
   const member = { groupId: 'g', memberId, generationId };
   const [teller, idempotent] = [await init('teller'), await init(null)];
@@ -67,12 +78,23 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
   const answers = [
     await call(apis.SyncGroupApi, syncGroupRequest(member), 2),
     await write(idempotent, 0, 'first'),
-    await call(apis.AddPartitionsToTxnApi, {
-      v3AndBelowTransactionalId: 'teller', v3AndBelowProducerId: teller.producerId,
-      v3AndBelowProducerEpoch: teller.producerEpoch, v3AndBelowTopics: [{ name: 'ledger', partitions: [0] }] }, 2),
+    await call(
+      apis.AddPartitionsToTxnApi,
+      {
+        v3AndBelowTransactionalId: 'teller',
+        v3AndBelowProducerId: teller.producerId,
+        v3AndBelowProducerEpoch: teller.producerEpoch,
+        v3AndBelowTopics: [{ name: 'ledger', partitions: [0] }],
+      },
+      2,
+    ),
     await write(teller, 0, 'debit'),
     await call(apis.AddOffsetsToTxnApi, { ...teller, groupId: 'g' }, 2),
-    await call(apis.TxnOffsetCommitApi, { ...teller, groupId: 'g', topics: [{ name: 'ledger', partitions }] }, 1),
+    await call(
+      apis.TxnOffsetCommitApi,
+      { ...teller, groupId: 'g', topics: [{ name: 'ledger', partitions }] },
+      1,
+    ),
   ];
   expect(answers.filter(({ errorCode }) => errorCode !== 0)).toEqual([]);
   await old.ok('backup create');
@@ -84,11 +106,17 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
   expect.soft(commit.errorCode).toBe(ERRORS.PRODUCER_FENCED.number);
   const heartbeat = await later.call(apis.HeartbeatApi, heartbeatRequest(member), 2);
   expect.soft(heartbeat.errorCode).toBe(ERRORS.UNKNOWN_MEMBER_ID.number);
-  const offsets = await later.call(apis.OffsetFetchApi, { groupId: 'g', topics: [{ name: 'ledger', partitionIndexes: [0] }], requireStable: true }, 7);
+  const offsets = await later.call(
+    apis.OffsetFetchApi,
+    { groupId: 'g', topics: [{ name: 'ledger', partitionIndexes: [0] }], requireStable: true },
+    7,
+  );
   expect.soft(offsets.topics[0].partitions[0].committedOffset).toBe(-1);
   // A producer that has seen the cluster without its topic may begin at sequence 0 again.
   await later.write(idempotent, 0, 'second');
-  expect(await fresh.ok('consume ledger --from earliest --isolation read_committed')).toContain('first\nsecond\n');
+  expect(await fresh.ok('consume ledger --from earliest --isolation read_committed')).toContain(
+    'first\nsecond\n',
+  );
 });
 
 test('a ledger of 90 days outlives the default retention of the new cluster', async () => {
@@ -99,12 +127,17 @@ test('a ledger of 90 days outlives the default retention of the new cluster', as
   const fill = async ({ ok, cluster }, topic: string) => {
     await ok(`topic create ${topic} -p 1`);
     await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
-    await relevo.producer().send({ topic, value: 'ancient', timestamp: Date.now() - 90 * 86_400_000 });
+    await relevo
+      .producer()
+      .send({ topic, value: 'ancient', timestamp: Date.now() - 90 * 86_400_000 });
   };
-  const has = async (topic: string) => (await fresh.ok(`consume ${topic} --from earliest`)).includes('ancient');
+  const has = async (topic: string) =>
+    (await fresh.ok(`consume ${topic} --from earliest`)).includes('ancient');
   await fill(old, 'ledger');
   await old.ok('backup create');
-  expect.soft(await fresh.ok('backup restore latest')).toContain('retention.ms=-1 is set on "ledger"');
+  expect
+    .soft(await fresh.ok('backup restore latest'))
+    .toContain('retention.ms=-1 is set on "ledger"');
   await fresh.ok('backup restore latest --execute');
   await fill(fresh, 'new');
   await until('retention in a new topic', async () => !(await has('new')));
@@ -117,8 +150,12 @@ test('the plan for a point of an earlier version names the topics that retention
   unpackRecorded({ files: archive.store }, root);
   const secret = join(root, 'secret');
   writeFileSync(secret, 'the secret of the recorded restore point\n', { mode: 0o600 });
-  const { ok } = await operate(join(root, 'store'), { settings: { 'archive.secret.file': secret } });
-  expect(await ok('backup restore latest --execute')).toMatch(/log.retention.ms=604800000 will delete .*"tiered"/);
+  const { ok } = await operate(join(root, 'store'), {
+    settings: { 'archive.secret.file': secret },
+  });
+  expect(await ok('backup restore latest --execute')).toMatch(
+    /log.retention.ms=604800000 will delete .*"tiered"/,
+  );
 });
 
 test('a cluster that waits for its restore serves its operator, and no client at any door', async () => {
@@ -134,7 +171,8 @@ test('a cluster that waits for its restore serves its operator, and no client at
     grpc: () => relevo.admin.createTopic({ topic: 'a', timeoutMs: 2000 }),
     http: () => http.ok('POST /v1/topics', { name: 'b' }),
     registry: () => http.ok('POST /subjects/s/versions', { schema: '"int"' }),
-    mqtt: async () => (await connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 }, false)).end(),
+    mqtt: async () =>
+      (await connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 }, false)).end(),
     async kafka() {
       const connection = await KafkaConnection.open(cluster.kafka);
       await connection.call(apis.FindCoordinatorApi, findCoordinatorRequest({ key: 'g' }), 2);
@@ -142,11 +180,14 @@ test('a cluster that waits for its restore serves its operator, and no client at
     },
   };
   for (const [door, use] of Object.entries(doors))
-    expect.soft(await use().then(() => 'served', String), door).toMatch(/waits for its restore|closed|connect/);
+    expect
+      .soft(await use().then(() => 'served', String), door)
+      .toMatch(/waits for its restore|closed|connect/);
   expect(await http.send('GET /v1/topics')).toMatchObject({ status: 503 });
   for (const path of ['/healthz', '/readyz', '/v1/backups'])
     expect(await http.send(`GET ${path}`)).toMatchObject({ status: 200 });
-  for (const line of ['doctor', 'cluster status', 'backup status', 'backup list', 'backup verify']) await ok(line);
+  for (const line of ['doctor', 'cluster status', 'backup status', 'backup list', 'backup verify'])
+    await ok(line);
   await ok('backup restore latest --execute');
   for (const use of Object.values(doors)) await use();
 });
@@ -154,10 +195,16 @@ test('a cluster that waits for its restore serves its operator, and no client at
 test('a user whom the restore will bring back is told to try again', async () => {
   const files = await secureFiles();
   const env = { RELEVO_CA: files.settings['ssl.ca.location'], RELEVO_PASSWORD: ADMIN.password };
-  const settings = { ...files.settings, 'sasl.plaintext.secrets.allowed': true, 'backup.restore.wait': true };
+  const settings = {
+    ...files.settings,
+    'sasl.plaintext.secrets.allowed': true,
+    'backup.restore.wait': true,
+  };
   const { ok, cluster } = await operate(storeDirectory(), { settings, env });
   await ok('backup list --user admin');
   const options = { headers: basicLogin('anna', 'hers') };
-  const { text } = await httpClient([cluster.broker(1).httpAddress], options).send('GET /v1/session');
+  const { text } = await httpClient([cluster.broker(1).httpAddress], options).send(
+    'GET /v1/session',
+  );
   expect(JSON.parse(text)).toMatchObject({ code: 'LOGIN_UNAVAILABLE', retriable: true });
 });

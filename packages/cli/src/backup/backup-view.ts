@@ -1,5 +1,13 @@
 /** Shows the archive and its restore points as text. */
-import type { ArchiveStatus, ClusterFolder, ListedPoints, ReleasedFolder, RemoteOnlyRecords, RestoredCluster, RestorePoint } from '@relevo/client';
+import type {
+  ArchiveStatus,
+  ClusterFolder,
+  ListedPoints,
+  ReleasedFolder,
+  RemoteOnlyRecords,
+  RestoredCluster,
+  RestorePoint,
+} from '@relevo/client';
 import { table } from '../output.ts';
 import { rulesTable } from '../security/rules-table.ts';
 import type { Style } from '../style.ts';
@@ -38,8 +46,8 @@ export function scheduleText(
   nowMs: number,
 ): string {
   const kept =
-    points === 0
-      ? 'no restore point yet'
+    lastPointMs === 0
+      ? `no ${points > 0 ? 'whole ' : ''}restore point yet`
       : `${plural(points, 'restore point')}, the last ${durationText(Math.max(0, nowMs - lastPointMs))} ago`;
   return `${kept}; made ${pointIntervalMs === 0 ? 'only on request' : `every ${durationText(pointIntervalMs)}`}`;
 }
@@ -64,8 +72,19 @@ const topicNotes = (topic: TopicArchive, nowMs: number): string[] => [
     : []),
 ];
 
-export const pointText = ({ id, topics, partitions, bytes }: RestorePoint): string =>
-  `point ${id} (${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${bytesText(bytes)})`;
+function partialNote(stale: readonly string[]): string {
+  const more = stale.length > 3 ? ` and ${stale.length - 3} more` : '';
+  return stale.length > 0 ? `partial: no leader for ${stale.slice(0, 3).join(', ')}${more}` : '';
+}
+
+export const pointText = ({
+  id,
+  topics,
+  partitions,
+  bytes,
+  stalePartitions,
+}: RestorePoint): string =>
+  `point ${id} (${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${bytesText(bytes)}) ${partialNote(stalePartitions)}`.trimEnd();
 
 export function pointsText({ points, generation }: ListedPoints, style: Style): string {
   if (points.length === 0) return 'no restore points yet; make one with: relevo backup create';
@@ -75,7 +94,13 @@ export function pointsText({ points, generation }: ListedPoints, style: Style): 
     point.generation === generation ? 'this one' : `${point.clusterId} (${point.generation})`,
     point.topics,
     bytesText(point.bytes),
-    [point.isRequested && 'requested', point.isEncrypted && 'encrypted'].filter(Boolean).join(', '),
+    [
+      point.isRequested && 'requested',
+      point.isEncrypted && 'encrypted',
+      partialNote(point.stalePartitions),
+    ]
+      .filter(Boolean)
+      .join(', '),
   ]);
   return table(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
 }
@@ -110,10 +135,18 @@ export function lossesText(losses: readonly RemoteOnlyRecords[], style: Style): 
     const lost = endOffset > startOffset ? `${startOffset} to ${endOffset - 1}` : 'none yet';
     return [topic, partition, lost, Math.max(startOffset, endOffset)];
   });
-  return table(['topic', 'partition', 'offsets only in the store', 'the disks begin at'], rows, style);
+  return table(
+    ['topic', 'partition', 'offsets only in the store', 'the disks begin at'],
+    rows,
+    style,
+  );
 }
 
-export function foldersText(folders: readonly ClusterFolder[], nowMs: number, style: Style): string {
+export function foldersText(
+  folders: readonly ClusterFolder[],
+  nowMs: number,
+  style: Style,
+): string {
   const age = (timeMs: number): string => durationText(Math.max(0, nowMs - timeMs));
   const rows = folders.map((folder) => [
     folder.generation,
@@ -124,7 +157,13 @@ export function foldersText(folders: readonly ClusterFolder[], nowMs: number, st
     bytesText(folder.bytes),
   ]);
   const pins = folders.flatMap((folder) =>
-    folder.pins.map(({ id, generation, timeMs, bytes }) => [folder.generation, id, generation, age(timeMs), bytesText(bytes)]),
+    folder.pins.map(({ id, generation, timeMs, bytes }) => [
+      folder.generation,
+      id,
+      generation,
+      age(timeMs),
+      bytesText(bytes),
+    ]),
   );
   return paragraphs(
     table(['folder', 'cluster', 'state', 'last seen', 'points', 'size'], rows, style),

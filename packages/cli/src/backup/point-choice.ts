@@ -20,7 +20,7 @@ export function parsePoint(out: Output, text: string): string | number {
   return timestamp;
 }
 
-/** A time stands for the last point at or before it, among those of this cluster or of one other. */
+/** A time stands for the last whole point at or before it, among those of this cluster or of one other. */
 export async function choosePoint(
   admin: Admin,
   wanted: string | number,
@@ -34,7 +34,9 @@ export async function choosePoint(
   const isOwn =
     whose === 'own' ||
     (whose === 'own first' && points.some((point) => point.generation === generation));
-  const candidates = points.filter((point) => (point.generation === generation) === isOwn);
+  const candidates = points.filter(
+    (point) => (point.generation === generation) === isOwn && point.stalePartitions.length === 0,
+  );
   const [oldest] = candidates;
   if (oldest === undefined)
     throw new CommandError(`the store has no point of ${isOwn ? 'this' : 'another'} cluster`);

@@ -88,6 +88,7 @@ function choose(
   const refusal = (why: string): Error => new CommandError([why, ...choices].join('\n'));
   const matching = points
     .filter(({ clusterId, generation }) => [undefined, clusterId, generation].includes(cluster))
+    .filter(({ id, stalePartitions }) => id === wanted || stalePartitions.length === 0)
     .filter(({ id, timeMs }) =>
       typeof wanted === 'number' ? timeMs <= wanted : ['latest', id].includes(wanted),
     );

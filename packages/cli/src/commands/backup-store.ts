@@ -30,7 +30,10 @@ export function addStoreCommands(backup: Command, host: Host): void {
 
 async function reset(
   { connect, out }: CommandContext,
-  { execute = false, acceptLoss = false }: { readonly execute?: boolean; readonly acceptLoss?: boolean },
+  {
+    execute = false,
+    acceptLoss = false,
+  }: { readonly execute?: boolean; readonly acceptLoss?: boolean },
 ): Promise<void> {
   const { backups } = (await connect()).admin;
   const { points, store } = await backups.status();
@@ -39,7 +42,8 @@ async function reset(
     if (explain(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
     throw error;
   });
-  if (!out.json && losses.length > 0) out.result({ losses }, (shown) => `${lossesText(shown.losses, out.style)}\n`);
+  if (!out.json && losses.length > 0)
+    out.result({ losses }, (shown) => `${lossesText(shown.losses, out.style)}\n`);
   const done = execute ? await backups.reset({ acceptLoss }) : {};
   const forgotten = plural(points, 'restore point');
   out.result({ store, points, losses, ...done, executed: execute }, (shown) =>
@@ -48,7 +52,8 @@ async function reset(
       : `the cluster would forget ${forgotten}, and upload everything to ${shown.store} again`,
   );
   const flags = losses.length > 0 ? '--execute --accept-loss' : '--execute';
-  if (!execute && !out.json) out.note(`nothing was changed; to do this: relevo backup reset ${flags}`);
+  if (!execute && !out.json)
+    out.note(`nothing was changed; to do this: relevo backup reset ${flags}`);
 }
 
 async function folders({ connect, out }: CommandContext): Promise<void> {
@@ -61,8 +66,14 @@ async function release(
   folder: string,
   { execute = false }: { readonly execute?: boolean },
 ): Promise<void> {
-  const released = await (await connect()).admin.backups.release(folder, { validateOnly: !execute });
-  out.result({ ...released, executed: execute }, (shown) => releaseText(shown, Date.now(), out.style));
+  const released = await (
+    await connect()
+  ).admin.backups.release(folder, { validateOnly: !execute });
+  out.result({ ...released, executed: execute }, (shown) =>
+    releaseText(shown, Date.now(), out.style),
+  );
   if (!execute && !out.json)
-    out.note(`nothing was changed; to do this: relevo backup release ${released.folder.generation} --execute`);
+    out.note(
+      `nothing was changed; to do this: relevo backup release ${released.folder.generation} --execute`,
+    );
 }

@@ -3,7 +3,14 @@ import { Command } from 'commander';
 import type { Admin, PointRestoreOptions } from '@relevo/client';
 import { pointText, pointsText, restoreText, statusText } from '../backup/backup-view.ts';
 import { choosePoint, parsePoint } from '../backup/point-choice.ts';
-import { action, explain, printError, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  action,
+  explain,
+  printError,
+  withClusterOptions,
+  type CommandContext,
+  type Host,
+} from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { progressOn } from '../moves/following.ts';
 import type { Output } from '../output.ts';
@@ -28,12 +35,21 @@ export function backupCommand(host: Host): Command {
     .command('list')
     .description('list the points of all clusters in the store')
     .action(action(host, list));
-  backup.command('create').description('make a point now').action(action(host, create));
+  backup
+    .command('create')
+    .description('make a point now; exit code 1 if it is partial')
+    .action(action(host, create));
   backup
     .command('verify')
-    .description('let the cluster download and check a point; exit code 1 if it is damaged, and 75 if it could not be checked')
+    .description(
+      'let the cluster download and check a point; exit code 1 if it is damaged, and 75 if it could not be checked',
+    )
     .argument('[point]', POINT, 'latest')
-    .action(action(host, (context, given: string) => verify(context, given).catch((error: unknown) => reportUnchecked(context.out, error))));
+    .action(
+      action(host, (context, given: string) =>
+        verify(context, given).catch((error: unknown) => reportUnchecked(context.out, error)),
+      ),
+    );
   backup
     .command('restore')
     .description(
@@ -62,12 +78,13 @@ async function list({ connect, out }: CommandContext): Promise<void> {
   if (!out.json) for (const problem of listed.problems) out.note(`warning: ${problem}`);
 }
 
-async function create({ connect, out }: CommandContext): Promise<void> {
+async function create({ connect, out }: CommandContext): Promise<ExitCode> {
   const { admin } = await connect();
   if (!out.json) out.progress('uploading what the store lacks…');
-  const point = await admin.backups.create();
+  const point = await admin.backups.create({ allowPartial: true });
   if (!out.json) out.progressDone();
   out.result(point, (shown) => `created ${pointText(shown)}`);
+  return point.stalePartitions.length > 0 ? EXIT.failed : EXIT.ok;
 }
 
 async function verify({ connect, out }: CommandContext, given: string): Promise<ExitCode> {
@@ -121,6 +138,7 @@ async function restore(
       `restored topic ${topic}${as === undefined ? '' : ` as ${as}`} from point ${shown.point}: ` +
       `${plural(shown.partitions, 'partition')}, ${bytesText(shown.bytes)}`,
   );
+  if (!out.json) for (const warning of restored.warnings) out.note(`warning: ${warning}`);
   noteRestored(out, wait);
 }
 

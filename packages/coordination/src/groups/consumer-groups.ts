@@ -208,7 +208,12 @@ export class ConsumerGroups {
   }
 
   /** Removes members. `why` follows each id in the group's history. */
-  removeMembers(group: ConsumerGroup, memberIds: readonly string[], now: Now, why = 'left'): Outcome<undefined> {
+  removeMembers(
+    group: ConsumerGroup,
+    memberIds: readonly string[],
+    now: Now,
+    why = 'left',
+  ): Outcome<undefined> {
     const change = new GroupChange(group, now);
     const reasons = memberIds.map((memberId) => `member ${memberId} ${why}`);
     if (memberIds.length > 0) this.#remove(change, memberIds, listReasons(reasons));

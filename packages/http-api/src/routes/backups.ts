@@ -17,6 +17,7 @@ const point = z
     topics: number,
     partitions: number,
     bytes: number.describe('Of all its records. Most are shared with other points.'),
+    stalePartitions: strings.describe('They had no working leader, so the point is partial.'),
   })
   .meta({ title: 'RestorePoint' });
 
@@ -27,6 +28,7 @@ const restoredTopic = z.object({
   replicationFactor: number,
   bytes: number,
   point: string,
+  warnings: strings,
 });
 
 export const BACKUP_ROUTES = {

@@ -117,7 +117,8 @@ export class BrokerArchive {
       slots: new Semaphore(RANGES_AT_ONCE),
       put: (object) => this.#put(object),
       propose: (proposal) => this.#commits.propose(proposal),
-      uploadLimitOf: (partition) => Math.min(stableEndOf(partition), this.points.limitOf(partition)),
+      uploadLimitOf: (partition) =>
+        Math.min(stableEndOf(partition), this.points.limitOf(partition)),
       reportDamage: (partition, damage) => {
         const { topicId, number } = partition;
         this.#damage.set(partition, { ...damage, topicId, partition: number, isLost: false });
@@ -166,7 +167,11 @@ export class BrokerArchive {
       route(methods.describeUploads, async () => this.#describe()),
       route(methods.repairUploads, (damage) => this.#repair(damage).catch(explain)),
       route(methods.listLocalStarts, async () => ({
-        starts: this.#leaders().map(({ topicId, number, localLogStartOffset }) => ({ topicId, partition: number, offset: localLogStartOffset })),
+        starts: this.#leaders().map(({ topicId, number, localLogStartOffset }) => ({
+          topicId,
+          partition: number,
+          offset: localLogStartOffset,
+        })),
       })),
     ];
   }
@@ -223,7 +228,7 @@ export class BrokerArchive {
   holdUnchecked(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
     const { checks, checking } = this.#of(partition);
     return {
-      from: checks.checkedTo as Offset,
+      from: Math.min(checks.checkedTo, partition.pointer.endOffset) as Offset,
       kept: (bytes) => {
         checks.wantedBytes = bytes;
         if (bytes > 0) this.#deps.timers.soon(() => this.#review(checking));
@@ -315,8 +320,8 @@ export class BrokerArchive {
       };
     }
     if (this.#deps.objects.location === '') return undefined;
-    if (led.refresh.isDue) return () => led.refresh.run();
-    if (this.#dueBytes(partition) === 0) return undefined;
+    if (this.#dueBytes(partition) === 0)
+      return led.refresh.isDue ? () => led.refresh.run() : undefined;
     return async () => {
       await uploader.upload(stableEndOf(partition));
       if (isTiered) this.#deps.applyRetention(partition);
@@ -398,7 +403,11 @@ export class BrokerArchive {
         isDue: () => this.#nextJob(led) !== undefined,
         run: () => this.#jobs.run(() => uploader.exclusively(async () => this.#nextJob(led)?.())),
       },
-      checking: { uploader, isDue: () => checks.isDue, run: () => this.#checks.run(() => checks.run()) },
+      checking: {
+        uploader,
+        isDue: () => checks.isDue,
+        run: () => this.#checks.run(() => checks.run()),
+      },
     };
     this.#led.set(role, led);
     return led;

@@ -133,7 +133,7 @@ export class PointUploads {
    * Does all preparation for a restore point that may be slow or fail, so that the high watermarks
    * are held only briefly.
    */
-  async prepare({ pointId, metadataIndex }: PointStep): Promise<void> {
+  async prepare({ pointId, metadataIndex, allowPartial }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
       if (waitedMs >= overDistance(this.#parts, IMAGE_WAIT_MS))
@@ -141,11 +141,11 @@ export class PointUploads {
       await sleep(timers, IMAGE_POLL_MS);
     }
     await catalog.checkRegistered(image().archive?.generation ?? 'none');
-    this.#marks();
+    this.#marks(allowPartial);
     this.#prepared = pointId;
   }
 
-  hold({ pointId: id }: PointStep): void {
+  hold({ pointId: id, allowPartial }: PointStep): void {
     const { image, timers, options, random, crc32c, put, localId } = this.#parts;
     if (id !== this.#prepared) throw unavailable('it is not prepared for this point');
     this.#prepared = '';
@@ -154,7 +154,7 @@ export class PointUploads {
     const newKey = (): string =>
       uniqueKey(`${tailsFolder(scope.generation)}${id}-${localId}`, scope, random);
     const tails = new TailWriter(options.rangeBytes, { newKey, crc32c, put });
-    const marks = this.#marks();
+    const marks = this.#marks(allowPartial);
     this.#attempt = { id, all: [...marks.values()], marks, tails };
     this.#hold = timers.after(overDistance(this.#parts, HOLD_MS), () => this.cancel());
   }
@@ -206,17 +206,19 @@ export class PointUploads {
   /**
    * Returns the leader epoch, high watermark and last stable offset of each partition that this
    * broker leads according to the metadata. Throws if the broker does not know yet which records of
-   * such a partition are committed.
+   * such a partition are committed, or leaves it out if `allowPartial`.
    */
-  #marks(): Map<Partition, Mark> {
+  #marks(allowPartial: boolean): Map<Partition, Mark> {
     const { image, table, localId } = this.#parts;
     const marks = new Map<Partition, Mark>();
     for (const { id, name, partitions } of image().topicsById.values()) {
       partitions.forEach(({ leader, leaderEpoch }, number) => {
         if (leader !== localId) return;
         const partition = table.find(id, number);
-        if (partition?.leader?.replica.leaderEpoch !== leaderEpoch || !partition.knowsLatest)
+        if (partition?.leader?.replica.leaderEpoch !== leaderEpoch || !partition.knowsLatest) {
+          if (allowPartial) return;
           throw unavailable(`it does not know yet what is committed in ${name}-${number}`);
+        }
         const { highWatermark: end, lastStableOffset: stable } = partition;
         marks.set(partition, { uploader: this.#uploaderOf(partition), leaderEpoch, end, stable });
       });
@@ -283,7 +285,13 @@ export class PointUploads {
       isCompacted: log.config.isCompacted && !partition.pointer.isTiered,
     };
     this.#earlier.set(uploader, [
-      { ...backup, pointId: id, version, removedBelow, sinceMs: isContinued ? earlier.sinceMs : nowMs },
+      {
+        ...backup,
+        pointId: id,
+        version,
+        removedBelow,
+        sinceMs: isContinued ? earlier.sinceMs : nowMs,
+      },
       ...(earlier ? [earlier] : []),
     ]);
     return backup;

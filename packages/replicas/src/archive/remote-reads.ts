@@ -23,7 +23,7 @@ export class RemoteReads {
 
   constructor(remote: RemoteLogs, reportDamage: UploadChecksDeps['reportDamage']) {
     this.#remote = remote;
-this.#reportDamage = reportDamage;
+    this.#reportDamage = reportDamage;
   }
 
   /**

@@ -59,13 +59,22 @@ export class UploadChecks {
   /** Resolves when all uploads that the disk still has are intact. Nothing leaves the disk before. */
   repair(problem: string): Promise<void> {
     this.#damage ??= problem;
-    return this.run();
+    return this.#turns.run(() => {
+      this.#uploader.checkLeads();
+      // A repair that was running has cleared the damage, but may not have seen this one.
+      this.#damage ??= problem;
+      return this.#repair();
+    });
   }
 
   async #release(): Promise<void> {
     const { partition } = this.#uploader;
+    const { image } = this.#deps;
+    const generation = image().archive?.generation;
     const end = this.#wantedTo();
     const damage = await this.#check(partition.localLogStartOffset, end);
+    // After a reset, the objects that were read no longer count.
+    if (generation !== image().archive?.generation) return;
     this.#damage ??= damage?.problem;
     if (this.damage !== undefined) return;
     this.wantedBytes = 0;
@@ -91,7 +100,11 @@ export class UploadChecks {
       if (upTo < now.endOffset) throw unavailable('its leader does not know yet what is committed');
       if (from >= upTo) return;
       await uploader.uploadAgain(from, upTo);
-      logger.warn('repaired damaged uploads from the disk', { partition: partition.name, from, why });
+      logger.warn('repaired damaged uploads from the disk', {
+        partition: partition.name,
+        from,
+        why,
+      });
     });
     // The damaged object may have begun before the records on the disk.
     const lost = why && (await this.#check(start - 1, start));

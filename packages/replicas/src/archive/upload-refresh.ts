@@ -37,7 +37,10 @@ export class UploadRefresh {
     const { remote } = this.#parts;
     const { partition } = uploader;
     // The pointer of a backup follows the log's start only by whole ranges.
-    const pointer = { ...partition.pointer, ...startingAt(partition.pointer, partition.logStartOffset) };
+    const pointer = {
+      ...partition.pointer,
+      ...startingAt(partition.pointer, partition.logStartOffset),
+    };
     const { refreshedMs = 0 } = pointer.manifest ? await remote.page(pointer.manifest) : {};
     if (!this.#isOld(refreshedMs)) return refreshedMs;
     const first = await remote.ranges(pointer).next();
@@ -50,7 +53,8 @@ export class UploadRefresh {
 
   get #mayHoldCompacted(): boolean {
     const { pointer, log } = this.#uploader.partition;
-    if (pointer.isTiered || !log.config.isCompacted || log.gapsBelow <= pointer.startOffset) return false;
+    if (pointer.isTiered || !log.config.isCompacted || log.gapsBelow <= pointer.startOffset)
+      return false;
     return pointer.endOffset !== log.logEndOffset || pointer.bytes !== log.sizeBytes;
   }
 

@@ -324,9 +324,18 @@ export class Uploader {
   }
 
   /** `edited` takes the place of the stored root of `before`. */
-  async #addRange(before: Uploaded, upTo: number, scope: Scope, edited?: Manifest): Promise<Uploaded> {
+  async #addRange(
+    before: Uploaded,
+    upTo: number,
+    scope: Scope,
+    edited?: Manifest,
+  ): Promise<Uploaded> {
     const { objects, remote, options, clock, crc32c, memory, put } = this.#parts;
-    const root = edited ?? (before.manifest ? await remote.page(before.manifest) : emptyManifest({ refreshedMs: clock.wallMs() }));
+    const root =
+      edited ??
+      (before.manifest
+        ? await remote.page(before.manifest)
+        : emptyManifest({ refreshedMs: clock.wallMs() }));
     const producers = await objects.read(root.producers);
     this.checkLeads();
     const { log } = this.partition;

@@ -196,12 +196,7 @@ export class Retention {
     let hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
     if (isUploaded && isMutated('local-retention-before-upload')) hold = keepFrom(highWatermark);
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
-    log.applyRetention(
-      clock.wallMs(),
-      highWatermark,
-      hold,
-      limits,
-    );
+    log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
     if (partition.localLogStartOffset > before) role?.boundsMoved();
   }
 

@@ -21,7 +21,13 @@ import { remoteOnlyRefusal } from '@relevo/controller/archive-commands';
 import { isTiered } from '@relevo/controller/tiering';
 import { topicSettings } from '@relevo/controller/topic-config';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
-import type { ReleaseFolderRequest, ReleaseFolderResponse, RemoteOnlyRecords, VerifyPointRequest, VerifyPointResponse } from '@relevo/rpc/gen/client/backups';
+import type {
+  ReleaseFolderRequest,
+  ReleaseFolderResponse,
+  RemoteOnlyRecords,
+  VerifyPointRequest,
+  VerifyPointResponse,
+} from '@relevo/rpc/gen/client/backups';
 import {
   ArchiveBrokerService,
   ArchiveControllerService as methods,
@@ -29,9 +35,10 @@ import {
 import type { Component } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
 import { ArchiveKeeper } from './archive-keeper.ts';
+import { lastWholePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
-import { LATEST, findPoint, imageAt, pointsWith } from './stored-points.ts';
+import { LATEST, findPoint, imageAt, notFound, pointsWith } from './stored-points.ts';
 
 const DESCRIBE_MS = 1500;
 
@@ -77,8 +84,13 @@ export class ArchiveController implements Component {
         const { heads, problems } = await catalog.list();
         return { points: heads.map(({ point }) => point), generation, problems };
       }),
-      this.#withStore(methods.createPoint, async () => (await keeper.requestPoint()).point),
-      this.#withStore(methods.verifyPoint, (request, generation) => this.#verify(request, generation)),
+      this.#withStore(
+        methods.createPoint,
+        async ({ allowPartial }) => (await keeper.requestPoint(allowPartial)).point,
+      ),
+      this.#withStore(methods.verifyPoint, (request, generation) =>
+        this.#verify(request, generation),
+      ),
       this.#withStore(methods.restoreCluster, (request) =>
         keeper.turns.run(() => restoreCluster(deps, request)),
       ),
@@ -91,14 +103,17 @@ export class ArchiveController implements Component {
       this.#withStore(methods.planReset, (_, generation) => this.#planReset(generation)),
       this.#withStore(methods.resetArchive, async ({ acceptLoss }, generation) => {
         const { losses, isStoreLost } = await this.#planReset(generation);
-        const loss = losses.find(({ startOffset, endOffset }) => endOffset > startOffset) ?? losses[0];
+        const loss =
+          losses.find(({ startOffset, endOffset }) => endOffset > startOffset) ?? losses[0];
         if (loss !== undefined && !acceptLoss) throw remoteOnlyRefusal(loss.topic);
         return keeper.reset(acceptLoss || isStoreLost);
       }),
       this.#withStore(methods.listFolders, async (_, generation) => ({
         folders: await listFolders(objects, { generation, nowMs: deps.clock.wallMs() }),
       })),
-      this.#withStore(methods.releaseFolder, (request, generation) => this.#release(request, generation)),
+      this.#withStore(methods.releaseFolder, (request, generation) =>
+        this.#release(request, generation),
+      ),
     ];
   }
 
@@ -127,17 +142,27 @@ export class ArchiveController implements Component {
     });
   }
 
-  async #verify({ point, cursor }: VerifyPointRequest, generation: string): Promise<VerifyPointResponse> {
+  async #verify(
+    { point, cursor }: VerifyPointRequest,
+    generation: string,
+  ): Promise<VerifyPointResponse> {
     const deps = this.#deps;
     const { health, last } = this.#keeper;
-    const id = point === LATEST ? (last?.id ?? point) : point;
+    const whole = point === LATEST ? await lastWholePoint(deps) : undefined;
+    if (point === LATEST && last && !whole) throw notFound('this cluster has only partial points');
+    const id = whole?.id ?? point;
     let head: Head;
     try {
       head = await findPoint(deps, id);
     } catch (error) {
       if (!isLost(error)) throw error;
       await health.noteDamaged(id, []);
-      return { point: restorePoint({ id }), cursor: '', checkedBytes: 0, problems: [error.message] };
+      return {
+        point: restorePoint({ id }),
+        cursor: '',
+        checkedBytes: 0,
+        problems: [error.message],
+      };
     }
     const step = await verifyStep(deps.objects, head, cursor, () => imageAt(deps, head));
     if (cursor === '') health.recheck(id);
@@ -153,19 +178,30 @@ export class ArchiveController implements Component {
    * Tiered logs that are whole on the disks lose nothing. But while the store works, local
    * retention could change that at any moment, so then their uploads count as a loss too.
    */
-  async #planReset(generation: string): Promise<{ losses: RemoteOnlyRecords[]; isStoreLost: boolean }> {
+  async #planReset(
+    generation: string,
+  ): Promise<{ losses: RemoteOnlyRecords[]; isStoreLost: boolean }> {
     const isStoreLost = (await this.#deps.objects.find(CLUSTERS + generation)) === undefined;
     return { losses: await remoteOnlyRecords(this.#deps, isStoreLost), isStoreLost };
   }
 
-  async #release(request: ReleaseFolderRequest, generation: string): Promise<ReleaseFolderResponse> {
+  async #release(
+    request: ReleaseFolderRequest,
+    generation: string,
+  ): Promise<ReleaseFolderResponse> {
     const { objects, catalog, clock, logger } = this.#deps;
-    const plan = await planRelease(objects, request.generation, { generation, nowMs: clock.wallMs() });
+    const plan = await planRelease(objects, request.generation, {
+      generation,
+      nowMs: clock.wallMs(),
+    });
     if (request.validateOnly) return plan;
     await catalog.markReleased(request.generation, plan.folder?.clusterId ?? '');
     logger.info('released the folder of another cluster', { generation: request.generation });
     const { problem } = await this.#keeper.collect();
-    return { ...plan, warnings: plan.warnings.concat(problem ? `some objects stay: ${problem}` : []) };
+    return {
+      ...plan,
+      warnings: plan.warnings.concat(problem ? `some objects stay: ${problem}` : []),
+    };
   }
 
   /**
@@ -174,7 +210,9 @@ export class ArchiveController implements Component {
   async #purged(name: string): Promise<{ ids: string[]; points: PointSummary[] }> {
     const ids = new Set<string>();
     const points: PointSummary[] = [];
-    for await (const { head, topicId, isErased } of pointsWith(this.#deps, name)) {
+    for await (const { head, topicId, isErased } of pointsWith(this.#deps, name, {
+      skipsDamaged: true,
+    })) {
       if (this.#deps.image().storedTopics.has(uuid(topicId))) continue;
       ids.add(topicId);
       if (!isErased) points.unshift(head.point);
@@ -196,7 +234,9 @@ export class ArchiveController implements Component {
     for (const topicId of ids) await catalog.markErased(generation, topicId);
     const { keepsErased, problem, erasureFailure } = await this.#keeper.collect(ids);
     if (erasureFailure !== undefined)
-      throw unavailable(`"${name}" is erased only in part, so repeat this later: ${erasureFailure}`);
+      throw unavailable(
+        `"${name}" is erased only in part, so repeat this later: ${erasureFailure}`,
+      );
     const { restoredFrom = '' } = image().archive ?? {};
     const warnings: string[] = [];
     if (problem !== undefined) warnings.push(`some records may stay in the store: ${problem}`);
@@ -215,7 +255,7 @@ export class ArchiveController implements Component {
     const { objects, settings, topicDefaults, brokerCalls, clock } = this.#deps;
     const image = this.#deps.image();
     const { archive } = image;
-    const { health, last } = this.#keeper;
+    const { health, lastWhole } = this.#keeper;
     const problems: string[] = [];
     const sums = new Map<string, { localBytes: number; uploadLagBytes: number }>();
     const brokers = [...image.brokers.values()].filter(({ fenced }) => archive && !fenced);
@@ -223,7 +263,7 @@ export class ArchiveController implements Component {
       const uploads = await brokerCalls
         .call(id, ArchiveBrokerService.describeUploads, {}, overDistance(this.#deps, DESCRIBE_MS))
         .catch((error: unknown) => ({ topics: [], damage: [], problems: [messageOf(error)] }));
-health.noteUnreadable(uploads.damage);
+      health.noteUnreadable(uploads.damage);
       problems.push(...uploads.problems.map((problem) => `broker ${id}: ${problem}`));
       for (const { topicId, localBytes, lagBytes } of uploads.topics) {
         const sum = sums.get(topicId) ?? { localBytes: 0, uploadLagBytes: 0 };
@@ -256,7 +296,7 @@ health.noteUnreadable(uploads.damage);
       restoredFrom: archive?.restoredFrom ?? '',
       pointIntervalMs: settings.current['backup.interval.ms'],
       points: image.points.size,
-      lastPointMs: last?.timeMs ?? 0,
+      lastPointMs: lastWhole?.timeMs ?? 0,
     };
   }
 }

@@ -2,12 +2,14 @@
  * The active controller's regular work in the object store: it makes restore points, lets them
  * expire, and collects garbage.
  */
+import { isWhole } from '@relevo/archive/catalog';
 import type { Head } from '@relevo/archive/catalog';
 import { collectGarbage } from '@relevo/archive/collection';
 import type { Collected } from '@relevo/archive/collection';
 import { pointsFolder, randomHex } from '@relevo/archive/keys';
-import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
+import { unavailable, unlessLost } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
+import { overDistance } from '@relevo/base/distance';
 import { ApiError } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
@@ -21,6 +23,8 @@ import type { ArchiveDeps } from './archive-deps.ts';
 import { ArchiveTasks } from './archive-tasks.ts';
 import type { Task } from './archive-tasks.ts';
 import { makePoint } from './make-point.ts';
+import type { PointWish } from './make-point.ts';
+import { lastWholePoint, partialWarnings } from './partial-points.ts';
 import { StoreHealth } from './store-health.ts';
 
 const TICK_MS = 100;
@@ -29,6 +33,10 @@ const TICK_MS = 100;
  */
 const REQUEST_MS = 15_000;
 const REQUEST_RETRY_MS = 250;
+/** A locked bucket can have thousands of expired points, and new ones must not wait for all of them. */
+const EXPIRED_PER_TURN = 20;
+/** Points may be partial when they have failed for this long. An ordinary failover takes less. */
+const PARTIAL_AFTER_MS = 10_000;
 
 export class ArchiveKeeper {
   /**
@@ -57,6 +65,10 @@ export class ArchiveKeeper {
    * undefined while it is not.
    */
   #expectedMs: number | undefined;
+  /** Set while the last point that this node has published is partial. */
+  #partial: { readonly head: Head; readonly lastWhole: PointChange | undefined } | undefined;
+  /** When the attempts at a whole point began to fail, on the monotonic clock. */
+  #failingSinceMs: number | undefined;
   #isSwept = true;
   #keptFor: string | undefined;
   #timer: TimerHandle | undefined;
@@ -70,7 +82,7 @@ export class ArchiveKeeper {
       {
         what: 'make a restore point',
         isDue: () => this.#isPointDue,
-        run: () => this.#point(false),
+        run: () => this.#point({ isRequested: false, allowPartial: true }),
       },
       {
         what: 'update the list of restore points',
@@ -79,7 +91,7 @@ export class ArchiveKeeper {
       },
       { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
     ];
-this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
+    this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     this.#failures = metrics.counter(
       'relevo_backup_failures_total',
       'Attempts at a restore point that have failed.',
@@ -102,7 +114,7 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     measure(
       'relevo_backup_last_point_age_seconds',
       'The age of the last restore point, while regular ones are expected.',
-      () => this.#expectedMs && this.#ageMs(this.last?.timeMs ?? this.#expectedMs) / 1000,
+      () => this.#expectedMs && this.#ageMs(this.lastWhole?.timeMs ?? this.#expectedMs) / 1000,
     );
   }
 
@@ -110,12 +122,19 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     return [...this.#deps.image().points.values()].at(-1);
   }
 
+  get lastWhole(): PointChange | undefined {
+    return this.#partial ? this.#partial.lastWhole : this.last;
+  }
+
   get problems(): string[] {
     return [
       ...this.#tasks.problems,
       ...this.health.problems,
+      ...(this.#partial ? partialWarnings(this.#partial.head.point) : []),
       ...(this.#keptFor ? [`the last collection has left garbage: ${this.#keptFor}`] : []),
-      ...[...this.#undeletable.values()].slice(0, 1).map((why) => `an expired restore point stays: ${why}`),
+      ...[...this.#undeletable.values()]
+        .slice(0, 1)
+        .map((why) => `an expired restore point stays: ${why}`),
     ];
   }
 
@@ -138,11 +157,11 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     return this.turns.run(() => this.#newGeneration(dropsRemoteParts));
   }
 
-  async requestPoint(): Promise<Head> {
+  async requestPoint(allowPartial: boolean): Promise<Head> {
     const { clock, timers } = this.#deps;
     for (const endMs = clock.monotonicMs() + REQUEST_MS; ;) {
       try {
-        return await this.#point(true);
+        return await this.#point({ isRequested: true, allowPartial });
       } catch (error) {
         if (!(error instanceof ApiError) || error.code !== 'ARCHIVE_UNAVAILABLE') throw error;
         if (clock.monotonicMs() > endMs)
@@ -192,7 +211,10 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     const isExpected =
       isOn && this.#intervalMs > 0 && (image().points.size > 0 || hasTopics(image()));
     this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
-    if (!isOn) this.health.forget();
+    if (!isOn) {
+      this.health.forget();
+      this.#failingSinceMs = undefined;
+    }
     this.#tasks.review(isOn);
   };
 
@@ -230,7 +252,9 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
   #expired(): PointChange[] {
     const { image, clock, settings } = this.#deps;
     const points = [...image().points.values()];
-    return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']).filter(({ id }) => !this.#undeletable.has(id));
+    return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']).filter(
+      ({ id }) => !this.#undeletable.has(id) && id !== this.#partial?.lastWhole?.id,
+    );
   }
 
   async #newGeneration(dropsRemoteParts = false): Promise<ArchiveChange> {
@@ -249,6 +273,7 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     };
     await controller.execute({ kind: 'changeArchive', scope, record, dropsRemoteParts });
     this.#keptFor = undefined;
+    this.#partial = undefined;
     this.#undeletable.clear();
     logger.info('the cluster has a new folder in the store', {
       store: objects.location,
@@ -269,16 +294,24 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     return archive;
   }
 
-  #point(isRequested: boolean): Promise<Head> {
+  #point(wish: PointWish): Promise<Head> {
     return this.turns.run(async () => {
+      const nowMs = this.#deps.clock.monotonicMs();
+      const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
+      const allowPartial =
+        wish.allowPartial && failingMs >= overDistance(this.#deps, PARTIAL_AFTER_MS);
       try {
         await this.#checked();
         await this.#publishLast();
-        const head = await makePoint(this.#deps, isRequested);
+        const { lastWhole } = this;
+        const head = await makePoint(this.#deps, { ...wish, allowPartial });
+        this.#partial = isWhole(head) ? undefined : { head, lastWhole };
+        if (isWhole(head)) this.#failingSinceMs = undefined;
         await this.#deps.catalog.publish(head);
         this.#published = head.point.id;
         return head;
       } catch (error) {
+        this.#failingSinceMs ??= nowMs;
         this.#failures.add(1);
         throw error;
       }
@@ -289,12 +322,11 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     const { catalog } = this.#deps;
     const last = this.#unpublished;
     if (last === undefined) return;
-    try {
-      await catalog.publishOnce(await catalog.headAt(last.head));
-    } catch (error) {
-      // A damaged restore point must not prevent the next one from being made.
-      if (!isLost(error)) throw error;
-    }
+    // A damaged restore point must not prevent the next one from being made.
+    const head = await unlessLost(catalog.headAt(last.head));
+    if (head !== undefined) await catalog.publishOnce(head);
+    this.#partial =
+      head && !isWhole(head) ? { head, lastWhole: await lastWholePoint(this.#deps) } : undefined;
     this.#published = last.id;
   }
 
@@ -308,7 +340,7 @@ this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
     if (this.#unpublished === undefined && this.#expired().length === 0) return;
     const scope = await this.#checked();
     await this.#publishLast();
-    for (const point of this.#expired()) {
+    for (const point of this.#expired().slice(0, EXPIRED_PER_TURN)) {
       if (!(await this.#withdraw(scope.generation, point.id))) continue;
       await controller.execute({
         kind: 'changeArchive',

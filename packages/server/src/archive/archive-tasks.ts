@@ -57,5 +57,4 @@ export class ArchiveTasks {
     }
     task.isRunning = false;
   }
-
 }

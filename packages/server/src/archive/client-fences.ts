@@ -51,7 +51,10 @@ export async function fencesFor(
         records.set(backup, fenceProducers(table, wallMs));
         committed = committed?.concat(committingIn(table));
       } else if (topic.name === GROUPS_TOPIC) {
-        const groups = new RestoredGroups(groupSettingsOf(deps.settings.current), new ImageCatalog(() => source));
+        const groups = new RestoredGroups(
+          groupSettingsOf(deps.settings.current),
+          new ImageCatalog(() => source),
+        );
         await replayBackup(deps, backup, groups);
         records.set(backup, [...groups.fenceMembers(wallMs)]);
       }

@@ -80,7 +80,11 @@ export class KnownDamage {
         (rest) => this.spans.includes(span) && rest !== span && this.#replace([span], rest),
         (error: unknown) => failures.push(error),
       );
-    await inParallel(this.spans.filter((span) => this.#isDue(span)), settle, REPAIRS_AT_ONCE);
+    await inParallel(
+      this.spans.filter((span) => this.#isDue(span)),
+      settle,
+      REPAIRS_AT_ONCE,
+    );
     this.#recheckMs = clock.monotonicMs() + RECHECK_MS * this.spans.length;
     if (failures.length > 0) throw failures[0];
   }
@@ -103,7 +107,8 @@ export class KnownDamage {
   /** Returns the offset from which the uploads are intact now. */
   async #repair(span: DamagedSpan): Promise<number> {
     const { brokerCalls, image } = this.#deps;
-    const { leader = NO_BROKER } = storedPartition(image(), uuid(span.topicId), span.partition) ?? {};
+    const { leader = NO_BROKER } =
+      storedPartition(image(), uuid(span.topicId), span.partition) ?? {};
     if (leader === NO_BROKER) throw unavailable('a damaged partition has no leader');
     const { localLogStartOffset } = await brokerCalls
       .call(leader, ArchiveBrokerService.repairUploads, span, REPAIR_MS)
@@ -124,7 +129,9 @@ export class KnownDamage {
 
   #isNeeded({ topicId, partition, startOffset, endOffset }: DamagedSpan): boolean {
     const pointer = pointerOf(this.#deps.image(), uuid(topicId), partition);
-    return hasRemotePart(pointer) && endOffset > pointer.startOffset && startOffset < pointer.endOffset;
+    return (
+      hasRemotePart(pointer) && endOffset > pointer.startOffset && startOffset < pointer.endOffset
+    );
   }
 }
 

@@ -21,10 +21,16 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { redactedMirrors } from '@relevo/mirrors/mirror-definitions';
 import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
-import { PointHeadCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import {
+  PartitionBackupsCodec,
+  PointHeadCodec,
+  PointTopicsCodec,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { encodeSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { LIMITS_OWNER, limitsInEffect } from './retention-limits.ts';
+import { stalePartitions } from './partial-points.ts';
+import { limitsInEffect } from './retention-limits.ts';
 
 const PREPARE_MS = 30_000;
 const HOLD_MS = 1000;
@@ -33,6 +39,12 @@ const HOLD_MS = 1000;
  * may exceed this, but what was uploaded is kept, and the next attempt continues from there.
  */
 const UPLOAD_MS = 600_000;
+
+export interface PointWish {
+  readonly isRequested: boolean;
+  /** Whether the point may do without the partitions that have no working leader. */
+  readonly allowPartial: boolean;
+}
 
 interface Cut {
   readonly image: ClusterImage;
@@ -44,12 +56,19 @@ interface Cut {
  * Makes a restore point, and commits it to the metadata. Returns its head (the root of its
  * objects), which the caller must publish in the object store.
  */
-export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promise<Head> {
+export async function makePoint(
+  deps: ArchiveDeps,
+  { isRequested, allowPartial }: PointWish,
+): Promise<Head> {
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
-  const limits = await limitsInEffect(deps);
+  const retentionLimits = await limitsInEffect(deps);
   const id = newPointId(clock.wallMs(), random);
-  const { image, timeMs, uploads } = await cut(deps, id);
+  const { image, timeMs, uploads } = await cut(deps, id, allowPartial);
+  const lists = uploads.flatMap(({ partitions }) => partitions ?? []);
+  const stale = allowPartial
+    ? await stalePartitions(deps, image, lists)
+    : new Map<string, PartitionBackup>();
 
   const { generation } = scope;
   const object = new ObjectBuilder(
@@ -57,11 +76,12 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
     crc32c,
   );
   const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
-  const brokerSettings = new Map(image.brokerSettings).set(LIMITS_OWNER, limits);
-  const snapshot = encodeSnapshot({ ...image, mirrors, brokerSettings, points: new Map(), pointers: new Map() });
+  const snapshot = encodeSnapshot({ ...image, mirrors, points: new Map(), pointers: new Map() });
   const all = [...image.topicsById.values()];
   const topics = all.filter(({ internal }) => !internal);
   const names = new Map(all.map((topic) => [topic.id, topic.name]));
+  if (stale.size > 0)
+    lists.push(object.add(PartitionBackupsCodec.encode({ partitions: [...stale.values()] })));
   const head: Head = {
     point: {
       id,
@@ -72,11 +92,16 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
       isEncrypted: cipher !== undefined,
       topics: topics.length,
       partitions: topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
-      bytes: bytesOf(uploads),
+      bytes: [...stale.values()].reduce(
+        (sum, one) => sum + one.manifestBytes + bytesOf(one.tail),
+        bytesOf(uploads),
+      ),
+      stalePartitions: [...stale.keys()],
     },
+    retentionLimits,
     metadata: object.add(cipher?.encrypt(snapshot) ?? snapshot),
     topics: object.add(PointTopicsCodec.encode({ names })),
-    partitions: uploads.flatMap(({ partitions }) => partitions ?? []),
+    partitions: lists,
   };
   const extent = object.add(PointHeadCodec.encode(head));
   await objects.put(object);
@@ -88,11 +113,11 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
   return head;
 }
 
-async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
+async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): Promise<Cut> {
   const { brokerCalls, clock, image: current } = deps;
   const before = current();
-  const brokers = leadersOf(before);
-  const step = { pointId, metadataIndex: before.index };
+  const brokers = leadersOf(before, allowPartial);
+  const step = { pointId, metadataIndex: before.index, allowPartial };
   const askAll = <Answer>(
     method: Method<PointStep, Answer, 'unary'>,
     deadlineMs: number,
@@ -126,12 +151,12 @@ async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
   }
 }
 
-function leadersOf({ topicsById }: ClusterImage): BrokerId[] {
+function leadersOf({ topicsById }: ClusterImage, allowPartial: boolean): BrokerId[] {
   const leaders = new Set<BrokerId>();
   for (const { name, partitions } of topicsById.values()) {
     for (const [number, { leader }] of partitions.entries()) {
-      if (leader === NO_BROKER) throw unavailable(`${name}-${number} has no leader`);
-      leaders.add(leader);
+      if (leader !== NO_BROKER) leaders.add(leader);
+      else if (!allowPartial) throw unavailable(`${name}-${number} has no leader`);
     }
   }
   return [...leaders];

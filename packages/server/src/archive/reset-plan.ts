@@ -10,7 +10,10 @@ const ASK_MS = 5000;
 const UNKNOWN = -1;
 
 /** Unless `isStoreLost`, a tiered log that is whole on the disk is listed too, with no offsets. */
-export async function remoteOnlyRecords(deps: ArchiveDeps, isStoreLost: boolean): Promise<RemoteOnlyRecords[]> {
+export async function remoteOnlyRecords(
+  deps: ArchiveDeps,
+  isStoreLost: boolean,
+): Promise<RemoteOnlyRecords[]> {
   const live = [...deps.image().brokers.values()].filter(({ fenced }) => !fenced);
   const localStarts = new Map<string, number>();
   const asked = live.map(async ({ id }) => {
@@ -18,7 +21,8 @@ export async function remoteOnlyRecords(deps: ArchiveDeps, isStoreLost: boolean)
     const { starts } = await deps.brokerCalls
       .call(id, ArchiveBrokerService.listLocalStarts, {}, overDistance(deps, ASK_MS))
       .catch(() => ({ starts: [] }));
-    for (const { topicId, partition, offset } of starts) localStarts.set(`${id} ${topicId} ${partition}`, offset);
+    for (const { topicId, partition, offset } of starts)
+      localStarts.set(`${id} ${topicId} ${partition}`, offset);
   });
   await Promise.all(asked);
   const { storedTopics, pointers } = deps.image();

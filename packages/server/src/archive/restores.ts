@@ -1,5 +1,6 @@
 /** Restores a cluster or a topic. No records are copied: the new partitions point at the objects of the restore point. */
 import { partitionsOf } from '@relevo/archive/backups';
+import { isWhole } from '@relevo/archive/catalog';
 import type { Head, PointSummary } from '@relevo/archive/catalog';
 import { metadataFolder, uniqueKey } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
@@ -32,7 +33,14 @@ import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/clust
 import type { ArchiveDeps } from './archive-deps.ts';
 import { fencesFor, withRecords } from './client-fences.ts';
 import type { Fences } from './client-fences.ts';
-import { LIMITS_OWNER, keepOffsets, keepRecords, limitsAfterRestore, limitsInEffect } from './retention-limits.ts';
+import { partialWarnings } from './partial-points.ts';
+import {
+  keepOffsets,
+  keepRecords,
+  limitsAfterRestore,
+  limitsAt,
+  limitsInEffect,
+} from './retention-limits.ts';
 import {
   LATEST,
   committingProducers,
@@ -50,6 +58,7 @@ export interface RestoredTopic {
   readonly bytes: number;
   readonly point: string;
   readonly isInternal: boolean;
+  readonly warnings: readonly string[];
 }
 
 export interface RestoredCluster {
@@ -99,13 +108,20 @@ export async function restoreCluster(
   const isErased = await catalog.erasures(point.generation);
   const all = [...source.topicsById.values()];
   const limits = limitsAfterRestore(await limitsInEffect(deps), image, source);
-  const kept = keepRecords(source, all.filter(({ id }) => !isErased(id)), limits);
-  const offsets = keepOffsets(image, source, limits);
+  const kept = keepRecords(
+    limitsAt(head, source),
+    all.filter(({ id }) => !isErased(id)),
+    limits,
+  );
+  const offsets = keepOffsets(image, source, limitsAt(head, source), limits);
   const warnings = [
+    ...partialWarnings(point),
     ...fences.warnings,
     ...differences(image, source),
     ...rackWarnings(deps, all, source.brokerSettings.get(ALL_BROKERS)),
-    ...all.filter(({ id }) => isErased(id)).map(({ name }) => `topic "${name}" was erased, and does not come back`),
+    ...all
+      .filter(({ id }) => isErased(id))
+      .map(({ name }) => `topic "${name}" was erased, and does not come back`),
     ...kept.warnings,
     ...offsets.warnings,
   ];
@@ -113,7 +129,11 @@ export async function restoreCluster(
     // The audit topic is restored under another name, because this cluster has its own, or may
     // create it at any moment.
     const name = topic.name === AUDIT_TOPIC ? `${AUDIT_TOPIC}_${point.generation}` : topic.name;
-    return restore.add(topic, { topicId: topic.id, name }, isStillMirrored(source, topic) ? undefined : outcomes);
+    return restore.add(
+      topic,
+      { topicId: topic.id, name },
+      isStillMirrored(source, topic) ? undefined : outcomes,
+    );
   });
   if (writes) {
     await restore.commit(offsets.source);
@@ -139,8 +159,10 @@ export async function restoreTopic(
   const target = { topicId: checkedUuid(request.topicId), name: request.newName };
   const isRepeat = image.topicsByName.get(target.name)?.id === target.topicId;
   if (!isRepeat) checkNew(image, target);
-  for await (const { head, topicId, isErased } of pointsWith(deps, request.topic, request.point)) {
-    if (isErased) continue;
+  for await (const { head, topicId, isErased } of pointsWith(deps, request.topic, {
+    id: request.point,
+  })) {
+    if (isErased || (request.point === LATEST && !isWhole(head))) continue;
     const source = await imageAt(deps, head);
     const topic = defined(source.topicsById.get(uuid(topicId)), 'a topic of a point');
     if (topic.internal) {
@@ -154,19 +176,21 @@ export async function restoreTopic(
       backups.filter((one) => one.topicId === statesId),
     );
     const restore = new Restore(deps, scope, head, backups);
-    const { topics, warnings } = keepRecords(source, [topic], await limitsInEffect(deps));
+    const { topics, warnings } = keepRecords(
+      limitsAt(head, source),
+      [topic],
+      await limitsInEffect(deps),
+    );
     const kept = defined(topics[0], 'the restored topic');
     const restored = restore.add(kept, target, { committed, timeMs: head.point.timeMs });
-    for (const warning of warnings)
-      deps.logger.warn('check the retention of a restored topic', { topic: target.name, warning });
     for (const warning of rackWarnings(deps, [topic]))
       deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
-    return restored;
+    return { ...restored, warnings: [...partialWarnings(head.point), ...warnings] };
   }
   if (request.point !== LATEST && !image.points.has(request.point))
     throw notFound('this cluster has no restore point with that id');
-  const where = request.point === LATEST ? 'any restore point' : `the point ${request.point}`;
+  const where = request.point === LATEST ? 'any whole restore point' : `the point ${request.point}`;
   throw notFound(`topic "${request.topic}" is not in ${where}`);
 }
 
@@ -239,6 +263,7 @@ class Restore {
       bytes,
       point: this.#pointId,
       isInternal: source.internal,
+      warnings: [],
       partitions: pointers.length,
       replicationFactor: restoredFactor(this.#deps.image(), source),
     };
@@ -292,7 +317,7 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
     warnings.push(
       `${thinner.length} topic(s) get fewer replicas than they had, because too few brokers are up`,
     );
-  if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS && id !== LIMITS_OWNER))
+  if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
     warnings.push('the settings of single brokers do not come back');
   return warnings;
 }

@@ -1,25 +1,18 @@
 /**
  * Keeps a restore from losing records or offsets to lower defaults of retention. The defaults may
- * come from the brokers' files, so a restore point adds them to its metadata. A restore sets only
+ * come from the brokers' files, so a restore point has them in its head. A restore sets only
  * those that would be lower now, and only on the restored topics that inherit them.
  */
+import type { Head } from '@relevo/archive/catalog';
 import { unavailable } from '@relevo/archive/objects';
 import { messageOf } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
-import { brokerId } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { liveBrokers } from '@relevo/controller/topic-commands';
 import { hasRetention, topicSettings } from '@relevo/controller/topic-config';
 import { OVERVIEW_SETTINGS } from '../peers/calls/inspection.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
-
-/**
- * A point stores its limits as the settings of a broker with this id. Earlier versions can read
- * that, and restore no settings of single brokers.
- */
-export const LIMITS_OWNER: BrokerId = brokerId(2 ** 31 - 1);
 
 const OFFSETS_LIMIT = 'offsets.retention.minutes';
 const LIMITS = ['log.retention.ms', 'log.retention.bytes', OFFSETS_LIMIT] as const;
@@ -28,25 +21,40 @@ const LIMITS = ['log.retention.ms', 'log.retention.bytes', OFFSETS_LIMIT] as con
 type Limits = ReadonlyMap<string, string>;
 
 /** Returns the limits of this node. If it is only a controller, a broker is asked for its own. */
-export async function limitsInEffect({ settings, image, brokerCalls }: ArchiveDeps): Promise<Limits> {
+export async function limitsInEffect({
+  settings,
+  image,
+  brokerCalls,
+}: ArchiveDeps): Promise<Limits> {
   const { current } = settings;
   const limits = new Map<string, string>(LIMITS.map((name) => [name, String(current[name])]));
   const id = liveBrokers(image())[0]?.id;
   if (id === undefined || current['process.roles'].includes('broker')) return limits;
-  const all = await brokerCalls.sender(OVERVIEW_SETTINGS)(id, id).catch((error: unknown) => {
-    throw unavailable(`broker ${id} does not tell its settings: ${messageOf(error)}`);
-  });
+  const all = await brokerCalls
+    .sender(OVERVIEW_SETTINGS)(id, id)
+    .catch((error: unknown) => {
+      throw unavailable(`broker ${id} does not tell its settings: ${messageOf(error)}`);
+    });
   for (const { name, value } of all) if (limits.has(name)) limits.set(name, value);
   return limits;
 }
 
 /** Returns the limits that would apply once the cluster-wide settings of `source` are restored. */
-export const limitsAfterRestore = (own: Limits, image: ClusterImage, source: ClusterImage): Limits =>
-  new Map([...own].map(([name, value]) => [name, ofCluster(image).get(name) ?? ofCluster(source).get(name) ?? value]));
-
-/** Gives topics of the point `source` the limits that they had, where those of `now` are lower. */
-export function keepRecords(
+export const limitsAfterRestore = (
+  own: Limits,
+  image: ClusterImage,
   source: ClusterImage,
+): Limits =>
+  new Map(
+    [...own].map(([name, value]) => [
+      name,
+      ofCluster(image).get(name) ?? ofCluster(source).get(name) ?? value,
+    ]),
+  );
+
+/** Gives topics the limits that they had `atPoint`, where those of `now` are lower. */
+export function keepRecords(
+  atPoint: Limits,
   restored: readonly LiveTopic[],
   now: Limits,
 ): { topics: LiveTopic[]; warnings: string[] } {
@@ -54,8 +62,10 @@ export function keepRecords(
   const warnings: string[] = [];
   for (const setting of ['retention.ms', 'retention.bytes']) {
     const limit = `log.${setting}`;
-    const before = limitAt(source, limit);
-    const heirs = topics.filter(({ config }) => !config.has(setting) && hasRetention(topicSettings(config)));
+    const before = atPoint.get(limit);
+    const heirs = topics.filter(
+      ({ config }) => !config.has(setting) && hasRetention(topicSettings(config)),
+    );
     if (heirs.length === 0 || !isLower(now.get(limit), before)) continue;
     const names = heirs.map(({ name }) => `"${name}"`).join(', ');
     const lower = `this cluster's ${limit}=${now.get(limit)}`;
@@ -66,7 +76,9 @@ export function keepRecords(
       );
     } else {
       for (const { config } of heirs) config.set(setting, before);
-      warnings.push(`${setting}=${before} is set on ${names} as at the point, because ${lower} would keep less`);
+      warnings.push(
+        `${setting}=${before} is set on ${names} as at the point, because ${lower} would keep less`,
+      );
     }
   }
   return { topics, warnings };
@@ -76,28 +88,36 @@ export function keepRecords(
 export function keepOffsets(
   image: ClusterImage,
   source: ClusterImage,
+  atPoint: Limits,
   now: Limits,
 ): { source: ClusterImage; warnings: string[] } {
-  const before = limitAt(source, OFFSETS_LIMIT);
+  const before = atPoint.get(OFFSETS_LIMIT);
   if (!source.topicsByName.has(GROUPS_TOPIC) || !isLower(now.get(OFFSETS_LIMIT), before))
     return { source, warnings: [] };
   const lower = `this cluster's ${OFFSETS_LIMIT}=${now.get(OFFSETS_LIMIT)}`;
   // A restore never replaces a value that was set in the running cluster.
   if (before === undefined || ofCluster(image).has(OFFSETS_LIMIT))
-    return { source, warnings: [`the offsets of idle groups will expire by ${lower} (at the point: ${before ?? 'unknown'})`] };
+    return {
+      source,
+      warnings: [
+        `the offsets of idle groups will expire by ${lower} (at the point: ${before ?? 'unknown'})`,
+      ],
+    };
   const kept = new Map(ofCluster(source)).set(OFFSETS_LIMIT, before);
   return {
     source: { ...source, brokerSettings: new Map(source.brokerSettings).set(ALL_BROKERS, kept) },
-    warnings: [`${OFFSETS_LIMIT}=${before} is set on the cluster as at the point, because ${lower} would keep less`],
+    warnings: [
+      `${OFFSETS_LIMIT}=${before} is set on the cluster as at the point, because ${lower} would keep less`,
+    ],
   };
 }
 
 const ofCluster = ({ brokerSettings }: ClusterImage): ReadonlyMap<string, string> =>
   brokerSettings.get(ALL_BROKERS) ?? new Map<string, string>();
 
-/** Undefined if the value was in a file, and the point's version did not store such values. */
-const limitAt = (source: ClusterImage, name: string): string | undefined =>
-  source.brokerSettings.get(LIMITS_OWNER)?.get(name) ?? ofCluster(source).get(name);
+/** The limits at a point. One of an earlier version lacks those that came from files. */
+export const limitsAt = ({ retentionLimits }: Head, source: ClusterImage): Limits =>
+  new Map([...ofCluster(source), ...retentionLimits]);
 
 /** Compares two limits. One that is negative or unknown counts as no limit. */
 const isLower = (one = '-1', other = '-1'): boolean =>

@@ -44,7 +44,9 @@ async function* scrubPartition(
     const now = pointer();
     if (checked.endOffset <= now.startOffset) continue;
     // A slow pass may outlast the objects of the manifest that it began with.
-    const damage = checked.problem ? await firstDamage({ objects }, now.manifest, checked) : undefined;
+    const damage = checked.problem
+      ? await firstDamage({ objects }, now.manifest, checked)
+      : undefined;
     yield { ...checked, problem: damage?.problem ?? '' };
   }
 }
@@ -69,6 +71,11 @@ export async function* scrubTails(
 ): AsyncGenerator<Scrubbed> {
   for (const { topicId, partition, tail } of backups) {
     for (const block of tail)
-      yield { ...block, topicId, partition, problem: await problemOf({ objects }, extentOf(block)) };
+      yield {
+        ...block,
+        topicId,
+        partition,
+        problem: await problemOf({ objects }, extentOf(block)),
+      };
   }
 }

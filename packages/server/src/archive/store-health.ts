@@ -8,7 +8,11 @@ import { storedPartition } from '@relevo/controller/partition-image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
 import { partitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { ClusterHeartbeat, DamagedSpan, PartitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  ClusterHeartbeat,
+  DamagedSpan,
+  PartitionPlace,
+} from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { Task } from './archive-tasks.ts';
 import { KnownDamage } from './known-damage.ts';
@@ -40,8 +44,15 @@ export class StoreHealth {
 
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
-    this.#untilAllowed = rateLimit(deps, () => deps.settings.current['archive.scrub.bytes.per.second']);
-    const task = (what: string, isDue: (state: State) => boolean, run: (state: State) => Promise<void>): Task => ({
+    this.#untilAllowed = rateLimit(
+      deps,
+      () => deps.settings.current['archive.scrub.bytes.per.second'],
+    );
+    const task = (
+      what: string,
+      isDue: (state: State) => boolean,
+      run: (state: State) => Promise<void>,
+    ): Task => ({
       what,
       isDue: () => this.#state !== undefined && isDue(this.#state),
       run: async () => this.#state && run(this.#state),
@@ -52,9 +63,21 @@ export class StoreHealth {
         isDue: () => deps.image().archive !== undefined && this.#state === undefined,
         run: () => this.#load(),
       },
-      task('write a heartbeat', (state) => this.#isHeartbeatDue(state), (state) => this.#beat(state)),
-      task('scrub the store', (state) => this.#isScrubDue(state), (state) => this.#scrub(state)),
-      task('repair the store', ({ damage }) => damage.isDue, ({ damage }) => damage.settle()),
+      task(
+        'write a heartbeat',
+        (state) => this.#isHeartbeatDue(state),
+        (state) => this.#beat(state),
+      ),
+      task(
+        'scrub the store',
+        (state) => this.#isScrubDue(state),
+        (state) => this.#scrub(state),
+      ),
+      task(
+        'repair the store',
+        ({ damage }) => damage.isDue,
+        ({ damage }) => damage.settle(),
+      ),
     ];
   }
 
@@ -62,7 +85,9 @@ export class StoreHealth {
     const { damage, damagedPoint = '' } = this.#state ?? {};
     const problems = damage?.problems ?? [];
     if (damagedPoint === this.#lastPoint?.id)
-      problems.push(`the last restore point, ${damagedPoint}, is damaged: make another with "relevo backup create"`);
+      problems.push(
+        `the last restore point, ${damagedPoint}, is damaged: make another with "relevo backup create"`,
+      );
     return problems;
   }
 
@@ -92,7 +117,9 @@ export class StoreHealth {
   }
 
   get #state(): State | undefined {
-    return this.#loaded?.generation === this.#deps.image().archive?.generation ? this.#loaded : undefined;
+    return this.#loaded?.generation === this.#deps.image().archive?.generation
+      ? this.#loaded
+      : undefined;
   }
 
   get #lastPoint(): PointChange | undefined {
@@ -129,8 +156,19 @@ export class StoreHealth {
     await catalog.checkRegistered(generation);
     const timeMs = Math.floor(clock.wallMs());
     const aliveUntilMs = timeMs + MISSED_HEARTBEATS * this.#heartbeatMs;
-    const heartbeat = { timeMs, aliveUntilMs, scrubBeganMs, scrubCursor, damagedPoint, damage: damage.spans };
-    await catalog.putHeartbeat({ generation, round: image().archive?.round ?? 0 }, heartbeat, random);
+    const heartbeat = {
+      timeMs,
+      aliveUntilMs,
+      scrubBeganMs,
+      scrubCursor,
+      damagedPoint,
+      damage: damage.spans,
+    };
+    await catalog.putHeartbeat(
+      { generation, round: image().archive?.round ?? 0 },
+      heartbeat,
+      random,
+    );
     state.written = heartbeat;
   }
 
@@ -145,13 +183,19 @@ export class StoreHealth {
     state.scrubCursor ??= partitionPlace();
     for await (const read of scrubUploads(this.#deps, state.scrubCursor)) {
       if (!(await this.#scrubbed(state, read))) return;
-      state.scrubCursor = { topicId: read.topicId, partition: read.partition, offset: read.endOffset };
+      state.scrubCursor = {
+        topicId: read.topicId,
+        partition: read.partition,
+        offset: read.endOffset,
+      };
     }
     const point = this.#lastPoint;
     const backups = point && (await readPoint(this.#deps, point));
     if (point && !backups) await this.noteDamaged(point.id, []);
     // The records of a purged topic may have been erased.
-    const live = backups?.filter(({ topicId }) => this.#deps.image().storedTopics.has(uuid(topicId)));
+    const live = backups?.filter(({ topicId }) =>
+      this.#deps.image().storedTopics.has(uuid(topicId)),
+    );
     for await (const read of scrubTails(this.#deps, live ?? [])) {
       if (!this.#deps.image().points.has(point?.id ?? '')) break;
       if (!(await this.#scrubbed(state, read))) return;

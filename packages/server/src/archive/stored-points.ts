@@ -3,8 +3,9 @@
  * state in them, whose formats only the server knows.
  */
 import { readBackup } from '@relevo/archive/backups';
+import { isWhole } from '@relevo/archive/catalog';
 import type { Head } from '@relevo/archive/catalog';
-import { unavailable } from '@relevo/archive/objects';
+import { unavailable, unlessLost } from '@relevo/archive/objects';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -25,7 +26,7 @@ export const notFound = (what: string): ApiError =>
   new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
 
 /**
- * Finds a restore point of any cluster by its id. The id `latest` means the newest point that
+ * Finds a restore point of any cluster by its id. The id `latest` means the newest whole point that
  * another cluster has made.
  */
 export async function findPoint(
@@ -42,7 +43,9 @@ export async function findPoint(
   // silently be used in its place.
   if (problems.length > 0) throw unavailable(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
-  const last = others.at(-1);
+  const last = others.findLast(isWhole);
+  if (last === undefined && others.length > 0)
+    throw notFound(`${objects.location} has only partial points, which must be chosen by their id`);
   if (last === undefined)
     throw notFound(
       `${objects.location} has no restore point${heads.length > 0 ? ' of another cluster' : ''}`,
@@ -56,7 +59,7 @@ export async function findPoint(
 export async function* pointsWith(
   { catalog, image, objects }: ArchiveDeps,
   name: string,
-  id: string = LATEST,
+  { id = LATEST, skipsDamaged = false }: { readonly id?: string; readonly skipsDamaged?: boolean },
 ): AsyncGenerator<{ readonly head: Head; readonly topicId: string; readonly isErased: boolean }> {
   const { archive, points } = image();
   if (archive === undefined) return;
@@ -72,7 +75,9 @@ export async function* pointsWith(
   // iterates as far as that restore point.
   await Promise.allSettled(reads);
   for (const read of reads) {
-    const { head, names } = await read;
+    const found = await (skipsDamaged ? unlessLost(read) : read);
+    if (found === undefined) continue;
+    const { head, names } = found;
     for (const [topicId, had] of names)
       if (had === name) yield { head, topicId, isErased: isErased(topicId) };
   }
@@ -112,7 +117,9 @@ export async function committingProducers(
 }
 
 export const committingIn = ({ open }: TransactionTable): number[] =>
-  [...open.values()].filter(({ state }) => state === 'PrepareCommit').map(({ producerId }) => producerId);
+  [...open.values()]
+    .filter(({ state }) => state === 'PrepareCommit')
+    .map(({ producerId }) => producerId);
 
 /** Passes the records of a coordinator's partition to `state`, without transaction markers. */
 export async function replayBackup(

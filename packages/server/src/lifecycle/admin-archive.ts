@@ -50,8 +50,8 @@ export class ArchiveAdminClient {
     return this.#forward(methods.listPoints, {});
   }
 
-  createPoint(): Promise<wire.RestorePoint> {
-    return this.#forward(methods.createPoint, {});
+  createPoint(request: wire.CreatePointRequest): Promise<wire.RestorePoint> {
+    return this.#forward(methods.createPoint, request);
   }
 
   verifyPoint(request: wire.VerifyPointRequest): Promise<wire.VerifyPointResponse> {

@@ -103,7 +103,11 @@ function Points({ points, generation, problems }: Output<'listPoints'>): VNode {
           column.text('Cluster', (row) =>
             row.generation === generation ? 'this one' : `${row.clusterId} (${row.generation})`,
           ),
-          column.text('Made', (row) => (row.isRequested ? 'on request' : 'on schedule')),
+          column.text(
+            'Made',
+            (row) =>
+              `${row.isRequested ? 'on request' : 'on schedule'}${row.stalePartitions.length > 0 ? ', partial' : ''}`,
+          ),
           column.figure('Time', (row) => row.timeMs, time),
           column.figure('Topics', (row) => row.topics),
           column.figure('Size', (row) => row.bytes, bytes),

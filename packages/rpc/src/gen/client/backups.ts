@@ -39,6 +39,11 @@ export interface RestorePoint {
   readonly partitions: number;
   /** The size of all its records. Most are shared with other points. */
   readonly bytes: number;
+  /**
+   * `TOPIC-NUMBER` of the partitions that had no working leader. If there are any, the point is partial: it has their
+   * records as in the point before, and `latest` never means it.
+   */
+  readonly stalePartitions: readonly string[];
 }
 
 /** Creates a RestorePoint. Missing fields get proto3's default. */
@@ -52,6 +57,7 @@ export const restorePoint = (init: Partial<RestorePoint> = {}): RestorePoint => 
   topics: init.topics ?? 0,
   partitions: init.partitions ?? 0,
   bytes: init.bytes ?? 0,
+  stalePartitions: init.stalePartitions ?? [],
 });
 
 export const RestorePointCodec: MessageCodec<RestorePoint> = messageCodec(
@@ -71,6 +77,7 @@ function sizeRestorePoint(message: RestorePoint, encoder: Encoder): number {
   if (message.topics !== 0) size += 1 + int32Size(message.topics);
   if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
   if (message.bytes !== 0) size += 1 + int64Size(message.bytes);
+  for (const item of message.stalePartitions) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -111,6 +118,10 @@ function writeRestorePoint(message: RestorePoint, encoder: Encoder): void {
     encoder.byte(72);
     encoder.int64(message.bytes);
   }
+  for (const item of message.stalePartitions) {
+    encoder.byte(82);
+    encoder.string(item);
+  }
 }
 
 function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
@@ -123,6 +134,7 @@ function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
   let topics: number = 0;
   let partitions: number = 0;
   let bytes: number = 0;
+  const stalePartitions: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -153,12 +165,26 @@ function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
       case 72:
         bytes = decoder.int64();
         break;
+      case 82:
+        stalePartitions.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, timeMs, clusterId, generation, isRequested, isEncrypted, topics, partitions, bytes };
+  return {
+    id,
+    timeMs,
+    clusterId,
+    generation,
+    isRequested,
+    isEncrypted,
+    topics,
+    partitions,
+    bytes,
+    stalePartitions,
+  };
 }
 
 export interface DescribeArchiveRequest {}
@@ -568,10 +594,17 @@ function readListPointsResponse(decoder: Decoder, end: number): ListPointsRespon
   return { points, generation, problems };
 }
 
-export interface CreatePointRequest {}
+export interface CreatePointRequest {
+  /**
+   * Make a partial point if some partitions stay without a working leader. Otherwise the call fails then.
+   */
+  readonly allowPartial: boolean;
+}
 
 /** Creates a CreatePointRequest. Missing fields get proto3's default. */
-export const createPointRequest = (): CreatePointRequest => ({});
+export const createPointRequest = (init: Partial<CreatePointRequest> = {}): CreatePointRequest => ({
+  allowPartial: init.allowPartial ?? false,
+});
 
 export const CreatePointRequestCodec: MessageCodec<CreatePointRequest> = messageCodec(
   sizeCreatePointRequest,
@@ -579,22 +612,33 @@ export const CreatePointRequestCodec: MessageCodec<CreatePointRequest> = message
   readCreatePointRequest,
 );
 
-function sizeCreatePointRequest(_message: CreatePointRequest, _encoder: Encoder): number {
-  return 0;
+function sizeCreatePointRequest(message: CreatePointRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.allowPartial) size += 1 + 1;
+  return size;
 }
 
-function writeCreatePointRequest(_message: CreatePointRequest, _encoder: Encoder): void {}
+function writeCreatePointRequest(message: CreatePointRequest, encoder: Encoder): void {
+  if (message.allowPartial) {
+    encoder.byte(8);
+    encoder.bool(message.allowPartial);
+  }
+}
 
 function readCreatePointRequest(decoder: Decoder, end: number): CreatePointRequest {
+  let allowPartial: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
+      case 8:
+        allowPartial = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return {};
+  return { allowPartial };
 }
 
 export interface VerifyPointRequest {
@@ -997,6 +1041,8 @@ export interface RestoredPointTopic {
   readonly bytes: number;
   readonly point: string;
   readonly isInternal: boolean;
+  /** Only from RestoreTopicAt: about its retention, or a partial point. */
+  readonly warnings: readonly string[];
 }
 
 /** Creates a RestoredPointTopic. Missing fields get proto3's default. */
@@ -1008,6 +1054,7 @@ export const restoredPointTopic = (init: Partial<RestoredPointTopic> = {}): Rest
   bytes: init.bytes ?? 0,
   point: init.point ?? '',
   isInternal: init.isInternal ?? false,
+  warnings: init.warnings ?? [],
 });
 
 export const RestoredPointTopicCodec: MessageCodec<RestoredPointTopic> = messageCodec(
@@ -1025,6 +1072,7 @@ function sizeRestoredPointTopic(message: RestoredPointTopic, encoder: Encoder): 
   if (message.bytes !== 0) size += 1 + int64Size(message.bytes);
   if (message.point !== '') size += 1 + encoder.stringSize(message.point);
   if (message.isInternal) size += 1 + 1;
+  for (const item of message.warnings) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -1057,6 +1105,10 @@ function writeRestoredPointTopic(message: RestoredPointTopic, encoder: Encoder):
     encoder.byte(56);
     encoder.bool(message.isInternal);
   }
+  for (const item of message.warnings) {
+    encoder.byte(66);
+    encoder.string(item);
+  }
 }
 
 function readRestoredPointTopic(decoder: Decoder, end: number): RestoredPointTopic {
@@ -1067,6 +1119,7 @@ function readRestoredPointTopic(decoder: Decoder, end: number): RestoredPointTop
   let bytes: number = 0;
   let point: string = '';
   let isInternal: boolean = false;
+  const warnings: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1091,12 +1144,15 @@ function readRestoredPointTopic(decoder: Decoder, end: number): RestoredPointTop
       case 56:
         isInternal = decoder.bool();
         break;
+      case 66:
+        warnings.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, topicId, partitions, replicationFactor, bytes, point, isInternal };
+  return { topic, topicId, partitions, replicationFactor, bytes, point, isInternal, warnings };
 }
 
 export interface TopicPointsRequest {

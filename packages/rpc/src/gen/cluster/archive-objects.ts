@@ -868,6 +868,10 @@ export interface PointHead {
   readonly topics: Extent | undefined;
   /** PartitionBackups, one for each broker. */
   readonly partitions: readonly Extent[];
+  /**
+   * The brokers' defaults of retention, which may come from their files. Empty in points of earlier versions.
+   */
+  readonly retentionLimits: ReadonlyMap<string, string>;
 }
 
 /** Creates a PointHead. Missing fields get proto3's default. */
@@ -876,6 +880,7 @@ export const pointHead = (init: Partial<PointHead> = {}): PointHead => ({
   metadata: init.metadata,
   topics: init.topics,
   partitions: init.partitions ?? [],
+  retentionLimits: init.retentionLimits ?? new Map(),
 });
 
 export const PointHeadCodec: MessageCodec<PointHead> = messageCodec(
@@ -894,6 +899,7 @@ function sizePointHead(message: PointHead, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeExtent(message.topics, encoder));
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeExtent(item, encoder));
+  for (const [key, value] of message.retentionLimits) size += 1 + mapEntrySize(key, value, encoder);
   return size;
 }
 
@@ -918,6 +924,10 @@ function writePointHead(message: PointHead, encoder: Encoder): void {
     encoder.nested();
     writeExtent(item, encoder);
   }
+  for (const [key, value] of message.retentionLimits) {
+    encoder.byte(42);
+    writeMapEntry(key, value, encoder);
+  }
 }
 
 function readPointHead(decoder: Decoder, end: number): PointHead {
@@ -925,6 +935,7 @@ function readPointHead(decoder: Decoder, end: number): PointHead {
   let metadata: Extent | undefined = undefined;
   let topics: Extent | undefined = undefined;
   const partitions: Extent[] = [];
+  const retentionLimits = new Map<string, string>();
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -940,12 +951,15 @@ function readPointHead(decoder: Decoder, end: number): PointHead {
       case 34:
         partitions.push(readExtent(decoder, decoder.end()));
         break;
+      case 42:
+        readMapEntry(decoder, retentionLimits);
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, metadata, topics, partitions };
+  return { point, metadata, topics, partitions, retentionLimits };
 }
 
 export interface PointTopics {

@@ -272,12 +272,15 @@ function readCommitPointersResponse(decoder: Decoder, end: number): CommitPointe
 export interface PointStep {
   readonly pointId: string;
   readonly metadataIndex: number;
+  /** Leave out the partitions whose committed end is not known, instead of failing. */
+  readonly allowPartial: boolean;
 }
 
 /** Creates a PointStep. Missing fields get proto3's default. */
 export const pointStep = (init: Partial<PointStep> = {}): PointStep => ({
   pointId: init.pointId ?? '',
   metadataIndex: init.metadataIndex ?? 0,
+  allowPartial: init.allowPartial ?? false,
 });
 
 export const PointStepCodec: MessageCodec<PointStep> = messageCodec(
@@ -290,6 +293,7 @@ function sizePointStep(message: PointStep, encoder: Encoder): number {
   let size = 0;
   if (message.pointId !== '') size += 1 + encoder.stringSize(message.pointId);
   if (message.metadataIndex !== 0) size += 1 + int64Size(message.metadataIndex);
+  if (message.allowPartial) size += 1 + 1;
   return size;
 }
 
@@ -302,11 +306,16 @@ function writePointStep(message: PointStep, encoder: Encoder): void {
     encoder.byte(16);
     encoder.int64(message.metadataIndex);
   }
+  if (message.allowPartial) {
+    encoder.byte(24);
+    encoder.bool(message.allowPartial);
+  }
 }
 
 function readPointStep(decoder: Decoder, end: number): PointStep {
   let pointId: string = '';
   let metadataIndex: number = 0;
+  let allowPartial: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -316,12 +325,15 @@ function readPointStep(decoder: Decoder, end: number): PointStep {
       case 16:
         metadataIndex = decoder.int64();
         break;
+      case 24:
+        allowPartial = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { pointId, metadataIndex };
+  return { pointId, metadataIndex, allowPartial };
 }
 
 export interface PointStepDone {}

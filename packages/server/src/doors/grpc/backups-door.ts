@@ -12,7 +12,9 @@ export interface BackupsDoorDeps {
 export const backupsRoutes = ({ backups }: BackupsDoorDeps): Route[] => [
   route(methods.describeArchive, (_, context) => backups.describe(grpcCaller(context))),
   route(methods.listPoints, (_, context) => backups.list(grpcCaller(context))),
-  route(methods.createPoint, (_, context) => backups.create(grpcCaller(context))),
+  route(methods.createPoint, ({ allowPartial }, context) =>
+    backups.create(grpcCaller(context), allowPartial),
+  ),
   route(methods.verifyPoint, (step, context) => backups.verify(grpcCaller(context), step)),
   route(methods.restoreCluster, (wanted, context) =>
     backups.restoreCluster(grpcCaller(context), wanted),

@@ -26,7 +26,13 @@ export interface MetadataDoorDeps {
   readonly names: UnadvertisedNames;
 }
 
-export const metadataRoutes = ({ topics, watches, admin, sessions, names }: MetadataDoorDeps): Route[] => [
+export const metadataRoutes = ({
+  topics,
+  watches,
+  admin,
+  sessions,
+  names,
+}: MetadataDoorDeps): Route[] => [
   route(methods.getMetadata, async (request, context) => {
     names.reached(context);
     const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);

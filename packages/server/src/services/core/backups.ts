@@ -47,10 +47,15 @@ export class Backups {
     return this.#controller.listPoints();
   }
 
-  async create(caller: Caller): AnswerOf<'createPoint'> {
+  async create(caller: Caller, allowPartial = false): AnswerOf<'createPoint'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
-    return access.audited(caller, 'createPoint', {}, this.#controller.createPoint());
+    return access.audited(
+      caller,
+      'createPoint',
+      {},
+      this.#controller.createPoint({ allowPartial }),
+    );
   }
 
   /**
@@ -149,7 +154,9 @@ export class Backups {
     const { losses } = await this.#controller.planReset();
     const hidden = { topic: '(hidden)', partition: 0, startOffset: 0, endOffset: -1 };
     return {
-      losses: losses.map((loss) => (access.allows(caller, 'describeTopic', 'topic', loss.topic) ? loss : hidden)),
+      losses: losses.map((loss) =>
+        access.allows(caller, 'describeTopic', 'topic', loss.topic) ? loss : hidden,
+      ),
     };
   }
 
@@ -168,7 +175,12 @@ export class Backups {
     const { access, settings } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
     checkDeletionEnabled(settings.current);
-    return access.audited(caller, 'releaseFolder', request, this.#controller.releaseFolder(request));
+    return access.audited(
+      caller,
+      'releaseFolder',
+      request,
+      this.#controller.releaseFolder(request),
+    );
   }
 
   #checkDeletes(caller: Caller, topic: string): void {

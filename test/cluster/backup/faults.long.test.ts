@@ -1,0 +1,113 @@
+/** The procedures of "Faults" and "Clusters that are gone" in docs/archive.md, with real brokers. */
+import { readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { storeDirectory } from '../../lib/store-directory.ts';
+import { until } from '../../lib/wait.ts';
+import { operate } from './operator.ts';
+
+const FAST = {
+  'archive.range.bytes': 1024,
+  'archive.gc.interval.ms': 1000,
+  'archive.heartbeat.interval.ms': 1000,
+  'log.retention.check.interval.ms': 200,
+  'log.cleaner.backoff.ms': 200,
+};
+const TIERED = 'topic create t -p 1 -c remote.storage.enable=true';
+
+const objectsIn = (store: string, text: string): string[] =>
+  readdirSync(store, { recursive: true, encoding: 'utf8' })
+    .filter((key) => key.includes(text) && /-[\da-f]{12}$/.test(key))
+    .map((key) => join(store, key));
+
+/** The last command in a text, without the name of the program. */
+const adviceIn = (text: string): string => [...text.matchAll(/: relevo ([\w -]+)/g)].at(-1)[1];
+
+async function started(settings = {}) {
+  const store = storeDirectory();
+  const operator = await operate(store, { settings: { ...FAST, ...settings } });
+  const { ok, json } = operator;
+  return {
+    ...operator,
+    store,
+    /** Each record fills a range. */
+    write: async (...words: string[]) => {
+      for (const word of words) await ok('produce t', { stdin: `<${word}>${'.'.repeat(1100)}\n` });
+    },
+    read: async () => (await ok('consume t --from earliest')).match(/(?<=<)\w+/g),
+    untilRemote: () =>
+      until('the disk to be empty', () =>
+        json('backup status').then(
+          ({ topics }) => topics[0].localBytes === 0,
+          () => false,
+        ),
+      ),
+  };
+}
+
+test('a missing object is uploaded again, and a lost only copy is given up as the status says', async () => {
+  const { store, ok, fails, write, read, untilRemote } = await started({
+    'backup.retention.ms': 1000,
+  });
+  const loseFirst = () => objectsIn(store, '/0/0-').forEach((path) => rmSync(path));
+  await ok(TIERED);
+  await write('a', 'b', 'c');
+  await ok('backup create');
+  loseFirst();
+  await fails('backup verify');
+  await fails('backup status');
+  await until('the repair', async () => !(await fails('backup status')).includes('t-0'));
+  await ok('backup create');
+  await ok('topic alter t --config local.retention.ms=1');
+  await untilRemote();
+  await ok('backup verify');
+
+  loseFirst();
+  await fails('backup verify');
+  const status = await until('the verdict', async () => {
+    const text = await fails('backup status');
+    return text.includes('no intact copy') && text;
+  });
+  await ok(adviceIn(status));
+  await ok('backup create');
+  await ok('backup status');
+  expect(await read()).toEqual(['b', 'c']);
+});
+
+test('a store that does not answer is not called damaged, and a lost one is reset as the plan says', async () => {
+  const { store, ok, fails, write, read, untilRemote } = await started();
+  await ok(`${TIERED} -c local.retention.ms=1`);
+  await write('a', 'b');
+  await untilRemote();
+  await ok('backup create');
+  renameSync(store, join(storeDirectory(), 'lost'));
+  writeFileSync(store, 'not a directory');
+  await fails('backup verify', 75);
+  rmSync(store);
+  await write('c');
+  const plan = await ok('backup reset');
+  expect(plan).toMatch(/t +0 +0 to 1 +2/);
+  await ok(adviceIn(plan));
+  await untilRemote();
+  expect(await read()).toEqual(['c']);
+});
+
+test('the pin of a scratch cluster is listed, and released once that is silent', async () => {
+  const { store, ok, fails, json, write } = await started({ 'backup.retention.ms': 1000 });
+  await ok(TIERED);
+  await write('a');
+  const { id } = await json('backup create');
+  const scratch = await operate(store, { settings: { 'archive.heartbeat.interval.ms': 3000 } });
+  await scratch.ok('backup restore latest --execute');
+  const { generation } = await scratch.json('backup status');
+  await ok('topic delete t --purge');
+  await ok('backup create');
+  expect(await ok('backup folders')).toMatch(new RegExp(`${generation} +${id}`));
+  expect(await fails(`backup release ${generation} --execute`)).toMatch(/shows life.*"t"/);
+  await scratch.cluster.broker(1).kill();
+  await until('its silence', async () => (await ok('backup folders')).includes('silent'));
+  const plan = await ok(`backup release ${generation}`);
+  expect(readFileSync(objectsIn(store, '/ranges/')[0], 'utf8')).toContain('<a>');
+  await ok(adviceIn(plan));
+  expect([...objectsIn(store, '/ranges/'), ...objectsIn(store, generation)]).toEqual([]);
+});
