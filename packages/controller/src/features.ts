@@ -42,6 +42,8 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 14: the schema registry, ACLs for subjects, and checks of payloads; `min.insync.racks` and
  *   `leader.preferred.racks`.
  * - 15: mirrors.
+ * - 16: partial restore points, heartbeats, repairs and redacted copies in the object store; the
+ *   deadline for erasure.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -161,9 +163,18 @@ export const ZONES_LEVEL = 14;
 /** From this level on, the cluster has mirrors. An older leader would let clients write to their topics. */
 export const MIRRORS_LEVEL = 15;
 
+/**
+ * From this level on, the object store may have partial points, repaired manifests and redacted
+ * copies, which an older node would misread, and heartbeats, which an older controller would miss.
+ */
+export const STORE_UPKEEP_LEVEL = 16;
+
+/** From this level on, all brokers keep `erasure.deadline.ms`. */
+export const ERASURE_LEVEL = 16;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 15 }],
+  [METADATA_VERSION, { min: 0, max: 16 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

@@ -190,6 +190,7 @@ export class ArchiveController implements Component {
     generation: string,
   ): Promise<ReleaseFolderResponse> {
     const { objects, catalog, clock, logger } = this.#deps;
+    await catalog.checkRegistered(generation);
     const plan = await planRelease(objects, request.generation, {
       generation,
       nowMs: clock.wallMs(),

@@ -54,6 +54,7 @@ export const archiveFields: {
   'backup.interval.ms': integer(0, SAFE_MAX).default(60_000),
   'backup.retention.ms': integer(1000, 3650 * DAY_MS).default(7 * DAY_MS),
   'backup.restore.pause.ms': integer(0, 3650 * DAY_MS).default(DAY_MS),
+  'erasure.deadline.ms': integer(-1, SAFE_MAX).default(-1),
   'log.local.retention.ms': integer(-2, SAFE_MAX).default(-2),
   'log.local.retention.bytes': integer(-2, SAFE_MAX).default(-2),
   'remote.log.manager.fetch.max.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
@@ -107,6 +108,11 @@ export interface ArchiveConfig extends S3Config, RestoreConfig {
   readonly 'backup.retention.ms': number;
   /** After a restore, retention and the expiry of offsets wait this long. Default: 24 h. */
   readonly 'backup.restore.pause.ms': number;
+  /**
+   * Deleted, expired and compacted records leave all disks and the store within this time. -1: no
+   * promise. Default: -1.
+   */
+  readonly 'erasure.deadline.ms': number;
   /** The default of `local.retention.ms`. Default: -2. */
   readonly 'log.local.retention.ms': number;
   /** The default of `local.retention.bytes`. Default: -2. */
