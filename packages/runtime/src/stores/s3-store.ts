@@ -2,31 +2,14 @@
  * Objects in S3, or in a store with its API. The four requests are made with `node:http`, which sends the parts of an
  * object without joining them. A body is covered by its signed Content-MD5, the one checksum that all vendors check.
  */
-import { createHash } from 'node:crypto';
-import http from 'node:http';
-import { setImmediate, setTimeout } from 'node:timers/promises';
-import { concatBytes, utf8Decode } from '@relevo/base/bytes';
+import { utf8Decode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
-import { backoffMs } from '@relevo/base/retry';
-import type { RetryPolicy } from '@relevo/base/retry';
 import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
 import type { Signer } from './s3-signer.ts';
-import { StoreAgent } from './store-agent.ts';
-
-/** The deadline of a call with all its attempts. It allows the largest range at 2 Mbit/s. */
-const TIMEOUT_MS = 300_000;
-const IDLE_TIMEOUT_MS = 15_000;
-const ATTEMPTS_MAX = 3;
-const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1000 };
-/** For this long, a slow-down (503 or 429) does not count as a failed attempt. */
-const SLOW_DOWN_MS_MAX = 15_000;
-const SLOW_DOWN_RETRY: RetryPolicy = { initialMs: 100, maxMs: 3000 };
-const RETRY_AFTER_MS_MAX = 5000;
-const CONNECTIONS_MAX = 64;
-/** Hashing this much holds the event loop for about a millisecond. */
-const HASHED_BYTES_PER_TURN = 512 * 1024;
+import { StoreHttp, TIMEOUT_MS, isTransient, md5, rethrowTransient } from './store-http.ts';
+import type { Response } from './store-http.ts';
 
 const METHODS = { write: 'PUT', read: 'GET', list: 'GET', delete: 'DELETE' } as const;
 const RIGHTS = {
@@ -75,43 +58,29 @@ interface Request {
   readonly parts?: readonly Uint8Array[];
 }
 
-interface Response {
-  readonly status: number;
-  readonly headers: http.IncomingHttpHeaders;
-  readonly body: Uint8Array;
-}
-
 export class S3Store implements ObjectStore {
   readonly location: string;
-  readonly #options: S3Options & CallOptions & { readonly idleTimeoutMs: number };
+  readonly #options: S3Options & CallOptions;
   readonly #bucket: string;
   /** Empty, or with `/` at its end. */
   readonly #prefix: string;
   readonly #url: URL;
-  readonly #agent: http.Agent;
-  /** It also fetches the credentials of a role, so even a store without TLS has one. */
-  readonly #tlsAgent: StoreAgent;
+  readonly #http: StoreHttp;
   #signer: Promise<Signer> | undefined;
-  /** When the store began to answer only with slow-downs, and when it last did. */
-  #slowDown: { readonly firstMs: number; readonly lastMs: number } | undefined;
 
   /** `location` is `s3://bucket/prefix`, without characters that a URL would escape. */
   constructor(location: string, options: S3Options) {
     const [, bucket = '', ...folders] = location.split('/').filter(Boolean);
     this.location = `s3://${[bucket, ...folders].join('/')}`;
-    const timeouts = { timeoutMs: TIMEOUT_MS, idleTimeoutMs: IDLE_TIMEOUT_MS };
-    this.#options = { ...timeouts, ...options, location: this.location };
+    this.#options = { timeoutMs: TIMEOUT_MS, ...options, location: this.location };
     this.#bucket = bucket;
     this.#prefix = [...folders, ''].join('/');
     this.#url = new URL(bucketUrl(bucket, options));
-    const pool = {
-      keepAlive: true,
-      maxSockets: CONNECTIONS_MAX,
-      timeout: this.#options.idleTimeoutMs,
-    };
-    this.#tlsAgent = new StoreAgent(pool);
-    this.#agent = this.#url.protocol === 'https:' ? this.#tlsAgent : new http.Agent(pool);
-    options.signal?.addEventListener('abort', () => this.#agent.destroy());
+    this.#http = new StoreHttp({
+      ...options,
+      endpointSetting: 'archive.s3.endpoint',
+      authorityVariable: 'AWS_CA_BUNDLE',
+    });
   }
 
   async put(key: string, parts: readonly Uint8Array[]): Promise<void> {
@@ -197,41 +166,17 @@ export class S3Store implements ObjectStore {
     resultOf: (response: Response, isRetry: boolean) => Promise<Result | undefined>,
   ): Promise<Result> {
     const path = this.#url.pathname + (operation === 'list' ? '' : this.#prefix + key);
-    const random = { float: Math.random };
-    return storeCall(this.#options, operation, key, async (signal) => {
-      let slowSinceMs = Infinity;
-      for (let attempt = 0, failures = 0; ; attempt++) {
-        let waitMs: number;
-        try {
-          const response = await this.#send(
-            { ...request, method: METHODS[operation], path },
-            signal,
-          );
-          slowSinceMs = Math.min(slowSinceMs, this.#trackSlowDown(response));
-          if (!isSlowDown(response) || performance.now() - slowSinceMs > SLOW_DOWN_MS_MAX) {
-            const result = await resultOf(response, attempt > 0);
-            if (result === undefined) throw this.#errorOf(operation, response);
-            return result;
-          }
-          waitMs = Math.max(backoffMs(SLOW_DOWN_RETRY, attempt, random), retryAfterMs(response));
-        } catch (error) {
-          if (!isTransient(error) || failures + 1 === ATTEMPTS_MAX) throw error;
-          waitMs = backoffMs(RETRY, failures++, random);
-        }
-        await setTimeout(waitMs, undefined, { signal });
-      }
-    });
-  }
-
-  /**
-   * Returns since when all answers were slow-downs, or Infinity. Calls share that time, so they fail
-   * fast behind a load balancer that answers 503 for a store that is down.
-   */
-  #trackSlowDown(response: Response): number {
-    const [nowMs, known] = [performance.now(), this.#slowDown];
-    const firstMs = known && nowMs - known.lastMs < SLOW_DOWN_MS_MAX ? known.firstMs : nowMs;
-    this.#slowDown = isSlowDown(response) ? { firstMs, lastMs: nowMs } : undefined;
-    return this.#slowDown?.firstMs ?? Infinity;
+    return storeCall(this.#options, operation, key, (signal) =>
+      this.#http.withRetries(
+        signal,
+        () => this.#send({ ...request, method: METHODS[operation], path }, signal),
+        async (response, isRetry) => {
+          const result = await resultOf(response, isRetry);
+          if (result === undefined) throw this.#errorOf(operation, response);
+          return result;
+        },
+      ),
+    );
   }
 
   async #send(
@@ -245,9 +190,9 @@ export class S3Store implements ObjectStore {
     signal: AbortSignal,
   ): Promise<Response> {
     const { protocol, hostname, host, origin } = this.#url;
-    const { region, idleTimeoutMs } = this.#options;
+    const { region } = this.#options;
     this.#signer ??= import('./s3-signer.ts').then(({ createSigner }) =>
-      createSigner(region, this.#tlsAgent),
+      createSigner(region, this.#http.tlsAgent),
     );
     const unsigned = { ...request.headers, host, 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' };
     const signer = await this.#signer;
@@ -261,42 +206,7 @@ export class S3Store implements ObjectStore {
     });
     const url = new URL(path, origin);
     url.search = new URLSearchParams(query).toString().replaceAll('+', '%20');
-    return new Promise((resolve, reject) => {
-      const fail = ({ code = '', message }: NodeJS.ErrnoException): void => {
-        const isRefused = /CERT|SIGNATURE|EPROTO/.test(code);
-        const advice = isRefused
-          ? 'correct archive.s3.endpoint, or name its authority in AWS_CA_BUNDLE'
-          : 'check the store, the network and archive.s3.endpoint';
-        const text = `the connection to ${origin} failed (${message.trim() || code}); ${advice}`;
-        const problems = [...this.#tlsAgent.problems].map(([name, why]) => `; ${name} ${why}`);
-        reject(new StoreError(isRefused ? 'REFUSED' : 'UNAVAILABLE', text + problems.join('')));
-      };
-      const sent = http.request(url, {
-        method,
-        headers,
-        agent: this.#agent,
-        signal,
-        timeout: idleTimeoutMs,
-      });
-      sent.on('error', fail);
-      sent.on('timeout', () => sent.destroy(new Error(`no answer in ${idleTimeoutMs} ms`)));
-      sent.on('response', (response) => {
-        const chunks: Uint8Array[] = [];
-        response.on('error', fail);
-        response.on('data', (chunk: Uint8Array) => chunks.push(chunk));
-        response.on('end', () => {
-          resolve({
-            status: response.statusCode ?? 0,
-            headers: response.headers,
-            body: concatBytes(chunks),
-          });
-          // A refusal can come before the whole body is sent.
-          if (!sent.writableFinished) sent.destroy();
-        });
-      });
-      for (const part of parts) sent.write(part);
-      sent.end();
-    });
+    return this.#http.send({ url, method, headers, parts }, signal);
   }
 
   #errorOf(operation: Operation, { status, headers, body }: Response): StoreError {
@@ -362,21 +272,6 @@ const codeOf = ({ body }: Response): string | undefined => textsOf(utf8Decode(bo
 const isMissing = (response: Response): boolean =>
   response.status === 404 && codeOf(response) === 'NoSuchKey';
 
-const isSlowDown = ({ status }: Response): boolean => status === 503 || status === 429;
-
-/** The header has seconds or a date. */
-function retryAfterMs({ headers: { 'retry-after': text = '' } }: Response): number {
-  const askedMs = /^[\d.]*$/.test(text) ? 1000 * Number(text) : Date.parse(text) - Date.now();
-  return Math.min(askedMs || 0, RETRY_AFTER_MS_MAX);
-}
-
-const isTransient = (error: unknown): boolean =>
-  error instanceof StoreError && error.code === 'UNAVAILABLE';
-
-function rethrowTransient(error: unknown): undefined {
-  if (isTransient(error)) throw error;
-}
-
 /** The texts of all elements with this name. Those that are read here have neither attributes nor children. */
 const textsOf = (xml: string, name: string): string[] =>
   [...xml.matchAll(new RegExp(`<${name}>([^<]*)<`, 'g'))].map(([, text = '']) =>
@@ -384,19 +279,3 @@ const textsOf = (xml: string, name: string): string[] =>
       isNumber ? String.fromCodePoint(Number(`0${entity}`)) : (ENTITIES[entity] ?? all),
     ),
   );
-
-async function md5(parts: readonly Uint8Array[]): Promise<string> {
-  const hash = createHash('md5');
-  let hashedBytes = 0;
-  for (const part of parts) {
-    for (let at = 0; at < part.length; at += HASHED_BYTES_PER_TURN) {
-      const piece = part.subarray(at, at + HASHED_BYTES_PER_TURN);
-      hash.update(piece);
-      hashedBytes += piece.length;
-      if (hashedBytes < HASHED_BYTES_PER_TURN) continue;
-      hashedBytes = 0;
-      await setImmediate();
-    }
-  }
-  return hash.digest('base64');
-}
