@@ -10,6 +10,22 @@ const WITHOUT_MUTATIONS = {
   },
 };
 
+/** Microsoft's libraries are a bundle of their own beside each bundle with a broker, so only users of Azure read them. */
+export const AZURE_BUNDLE = {
+  entry: '@relevo/runtime/stores/azure-library',
+  file: 'azure-library.cjs',
+};
+
+const AZURE_APART = {
+  name: 'azure-apart',
+  setup(build) {
+    build.onResolve({ filter: /^\.\/azure-library\.[jt]s$/ }, () => ({
+      path: `./${AZURE_BUNDLE.file}`,
+      external: true,
+    }));
+  },
+};
+
 export const BUNDLE_OPTIONS = {
   bundle: true,
   platform: 'node',
@@ -30,7 +46,7 @@ export const BUNDLE_OPTIONS = {
   // Latin-1. Names are kept for stack traces.
   minifyWhitespace: true,
   lineLimit: 200,
-  plugins: [WITHOUT_MUTATIONS],
+  plugins: [WITHOUT_MUTATIONS, AZURE_APART],
   metafile: true,
   logLevel: 'warning',
 };

@@ -9,7 +9,7 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
+import { AZURE_BUNDLE, BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
 import { OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES } from './console.mjs';
 import { licencesOf } from './licences.mjs';
@@ -38,6 +38,14 @@ for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
   writeFileSync(join(CLI, 'dist', `${name}.inputs.json`), JSON.stringify(inputs));
   for (const path of Object.keys(metafile.inputs)) bundled.add(path);
 }
+
+const azure = await build({
+  ...BUNDLE_OPTIONS,
+  absWorkingDir: ROOT,
+  entryPoints: [AZURE_BUNDLE.entry],
+  outfile: join(CLI, 'dist', AZURE_BUNDLE.file),
+});
+for (const path of Object.keys(azure.metafile.inputs)) bundled.add(path);
 
 // For the image.
 writeFileSync(

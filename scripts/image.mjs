@@ -11,7 +11,7 @@ import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { BUNDLE_OPTIONS, COMMAND_BUNDLES } from './bundle-options.mjs';
+import { AZURE_BUNDLE, BUNDLE_OPTIONS, COMMAND_BUNDLES } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { copyConsole } from './console.mjs';
 import { copyPackages } from './copy-packages.mjs';
@@ -37,6 +37,7 @@ for (const name of Object.keys(COMMAND_BUNDLES)) {
   // The image has no sources, so the bundle cannot be out of date.
   writeFileSync(join(launcher, 'dist', `${name}.inputs.json`), '[]');
 }
+cpSync(join(CLI, 'dist', AZURE_BUNDLE.file), join(launcher, 'dist', AZURE_BUNDLE.file));
 copyConsole(join(launcher, 'dist'));
 cpSync(join(CLI, 'dist', 'THIRD-PARTY-LICENSES'), join(target, 'THIRD-PARTY-LICENSES'));
 cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
@@ -52,3 +53,4 @@ copyPackages([...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED], target);
 // Load every package, so that a missing one fails the build and not the first call that needs it.
 const load = createRequire(join(launcher, 'dist', 'relevo.cjs'));
 for (const name of [...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED]) load(name);
+load(`./${AZURE_BUNDLE.file}`);

@@ -20,7 +20,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { buildConsole, npm, prepare } from './bootstrap.mjs';
-import { BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
+import { AZURE_BUNDLE, BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, LOADER, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
 import { licencesOf } from './licences.mjs';
@@ -42,7 +42,7 @@ const WITH_TARBALLS = !process.argv.includes('--folders');
  * native:        libraries with native code that only this package needs
  * leftOut:       libraries that its code mentions but never loads
  * loadedByName:  libraries that it loads in a way that the bundler does not see
- * console:       whether it has a broker, which serves the web console
+ * console:       whether it has a broker, which serves the web console and may use Azure
  * examples:      whether its folder examples belongs to the package
  */
 const PACKAGES = [
@@ -148,7 +148,7 @@ async function create(one) {
   if (one.examples) cpSync(join(home, 'examples'), join(target, 'examples'), { recursive: true });
   if (one.console) {
     copyConsole(join(target, 'dist'));
-    bundled.push(...CONSOLE_LIBRARIES);
+    bundled.push(...CONSOLE_LIBRARIES, ...(await bundleAzure(target)));
   }
   cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
   writeFileSync(join(target, 'THIRD-PARTY-LICENSES'), licencesOf(bundled));
@@ -288,6 +288,18 @@ async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.in
     needed: [...outside.map(packageOf), ...loadedByName],
     bundled: Object.keys(output.inputs),
   };
+}
+
+/** Returns the bundled files. There is no source map, which would be several times as large as the bundle. */
+async function bundleAzure(target) {
+  const { metafile } = await build({
+    ...BUNDLE_OPTIONS,
+    absWorkingDir: ROOT,
+    entryPoints: [AZURE_BUNDLE.entry],
+    outfile: join(target, 'dist', AZURE_BUNDLE.file),
+    conditions: ['@relevo/source'],
+  });
+  return Object.keys(metafile.inputs);
 }
 
 const usedBy = ({ uses = [] }) => PACKAGES.filter(({ name }) => uses.includes(name));

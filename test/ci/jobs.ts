@@ -172,6 +172,7 @@ const FULL: readonly Job[] = [
   tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
   withFreshSeeds(tests('long-kafka-chart', [195, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),
   tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
+  tests('long-azure', [60, 1], 'long test/cluster/archive/azure'),
   tests('long-security', [280, 0.8], 'long test/cluster/{cli-security,security/}', { needs: ['java'] }),
   tests('long-registry', [75, 'all'], 'long test/cluster/registry'),
   tests('long-schemas', [80, 0.5], 'long test/cluster/schemas/'),
@@ -209,6 +210,7 @@ const FULL: readonly Job[] = [
   chaos('mqtt', [90, 0.6], '--mqtt --devices 40 --records 4000 --faults 4'),
   // A restore point needs an answer from every broker within half a second.
   chaos('archive', [110, 'all'], '--archive --records 6000 --faults 10 --points 3', ['micromamba']),
+  chaos('archive-azure', [130, 'all'], '--archive --store azurite --records 6000 --faults 10 --points 3'),
   { ...chaos('scale', [340, 1.5], `${SCALE} sdk`), whyLong: 'It replaces all three brokers twice, without and with kills.' },
   chaos('scale-java', [95, 1.5], `${SCALE} java --only calm`, ['java']),
   chaos('busy', [25, 1], '--busy --loops 8 --seconds 10'),

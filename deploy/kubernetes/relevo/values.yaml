@@ -97,14 +97,14 @@ mqtt:
   enabled: false
 
 archive:
-  # For restore points and tiered storage: s3://BUCKET/PREFIX, or the path of a volume that all
-  # brokers share (extraVolumes).
+  # For restore points and tiered storage: s3://BUCKET/PREFIX, azure://CONTAINER/PREFIX, or the
+  # path of a volume that all brokers share (extraVolumes).
   store: ''
   region: ''
-  # The URL of the server, if it is not Amazon's.
+  # The URL of the server, if it is not Amazon's or in Azure's public cloud.
   endpoint: ''
-  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Default: the pod's role,
-  # see serviceAccount.annotations.
+  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or for Azure with
+  # AZURE_STORAGE_CONNECTION_STRING. Default: the pod's role, see serviceAccount.annotations.
   credentialsSecret: ''
   # A Secret whose key `secret` encrypts the metadata in the store, which has the password hashes.
   # Keep a copy outside the cluster: a restore needs it.

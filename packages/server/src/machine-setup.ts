@@ -15,10 +15,11 @@ import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import type { NetworkOptions } from '@relevo/runtime/network';
 import type { ProcessPorts } from '@relevo/runtime/ports';
+import { AzureStore } from '@relevo/runtime/stores/azure-store';
 import { createCipher } from '@relevo/runtime/stores/cipher';
 import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
 import { S3Store } from '@relevo/runtime/stores/s3-store';
-import { isBucket } from './config/archive-config.ts';
+import { isAzure, isS3 } from './config/archive-config.ts';
 import { CLIENT_PROTOCOLS } from './config/client-protocols.ts';
 import {
   clientListeners,
@@ -129,7 +130,16 @@ const S3_VARIABLES = {
 export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore | undefined {
   const location = config['archive.store'];
   if (location === '') return undefined;
-  if (!isBucket(location)) return new DirectoryStore(archiveDirectory(config), { signal });
+  if (isAzure(location)) {
+    return new AzureStore(location, {
+      account: config['archive.azure.account'],
+      endpoint: config['archive.azure.endpoint'],
+      credentials: config['archive.azure.credentials'],
+      variables: process.env,
+      signal,
+    });
+  }
+  if (!isS3(location)) return new DirectoryStore(archiveDirectory(config), { signal });
   const { 'archive.s3.endpoint': endpoint, 'archive.s3.region': region } = s3Settings(config);
   return new S3Store(location, {
     endpoint,
@@ -150,7 +160,7 @@ export const s3Settings = (config: NodeConfig): Pick<NodeConfig, keyof typeof S3
 
 function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
   const variable = S3_VARIABLES[key].find((name) => process.env[name]);
-  if (config[key] !== '' || variable === undefined || !isBucket(config['archive.store']))
+  if (config[key] !== '' || variable === undefined || !isS3(config['archive.store']))
     return config[key];
   const parsed = parseSetting(key, process.env[variable] ?? '');
   if ('mistake' in parsed) throw new ConfigError(`${variable} stands for ${parsed.mistake}`);

@@ -28,6 +28,7 @@ const locationOf = (store: string, endpoint = 'http://127.0.0.1:9000') =>
 
 test('a store is a bucket, or a path as for log.dir', () => {
   expect(locationOf(' S3://logs//a/b/ ')).toBe('s3://logs/a/b');
+  expect(locationOf('Azure://logs//a/B.1/')).toBe('azure://logs/a/B.1');
   expect(locationOf('data-archive')).toBe(join(root, 'data-archive'));
   expect(locationOf('~/store')).toBe('/home/ann/store');
   expect(locationOf('file:///mnt/my%20store')).toBe('/mnt/my store');
@@ -39,6 +40,10 @@ test.each([
   's3//logs',
   '"s3://logs"',
   's3://logs/../a',
+  'azure//logs',
+  'azure://logs/../a',
+  'azure://company.blob.core.windows.net/logs',
+  'AccountName=company;AccountKey=a2V5',
   'gs://logs',
   'arn:aws:s3:::logs',
   'none',

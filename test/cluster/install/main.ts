@@ -124,6 +124,9 @@ async function main(): Promise<void> {
   run(project, 'npx jest http.test');
   report('@relevo/testing has the console, and the client traces with the global provider');
   await reachBucket(project);
+  for (const name of ['relevo', '@relevo/testing'])
+    run(project, `node node_modules/${name}/dist/azure-library.cjs`);
+  report("the command and @relevo/testing have Microsoft's libraries");
   checkTypes(project, [project, ROOT]);
   for (const name of [
     '@relevo/client/dist/internal.cjs',

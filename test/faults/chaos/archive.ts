@@ -1,5 +1,5 @@
 /**
- * Keeps the ledger of `ledger.ts` while brokers, instances and a real S3 server are killed and frozen. Then all disks are
+ * Keeps the ledger of `ledger.ts` while brokers, instances and an object store are killed and frozen. Then all disks are
  * deleted, and new clusters restore points from the whole run. Each is checked, goes on working, and is checked again.
  */
 import { randomBytes } from 'node:crypto';
@@ -10,8 +10,8 @@ import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { Relevo } from '@relevo/client';
 import type { RestorePoint } from '@relevo/client';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
+import { refuse } from '../../lib/command.ts';
 import type { Figures } from '../../lib/figures.ts';
-import { startMinio } from '../../lib/servers/minio.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { deliveriesOf } from './deliveries.ts';
 import { TIMEOUT_MS, drain, instanceFault, leaderOf, sendUnderFaults } from './fault-rounds.ts';
@@ -92,16 +92,30 @@ class History {
   }
 }
 
+/** Importing a server's module installs that server. */
+const SERVERS = {
+  async minio(directory: string) {
+    const { startMinio } = await import('../../lib/servers/minio.ts');
+    return { ...(await startMinio(directory)), location: 's3://archive/chaos', fault: 'kill' };
+  },
+  async azurite(directory: string) {
+    const { startAzurite } = await import('../../lib/servers/azurite.ts');
+    const server = await startAzurite(directory);
+    return { ...server, crash: server.cutOff, location: 'azure://archive/chaos', fault: 'cut off' };
+  },
+};
+
 /** Brokers that start later find the server in the environment. */
-export async function startStore() {
+export async function startStore(name: string) {
+  if (name !== 'minio' && name !== 'azurite') return refuse('--store must be minio or azurite');
   const directory = mkdtempSync(join(tmpdir(), 'relevo-store-'));
-  const server = await startMinio(directory);
+  const server = await SERVERS[name](directory);
   Object.assign(process.env, server.environment);
   const secret = join(directory, 'secret');
   writeFileSync(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
   const settings = {
     ...TRANSACTION_SETTINGS,
-    'archive.store': 's3://archive/chaos',
+    'archive.store': server.location,
     'archive.secret.file': secret,
     'archive.range.bytes': SEGMENT_BYTES / 2,
     'archive.gc.interval.ms': 4000,
@@ -221,7 +235,10 @@ async function keepLedger(context: Context, { store, records, faults }: Options,
     if (turn % 2 === 1)
       return instanceFault(turn % 4 === 1 ? bookkeepers : workers, turn % 3 === 0);
     await storeIsBack;
-    return { what: 'kill the store', run: () => (storeIsBack = store.server.crash()) };
+    return {
+      what: `${store.server.fault} the store`,
+      run: () => (storeIsBack = store.server.crash()),
+    };
   };
   try {
     await Promise.all([bookkeepers.ready(), workers.ready()]);

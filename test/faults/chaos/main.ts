@@ -2,7 +2,7 @@
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
  * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy | --zones | --mirror] [--client NAME]
  * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N] [--points N]
- * [--loops N] [--seconds N] [--one-session] [--peers]`
+ * [--loops N] [--seconds N] [--one-session] [--peers] [--store minio|azurite]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
@@ -37,6 +37,7 @@ const { values } = parseArgs({
     json: { type: 'string' },
     keep: { type: 'boolean', default: false },
     points: { type: 'string', default: '10' },
+    store: { type: 'string', default: 'minio' },
     devices: { type: 'string', default: '200' },
     seed: { type: 'string', default: '1' },
     mib: { type: 'string', default: '2048' },
@@ -141,7 +142,7 @@ async function chosenSuite(): Promise<Suite> {
       records: countOf('records', values.records ?? '30000', COUNT_MAX),
       faults,
       points: countOf('points', values.points, 1000),
-      store: await startStore(),
+      store: await startStore(values.store),
     };
     return {
       scenarios: { archive: (context) => archive(context, options) },

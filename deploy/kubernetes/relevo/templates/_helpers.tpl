@@ -69,15 +69,15 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "relevo.archiveSettings" -}}
 {{- with .Values.archive -}}
 {{- if .store -}}
-{{- if not (regexMatch "^(s3://|/)" .store) -}}
-{{- fail "archive.store must be s3://BUCKET/PREFIX, or the full path of a shared volume" -}}
+{{- if not (regexMatch "^(s3://|azure://|/)" .store) -}}
+{{- fail "archive.store must be s3://BUCKET/PREFIX, azure://CONTAINER/PREFIX, or the full path of a shared volume" -}}
 {{- end -}}
 archive.store: {{ .store | quote }}
 {{- with .region }}
 archive.s3.region: {{ . | quote }}
 {{- end }}
 {{- with .endpoint }}
-archive.s3.endpoint: {{ . | quote }}
+archive.{{ ternary "azure" "s3" (hasPrefix "azure://" $.Values.archive.store) }}.endpoint: {{ . | quote }}
 {{- end }}
 {{- if .encryptionSecret }}
 archive.secret.file: /etc/relevo-archive/secret

@@ -88,7 +88,8 @@ spec:
             {{- include "relevo.securityEnv" . | nindent 12 }}
             {{- end }}
             {{- with $secret := (.Values.archive).credentialsSecret }}
-            {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+            {{- $isAzure := hasPrefix "azure://" (default "" $.Values.archive.store) }}
+            {{- range ternary (list "AZURE_STORAGE_CONNECTION_STRING") (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") $isAzure }}
             - name: {{ . }}
               valueFrom:
                 secretKeyRef: { name: {{ $secret | quote }}, key: {{ . }} }

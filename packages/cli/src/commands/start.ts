@@ -99,7 +99,7 @@ export function startCommand(host: Host): Command {
     )
     .option(
       '--archive [store]',
-      'keep restore points and tiered records in s3://BUCKET/PREFIX or a directory, from this start on (default: DATA-archive)',
+      'keep restore points and tiered records in s3://BUCKET/PREFIX, azure://CONTAINER/PREFIX or a directory, from this start on (default: DATA-archive)',
     )
     .option('--fresh', 'delete all data first, except for the store of --archive')
     .option('--pretty', 'show the log of the brokers in readable form')

@@ -18,6 +18,9 @@ const KEYS = [
   'archive.s3.region',
   'archive.s3.addressing.style',
   'archive.s3.kms.key.id',
+  'archive.azure.account',
+  'archive.azure.endpoint',
+  'archive.azure.credentials',
   'archive.secret.file',
 ] as const;
 
@@ -71,6 +74,9 @@ export async function planStore(
       ...s3Settings(config),
       'archive.s3.addressing.style': config['archive.s3.addressing.style'],
       'archive.s3.kms.key.id': config['archive.s3.kms.key.id'],
+      'archive.azure.account': config['archive.azure.account'],
+      'archive.azure.endpoint': config['archive.azure.endpoint'],
+      'archive.azure.credentials': config['archive.azure.credentials'],
       'archive.store': location,
       'archive.secret.file': secret && resolve(secret),
     };
@@ -112,6 +118,7 @@ export function writeStore(cluster: PlannedCluster, settings: StoreSettings): vo
     let text = savedText(readFileSync(configFile));
     for (const key of KEYS.filter((name) => settings[name] !== '')) {
       if (key === 'archive.s3.addressing.style' && settings[key] === 'auto') continue;
+      if (key === 'archive.azure.credentials' && settings[key] === 'environment') continue;
       // The default store moves with the project's folder.
       const value =
         settings[key] === defaultStore(cluster) ? `../${basename(settings[key])}` : settings[key];

@@ -1,5 +1,7 @@
 /** The settings of tiered storage and restore points. They have Kafka's names if Kafka has them. */
 import { z } from 'zod';
+import { azureFields } from './azure-config.ts';
+import type { AzureConfig } from './azure-config.ts';
 import { restoreFields } from './restore-config.ts';
 import type { RestoreConfig } from './restore-config.ts';
 import { s3Fields } from './s3-config.ts';
@@ -11,13 +13,18 @@ const DAY_MS = 24 * HOUR_MS;
 const SAFE_MAX = Number.MAX_SAFE_INTEGER;
 
 const BUCKET = /^s3:\/\/[a-z\d][\w.-]+(\/+(?!\.\.?(\/|$))[\w.-]+)*\/*$/i;
+const CONTAINER = /^azure:\/\/[a-z\d][a-z\d-]{2,62}(\/+[\w.-]*[\w-])*\/*$/i;
 /**
- * Matches text that looks like a URL, so that a mistyped bucket does not become a local directory.
- * A single letter before the colon is a Windows drive, and does not match.
+ * Matches text that looks like a URL or a connection string, so that a mistyped bucket does not
+ * become a local directory. A single letter before the colon is a Windows drive, and does not match.
  */
-const LIKE_URL = /^\W?(?!file:\/\/)([a-z][a-z\d+.-]+:|s3\W?\/\/)/i;
+const LIKE_URL =
+  /^\W?(?!file:\/\/)([a-z][a-z\d+.-]+:|(s3|azure)\W?\/\/|.*\b(AccountName|BlobEndpoint)=)/i;
 
-export const isBucket = (store: string): boolean => BUCKET.test(store);
+export const isS3 = (store: string): boolean => BUCKET.test(store);
+export const isAzure = (store: string): boolean => CONTAINER.test(store);
+/** Whether the store is a bucket of S3 or a container of Azure, and so not a directory. */
+export const isBucket = (store: string): boolean => isS3(store) || isAzure(store);
 
 const optionalText = (error: string, isValid: (given: string) => boolean): z.ZodType<string> =>
   z
@@ -30,7 +37,7 @@ export const archiveFields: {
   readonly [Name in keyof ArchiveConfig]: z.ZodType<ArchiveConfig[Name]>;
 } = {
   'archive.store': optionalText(
-    'must be a directory, or s3://BUCKET/PREFIX with letters, digits, dots, hyphens and underscores',
+    'must be a directory, or s3://BUCKET/PREFIX or azure://CONTAINER/PREFIX with letters, digits, dots, hyphens and underscores',
     (given) =>
       isBucket(given) || !(LIKE_URL.test(given) || /^(none|true|false|on|off)$/i.test(given)),
   ),
@@ -42,6 +49,7 @@ export const archiveFields: {
     /^[\w-]+$/.test(given),
   ),
   ...s3Fields,
+  ...azureFields,
   ...restoreFields,
   'archive.secret.file': z.string({ error: 'must be the path of a file' }).default(''),
   'archive.range.bytes': integer(KIB, 64 * MIB).default(16 * MIB),
@@ -61,10 +69,10 @@ export const archiveFields: {
   'remote.log.manager.copy.max.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
 };
 
-export interface ArchiveConfig extends S3Config, RestoreConfig {
+export interface ArchiveConfig extends S3Config, AzureConfig, RestoreConfig {
   /**
-   * Where tiered records and restore points are kept: `s3://bucket/prefix`, or a directory that all nodes share.
-   * Default: none.
+   * Where tiered records and restore points are kept: `s3://bucket/prefix`, `azure://container/prefix`,
+   * or a directory that all nodes share. Default: none.
    */
   readonly 'archive.store': string;
   /**

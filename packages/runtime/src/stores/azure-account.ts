@@ -1,0 +1,93 @@
+/**
+ * Finds the address and the login of a storage account. Settings come first, then the connection
+ * string, then Azure's other variables. A login that fails is never replaced by another one.
+ */
+import { StoreError } from '@relevo/base/object-store';
+
+export interface AccountOptions {
+  /** The account's name. Empty: the variables have it. */
+  readonly account: string;
+  /** The URL of the Blob service. Empty: that of the connection string, or of the public cloud. */
+  readonly endpoint: string;
+  readonly credentials: 'environment' | 'managed-identity';
+  readonly variables: NodeJS.ProcessEnv;
+}
+
+/** A login at Entra ID. Microsoft's library reads its details from the process's environment. */
+export type Identity = 'workload identity' | 'service principal' | 'managed identity';
+
+export type Login =
+  | { readonly kind: 'key' | 'sas'; readonly secret: string; readonly variable: string }
+  | { readonly kind: 'entra'; readonly identity: Identity };
+
+export interface Account {
+  readonly name: string;
+  /** The URL of the Blob service, without `/` at its end. */
+  readonly endpoint: string;
+  readonly login: Login;
+}
+
+const CONNECTION = 'AZURE_STORAGE_CONNECTION_STRING';
+/** What `UseDevelopmentStorage=true` stands for. Microsoft publishes this key of its emulator. */
+const EMULATOR =
+  'AccountName=devstoreaccount1;BlobEndpoint=http://127.0.0.1:10000/devstoreaccount1;' +
+  'AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==';
+
+/** Throws a StoreError REFUSED. Its message quotes no variable, because any may hold a secret. */
+export function accountOf(options: AccountOptions): Account {
+  const valueOf = (variable: string): string => options.variables[variable]?.trim() ?? '';
+  const isManaged = options.credentials === 'managed-identity';
+  const fields = fieldsOf(isManaged ? '' : valueOf(CONNECTION));
+  const login: Login = isManaged
+    ? { kind: 'entra', identity: 'managed identity' }
+    : loginOf(fields, valueOf);
+  const name = options.account || fields.get('accountname') || valueOf('AZURE_STORAGE_ACCOUNT');
+  if (name !== (fields.get('accountname') ?? name))
+    refuse(`${CONNECTION} is for another account than archive.azure.account; remove one of them`);
+  const given = options.endpoint || fields.get('blobendpoint');
+  if ((!given || login.kind === 'key') && !/^[a-z\d]{3,24}$/.test(name))
+    refuse('set archive.azure.account or AZURE_STORAGE_ACCOUNT to the name of the storage account');
+  const protocol = fields.get('defaultendpointsprotocol') ?? 'https';
+  const suffix = fields.get('endpointsuffix') ?? 'core.windows.net';
+  const endpoint = (given || `${protocol}://${name}.blob.${suffix}`).replace(/\/+$/, '');
+  if (!/^https?:\/\/[^@?#=\s]+$/i.test(endpoint) || !URL.canParse(endpoint))
+    refuse(`the endpoint in ${CONNECTION} must be a URL with http or https, without a SAS token`);
+  if (login.kind === 'entra' && !/^https:/i.test(endpoint))
+    refuse(`a ${login.identity} needs https in archive.azure.endpoint`);
+  return { name, endpoint, login };
+}
+
+function loginOf(fields: Map<string, string>, valueOf: (variable: string) => string): Login {
+  const secrets = [
+    ['key', CONNECTION, fields.get('accountkey')],
+    ['sas', CONNECTION, fields.get('sharedaccesssignature')],
+    ['key', 'AZURE_STORAGE_KEY', valueOf('AZURE_STORAGE_KEY')],
+    ['sas', 'AZURE_STORAGE_SAS_TOKEN', valueOf('AZURE_STORAGE_SAS_TOKEN')],
+  ] as const;
+  for (const [kind, variable, secret] of secrets) if (secret) return { kind, variable, secret };
+  if (valueOf('AZURE_FEDERATED_TOKEN_FILE'))
+    return { kind: 'entra', identity: 'workload identity' };
+  if (valueOf('AZURE_CLIENT_SECRET') || valueOf('AZURE_CLIENT_CERTIFICATE_PATH'))
+    return { kind: 'entra', identity: 'service principal' };
+  return refuse(
+    valueOf(CONNECTION)
+      ? `${CONNECTION} has no AccountKey or SharedAccessSignature; in a shell, put it in quotes`
+      : `there are no credentials; set ${CONNECTION}, AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, ` +
+          'give the pod a workload identity, or set archive.azure.credentials to managed-identity',
+  );
+}
+
+/** The fields of a connection string (`Name=value;…`), by their names in lower case. */
+function fieldsOf(connection: string): Map<string, string> {
+  const text = /^UseDevelopmentStorage=true;?$/i.test(connection) ? EMULATOR : connection;
+  return new Map(
+    [...text.matchAll(/(\w+)=([^;"']+)/g)].map(([, name = '', value = '']) => [
+      name.toLowerCase(),
+      value.trim(),
+    ]),
+  );
+}
+
+function refuse(message: string): never {
+  throw new StoreError('REFUSED', message);
+}

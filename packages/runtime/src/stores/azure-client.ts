@@ -1,0 +1,97 @@
+/**
+ * Sets up Microsoft's client. It builds and signs the requests, and parses the answers. StoreHttp
+ * carries them, so timeouts, slow-downs and proxies work as they do for S3.
+ */
+import { Readable } from 'node:stream';
+import type { TokenCredential } from '@azure/identity';
+import type { ContainerClient, IHttpClient } from '@azure/storage-blob';
+import { utf8Decode } from '@relevo/base/bytes';
+import type { Account, Identity } from './azure-account.ts';
+import { errorOf, tokenErrorOf } from './azure-errors.ts';
+import type { StoreHttp } from './store-http.ts';
+
+const TOKEN_TIMEOUT_MS = 15_000;
+
+/** Loads the library, and makes no request. Each call of the client needs an `abortSignal`. */
+export async function openContainer(
+  name: string,
+  account: Account,
+  http: StoreHttp,
+): Promise<ContainerClient> {
+  const { ContainerClient: Client, StorageSharedKeyCredential } =
+    await import('./azure-library.ts');
+  const { login, endpoint } = account;
+  const url = `${endpoint}/${name}`;
+  const options = {
+    httpClient: transport(account, http),
+    retryOptions: { maxTries: 1 },
+    // This proxy is never used. It keeps the library from failing on an HTTPS_PROXY without a scheme.
+    proxyOptions: { host: 'http://127.0.0.1', port: 0 },
+  };
+  if (login.kind === 'entra') return new Client(url, tokensOf(login.identity, http), options);
+  return login.kind === 'key'
+    ? new Client(url, new StorageSharedKeyCredential(account.name, login.secret), options)
+    : new Client(`${url}?${login.secret.replace(/^.*\?/, '')}`, undefined, options);
+}
+
+/** The library sees only successes. Failures pass through it as StoreErrors. */
+const transport = (account: Account, http: StoreHttp): IHttpClient => ({
+  async sendRequest(request) {
+    const signal = request.abortSignal as AbortSignal;
+    const content: unknown = request.body;
+    const signed = {
+      url: new URL(request.url),
+      method: request.method,
+      headers: request.headers.toJson(),
+      parts: content instanceof Readable ? ((await content.toArray()) as Uint8Array[]) : [],
+    };
+    const {
+      status,
+      body,
+      headers: received,
+    } = await http.withRetries(
+      signal,
+      () => http.send(signed, signal),
+      async (response) => {
+        // Another kind of server must not pass for a store that has kept an object.
+        if (response.status < 300 && 'x-ms-request-id' in response.headers) return response;
+        throw errorOf(response, account);
+      },
+    );
+    // The library does not export its class of headers.
+    const headers = request.headers.clone();
+    for (const name of headers.headerNames()) headers.remove(name);
+    for (const [name, value] of Object.entries(received)) headers.set(name, String(value));
+    return request.streamResponseStatusCodes?.has(status)
+      ? { request, status, headers, readableStreamBody: Readable.from([body]) }
+      : { request, status, headers, bodyAsText: utf8Decode(body) };
+  },
+});
+
+/** The client keeps a token, and asks for the next one before that expires. */
+const tokensOf = (identity: Identity, http: StoreHttp): TokenCredential => ({
+  async getToken(scopes) {
+    const abortSignal = AbortSignal.timeout(TOKEN_TIMEOUT_MS);
+    try {
+      const credential = await credentialOf(identity, http);
+      // All calls wait for this one token, and some credentials ignore the signal.
+      return await new Promise((resolve, reject) => {
+        abortSignal.addEventListener('abort', () => reject(abortSignal.reason));
+        credential.getToken(scopes, { abortSignal }).then(resolve, reject);
+      });
+    } catch (error) {
+      throw tokenErrorOf(error, identity);
+    }
+  },
+});
+
+async function credentialOf(identity: Identity, http: StoreHttp): Promise<TokenCredential> {
+  const { EnvironmentCredential, ManagedIdentityCredential, WorkloadIdentityCredential } =
+    await import('./azure-library.ts');
+  // Discovery would ask the public cloud about AZURE_AUTHORITY_HOST, which a private cloud cannot reach.
+  const options = { agent: http.tlsAgent, disableInstanceDiscovery: true };
+  if (identity === 'workload identity') return new WorkloadIdentityCredential(options);
+  if (identity === 'service principal') return new EnvironmentCredential(options);
+  const clientId = process.env['AZURE_CLIENT_ID'];
+  return new ManagedIdentityCredential(clientId ? { clientId } : {});
+}

@@ -1,0 +1,136 @@
+/** Objects in Azure Blob Storage. Each is a block blob, written in one request with its MD5, which Azure checks. */
+import { Readable } from 'node:stream';
+import type { ContainerClient, ContainerListBlobFlatSegmentResponse } from '@azure/storage-blob';
+import { defined } from '@relevo/base/assert';
+import { concatBytes } from '@relevo/base/bytes';
+import { StoreError } from '@relevo/base/object-store';
+import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
+import { accountOf, type AccountOptions } from './azure-account.ts';
+import { openContainer } from './azure-client.ts';
+import { isKey, lengthOf, storeCall, tooShort } from './calls.ts';
+import type { CallOptions, Operation } from './calls.ts';
+import { StoreHttp, TIMEOUT_MS, md5, rethrowTransient } from './store-http.ts';
+import type { StoreHttpOptions } from './store-http.ts';
+
+/** The library parses a page in one turn of the event loop, so pages are far below Azure's 5,000. */
+const PAGE_OBJECTS_MAX = 250;
+
+export type AzureOptions = AccountOptions & Pick<StoreHttpOptions, 'idleTimeoutMs' | 'signal'>;
+
+export class AzureStore implements ObjectStore {
+  readonly location: string;
+  readonly #options: AzureOptions & CallOptions;
+  readonly #container: string;
+  /** The start of all blob names: empty, or with `/` at its end. */
+  readonly #prefix: string;
+  readonly #http: StoreHttp;
+  #client: Promise<ContainerClient> | undefined;
+
+  /** `location` is `azure://container/prefix`. */
+  constructor(location: string, options: AzureOptions) {
+    const [, container = '', ...folders] = location.split('/').filter(Boolean);
+    this.location = `azure://${[container, ...folders].join('/')}`;
+    this.#options = { ...options, timeoutMs: TIMEOUT_MS, location: this.location };
+    this.#container = container;
+    this.#prefix = [...folders, ''].join('/');
+    this.#http = new StoreHttp({
+      ...options,
+      endpointSetting: 'archive.azure.endpoint',
+      authorityVariable: 'NODE_EXTRA_CA_CERTS',
+    });
+  }
+
+  put(key: string, parts: readonly Uint8Array[]): Promise<void> {
+    return this.#call('write', key, async (client, abortSignal) => {
+      const digest = await md5(parts);
+      const blobHTTPHeaders = { blobContentMD5: Buffer.from(digest, 'base64') };
+      const blob = client.getBlockBlobClient(this.#prefix + key);
+      try {
+        await blob.upload(Readable.from(parts), lengthOf(parts), { abortSignal, blobHTTPHeaders });
+      } catch (error) {
+        if (!(error instanceof StoreError && error.isLocked)) throw error;
+        // An earlier attempt may have arrived, and an immutable container refuses to replace its blob.
+        const stored = await this.get(key).catch(rethrowTransient);
+        if (stored === undefined || (await md5([stored])) !== digest) throw error;
+      }
+    });
+  }
+
+  get(key: string, range?: ByteRange): Promise<Uint8Array> {
+    return this.#call('read', key, async (client, abortSignal) => {
+      const { readableStreamBody, contentRange } = await client
+        .getBlobClient(this.#prefix + key)
+        .download(range?.position, range?.length, { abortSignal, maxRetryRequests: 0 })
+        .catch((error: unknown) => {
+          throw range && error instanceof StoreError && error.code === 'DAMAGED'
+            ? tooShort(range)
+            : error;
+        });
+      const chunks: Uint8Array[] = [];
+      for await (const chunk of defined(readableStreamBody, 'a download has a body'))
+        chunks.push(chunk as Buffer);
+      const body = concatBytes(chunks);
+      if (range === undefined) return body;
+      // A proxy may ignore the range.
+      const bytes = body.subarray(contentRange ? 0 : range.position).subarray(0, range.length);
+      if (bytes.length < range.length) throw tooShort(range);
+      return bytes.length < body.length ? bytes.slice() : bytes;
+    });
+  }
+
+  async *list(folder: string): AsyncIterable<readonly StoredObject[]> {
+    let token = '';
+    do {
+      const { segment, continuationToken = '' } = await this.#listPage(folder, token);
+      yield (
+        segment.blobItems
+          // An account with a hierarchical namespace also lists its directories.
+          .filter(({ metadata }) => metadata?.['hdi_isfolder'] !== 'true')
+          .map(({ name, properties }) => ({
+            key: name.slice(this.#prefix.length),
+            bytes: properties.contentLength ?? 0,
+          }))
+          .filter(({ key }) => isKey(key))
+      );
+      token = continuationToken;
+    } while (token);
+  }
+
+  delete(key: string): Promise<void> {
+    return this.#call('delete', key, async (client, abortSignal) => {
+      await client.deleteBlob(this.#prefix + key, { abortSignal }).catch((error: unknown) => {
+        if (!(error instanceof StoreError && error.code === 'NOT_FOUND')) throw error;
+      });
+    });
+  }
+
+  #listPage(folder: string, token: string): Promise<ContainerListBlobFlatSegmentResponse> {
+    return this.#call('list', folder, async (client, abortSignal) => {
+      const page = await client
+        .listBlobsFlat({ prefix: this.#prefix + folder, includeMetadata: true, abortSignal })
+        .byPage({ maxPageSize: PAGE_OBJECTS_MAX, ...(token && { continuationToken: token }) })
+        .next();
+      return defined(page.done ? undefined : page.value, 'a listing has a page');
+    });
+  }
+
+  #call<Result>(
+    operation: Operation,
+    key: string,
+    run: (client: ContainerClient, signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    return storeCall(this.#options, operation, key, async (signal) => {
+      this.#client ??= openContainer(this.#container, accountOf(this.#options), this.#http);
+      const client = await this.#client;
+      return run(client, signal).catch((error: unknown) => {
+        if (error instanceof StoreError) throw error;
+        // The library's own messages quote whole answers, which may repeat a URL with its SAS.
+        const kind = error instanceof Error ? error.name : 'unknown';
+        throw new StoreError(
+          'UNAVAILABLE',
+          `the answer cannot be read (${kind}); check the store and any proxy in front of it`,
+        );
+      });
+    });
+  }
+}
