@@ -44,6 +44,8 @@ export interface CompactionLimits {
   /** The earliest time at which a tombstone in the compacted part may be removed. */
   readonly horizonMs: number;
   readonly nowMs: number;
+  /** Records below this offset are overdue whatever their age. */
+  readonly overdueBelow: number;
 }
 
 export function findDirt(segments: readonly Segment[], limits: CompactionLimits): Dirt {
@@ -65,7 +67,9 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
     upTo = segment.nextOffset;
   }
   const dirtyShare = dirtyBytes === 0 ? 0 : dirtyBytes / (cleanBytes + dirtyBytes);
-  const isOverdue = oldestMs !== undefined && nowMs - oldestMs >= config.maxCompactionLagMs;
+  const isOverdue =
+    oldestMs !== undefined &&
+    (nowMs - oldestMs >= config.maxCompactionLagMs || from < limits.overdueBelow);
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
   const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
   // If compaction is due only to remove expired tombstones, leave out the dirty (not yet compacted)

@@ -52,6 +52,12 @@ export class LogCompaction {
     return this.#host.gapsFile.gaps.markersRemovedBelow;
   }
 
+  /** The offset from which the log has not been compacted yet. */
+  get compactedTo(): Offset {
+    const { gapsFile, segments } = this.#host;
+    return Math.max(gapsFile.gaps.compactedTo, segments.first.baseOffset) as Offset;
+  }
+
   /** Compaction may have removed expired tombstones below this offset. */
   get tombstonesRemovedBelow(): Offset {
     return this.#host.gapsFile.gaps.tombstonesRemovedBelow;
@@ -68,9 +74,10 @@ export class LogCompaction {
 
   /**
    * Finds the part of the log that could be compacted now. Compaction stops at the last stable
-   * offset. Throws a LogError if the log is not online.
+   * offset. Records below `overdueBelow` are overdue whatever their age. Throws a LogError if the
+   * log is not online.
    */
-  dirt(highWatermark: Offset, nowMs: number): Dirt {
+  dirt(highWatermark: Offset, nowMs: number, overdueBelow = 0): Dirt {
     const { segments, gapsFile, config } = this.#host;
     this.#host.range();
     const stable = this.#host.producers.transactions.lastStableOffset(highWatermark);
@@ -81,7 +88,14 @@ export class LogCompaction {
     // expired `delete.retention.ms` after the first call of this method.
     const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
     return this.#host.health.reading(() =>
-      findDirt(segments.all, { config: config(), compactedTo, end, horizonMs, nowMs }),
+      findDirt(segments.all, {
+        config: config(),
+        compactedTo,
+        end,
+        horizonMs,
+        nowMs,
+        overdueBelow,
+      }),
     );
   }
 

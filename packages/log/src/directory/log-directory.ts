@@ -509,6 +509,18 @@ export class LogDirectory {
   }
 
   /**
+   * Makes `flushSome` delete the journal's present files, which may have copies of erased records.
+   * They are gone when `oldestJournalFile` has reached the returned number.
+   */
+  retireJournal(): number {
+    return this.#journal.files.retire();
+  }
+
+  get oldestJournalFile(): number {
+    return this.#journal.files.oldestNumber;
+  }
+
+  /**
    * Whether `failed-logs` has unwritten changes, so that a checkpoint is needed even if no offset
    * has moved.
    */

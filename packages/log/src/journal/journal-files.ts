@@ -56,6 +56,7 @@ export class JournalFiles {
   #active: JournalFile | undefined;
   #activeNumber: number;
   #acceptsAppends = false;
+  #retiredBelow = 0;
 
   constructor(found: readonly StoredFile[], deps: JournalFilesDeps) {
     this.#deps = deps;
@@ -70,12 +71,12 @@ export class JournalFiles {
   }
   /**
    * Journal files numbered below this value should be deleted now, because the files that are no
-   * longer written are too many or too large. 0 if there is no hurry.
+   * longer written are too many, too large or retired. 0 if there is no hurry.
    */
   get overdueBelow(): number {
     const isOverdue =
       this.#sealedBytes >= this.#deps.fileBytes || this.#sealedCount >= FILES_MAX / 2;
-    return isOverdue ? this.#activeNumber : 0;
+    return isOverdue || this.oldestNumber < this.#retiredBelow ? this.#activeNumber : 0;
   }
   get hasRoom(): boolean {
     const bytesMax = FULL_FILES_MAX * this.#deps.fileBytes;
@@ -96,6 +97,12 @@ export class JournalFiles {
   allowAppends(): void {
     this.#seal();
     this.#acceptsAppends = true;
+  }
+
+  /** Makes all present files overdue for deletion. Returns the number of the next file. */
+  retire(): number {
+    this.#seal();
+    return (this.#retiredBelow = this.#activeNumber);
   }
 
   /** The file for the next entry. Throws a DiskError. */

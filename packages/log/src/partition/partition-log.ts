@@ -26,6 +26,7 @@ import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.t
 import type { LogConfig } from '../files/log-config.ts';
 import { cannotOpen, isDiskError, type LogError } from '../files/log-error.ts';
 import { LogCompaction } from '../compaction/log-compaction.ts';
+import { LogErasure } from '../compaction/log-erasure.ts';
 import type { LogState } from '../segment/log-health.ts';
 import { LogRepair } from '../repair/log-repair.ts';
 import { LogScrub } from '../segment/log-scrub.ts';
@@ -65,6 +66,7 @@ export class PartitionLog {
   readonly directory: string;
   readonly topicId: Uuid;
   readonly compaction: LogCompaction;
+  readonly erasure: LogErasure;
   readonly repair: LogRepair;
   readonly producers: LogProducers;
   readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
@@ -134,6 +136,7 @@ export class PartitionLog {
       dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
     };
     this.compaction = new LogCompaction(rewrites);
+    this.erasure = new LogErasure(rewrites, this.compaction);
     this.repair = new LogRepair(rewrites, this.compaction, this.#reads);
     this.#truncation = new LogTruncation(parts, this.#checkpoints, this.compaction, this.repair);
   }

@@ -1,0 +1,131 @@
+/**
+ * Erases the records below the log start from the first segment, which retention cannot delete
+ * while it has later records too. The segment is copied, and replaced as in `log-compaction.ts`:
+ *
+ *     before   │ header records │ marker │ header records │ header records │
+ *     after    │ header │ marker │ header │ header records │
+ *                                         log start
+ *
+ * All headers and markers stay. So the log gets no gaps, and its epochs, producers and transactions
+ * can still be rebuilt from it (invariant L2). A batch with the log start inside it stays whole,
+ * because replicas and receipts rely on its bytes.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
+import { LogError } from '../files/log-error.ts';
+import { CompactedFile } from '../segment/compacted-file.ts';
+import { ReadFault } from '../segment/read-plan.ts';
+import type { Segment } from '../segment/segment.ts';
+import { withoutRecords } from './compacted-batch.ts';
+import type { CompactionHost } from './compaction-pass.ts';
+import type { LogCompaction } from './log-compaction.ts';
+import { SegmentBatches } from './segment-batches.ts';
+
+export interface ErasureTools {
+  readonly codecs: CompressionCodecs;
+  /** Called after each read with its size, so that the caller can limit the rate. */
+  readonly pace: (bytes: number) => Promise<void>;
+}
+
+export class LogErasure {
+  readonly #host: CompactionHost;
+  readonly #compaction: LogCompaction;
+  /** The segment that was last erased, and the offset below which it has no records. */
+  #erased: { readonly segment: Segment; readonly below: Offset } | undefined;
+
+  constructor(host: CompactionHost, compaction: LogCompaction) {
+    this.#host = host;
+    this.#compaction = compaction;
+  }
+
+  /** The batches that end at or below this offset are known to have no records on the disk. */
+  get erasedBelow(): Offset {
+    const { first } = this.#host.segments;
+    return this.#erased?.segment === first ? this.#erased.below : first.baseOffset;
+  }
+
+  /**
+   * Ends the appends to the segments with records below `offset`. They can be rewritten once a
+   * checkpoint has passed their end. Rejects with a LogError.
+   */
+  async sealBelow(offset: Offset): Promise<void> {
+    this.#host.health.assertOnline();
+    const { active } = this.#host.segments;
+    if (active.baseOffset < offset && active.sizeBytes > 0) this.#host.roll();
+    await this.#host.sync();
+  }
+
+  /**
+   * Erases the records below `savedStart`, a log start that no crash can undo. Does nothing if the
+   * first segment may not be rewritten yet, or if the log changes meanwhile: see `erasedBelow`. One
+   * call at a time. Rejects with a LogError or a DiskError.
+   */
+  async run(savedStart: Offset, nowMs: number, tools: ErasureTools): Promise<void> {
+    const host = this.#host;
+    const below = Math.min(savedStart, host.range().start) as Offset;
+    const segment = host.segments.first;
+    if (below <= this.erasedBelow || segment.nextOffset <= below) return;
+    if (segment.isActive || segment.nextOffset > this.#compaction.changeableBelow) return;
+    if (host.deps.space?.hasRoomFor(segment.sizeBytes) === false)
+      throw new LogError('diskFull', `no room to rewrite ${segment.sizeBytes} bytes`);
+    const generation = host.generation();
+    const isCurrent = (): boolean =>
+      host.health.state === 'online' && !segment.isRemoved && host.generation() === generation;
+    const file = new CompactedFile({
+      disk: host.deps.disk,
+      path: `${segment.path(LOG_SUFFIX)}.erased${TEMPORARY_SUFFIX}`,
+      baseOffset: segment.baseOffset,
+      indexIntervalBytes: host.config().indexIntervalBytes,
+      replacedBytes: segment.sizeBytes,
+    });
+    try {
+      const isChanged = await this.#copy(segment, file, below, tools);
+      if (!isCurrent()) return;
+      if (isChanged) {
+        if (file.indexes.latest === undefined) file.backdate(segment.writtenMs(nowMs));
+        await file.sync();
+        if (!isCurrent()) return;
+        if ((await this.#compaction.replace([segment], file)) !== host.generation()) return;
+      }
+      const { first } = host.segments;
+      if (first.baseOffset === segment.baseOffset) this.#erased = { segment: first, below };
+    } catch (error) {
+      if (!(error instanceof ReadFault)) throw error;
+      // A segment that was truncated during the copy only looks damaged.
+      if (isCurrent()) throw host.damaged('the log is damaged', error, segment);
+    } finally {
+      file.discard();
+    }
+  }
+
+  /** Fills `file`. Stops early, and returns false, if the segment has nothing to erase. */
+  async #copy(
+    segment: Segment,
+    file: CompactedFile,
+    below: Offset,
+    { codecs, pace }: ErasureTools,
+  ): Promise<boolean> {
+    const { disk, crc32c } = this.#host.deps;
+    const epochAt = (offset: number): number => this.#host.epochAt(offset);
+    const options = { disk, crc32c, codecs, epochAt, isOpened: () => false };
+    const stored = new SegmentBatches(segment, options);
+    let isChanged = false;
+    try {
+      for (let piece = await stored.next(); piece.length > 0; piece = await stored.next()) {
+        for (const { bytes, header } of piece) {
+          if (header.nextOffset > below && !isChanged) return false;
+          const stays = header.nextOffset > below || header.isControl || header.recordCount === 0;
+          file.add(stays ? bytes : withoutRecords(bytes, header, crc32c));
+          isChanged ||= !stays;
+        }
+        await file.syncSome();
+        await pace(stored.pieceBytes);
+        this.#host.health.assertOnline();
+      }
+      return isChanged;
+    } finally {
+      stored.close();
+    }
+  }
+}
