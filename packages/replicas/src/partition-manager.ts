@@ -39,6 +39,8 @@ import type { PointerCommitsDeps } from './archive/pointer-commits.ts';
 import { Cleaner } from './cleanup/cleaner.ts';
 import type { CleanerOptions } from './cleanup/cleaner.ts';
 import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
+import { Eraser } from './cleanup/eraser.ts';
+import type { EraserOptions } from './cleanup/eraser.ts';
 import { DamageChecks } from './integrity/damage-checks.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
@@ -139,6 +141,8 @@ export interface PartitionManagerOptions {
   readonly strayDelayMs: number;
   readonly scrub: ScrubberOptions;
   readonly clean: CleanerOptions;
+  /** Default: no deadline for erasure. */
+  readonly erase?: EraserOptions;
   readonly archive: ArchiveOptions;
   /** `metrics.topics.max`. */
   readonly topicMetricsMax: number;
@@ -205,6 +209,7 @@ export class PartitionManager implements PartitionIo {
   readonly #scrubber: Scrubber;
   readonly #repairs: Repairs;
   readonly #cleaner: Cleaner;
+  readonly #eraser: Eraser;
   readonly #strays: StrayDirectories;
   readonly #topics: TopicMetrics;
   #closed = false;
@@ -226,7 +231,17 @@ export class PartitionManager implements PartitionIo {
     const settingsOf = (topic: StoredTopic): TopicSettings => this.#reconciler.settingsOf(topic);
     const applyRetention = (partition: Partition): void => void this.#retention.applyTo(partition);
     const archive = new BrokerArchive(
-      { ...deps, table, localId, settingsOf, applyRetention },
+      {
+        ...deps,
+        table,
+        localId,
+        settingsOf,
+        applyRetention,
+        describeErasure: () => ({
+          erasureDeadlineMs: Math.max(0, this.#eraser.deadlineMs),
+          erasureHolds: this.#eraser.holds(),
+        }),
+      },
       options.archive,
     );
     this.#archive = archive;
@@ -329,6 +344,11 @@ export class PartitionManager implements PartitionIo {
       },
       options.clean,
     );
+    const isReady = (): boolean => this.#reconciler.isRegistered && !isRecovering();
+    this.#eraser = new Eraser(
+      { ...shared, strays, isReady, retention: this.#retention, cleaner: this.#cleaner },
+      options.erase ?? { deadlineMs: -1, bytesPerSecond: Infinity },
+    );
   }
 
   /**
@@ -358,6 +378,7 @@ export class PartitionManager implements PartitionIo {
     this.#strays.start();
     this.#scrubber.start();
     this.#cleaner.start();
+    this.#eraser.review();
     this.#followerReads?.start();
     this.#archive.imageChanged();
   }
@@ -369,6 +390,7 @@ export class PartitionManager implements PartitionIo {
     for (const { id } of delta.removedTopics) this.#hide(image.hiddenTopics.get(id));
     this.#archive.imageChanged();
     this.#strays.imageChanged(image);
+    this.#eraser.review();
     this.#topics.imageChanged(delta);
     if (delta.brokers.length + delta.removedBrokers.length === 0) return;
     this.#client.applyImage(image);
@@ -560,6 +582,7 @@ export class PartitionManager implements PartitionIo {
     this.#strays.close();
     this.#scrubber.close();
     this.#cleaner.close();
+    this.#eraser.close();
     this.#followerReads?.close();
     this.#repairs.close();
     this.#client.close();

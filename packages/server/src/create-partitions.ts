@@ -78,6 +78,10 @@ export function createPartitions(
         fetchBytesPerSecond: current['remote.log.manager.fetch.max.bytes.per.second'],
         copyBytesPerSecond: current['remote.log.manager.copy.max.bytes.per.second'],
       })),
+      erase: settings.view((current) => ({
+        deadlineMs: current['erasure.deadline.ms'],
+        bytesPerSecond: current['log.cleaner.io.max.bytes.per.second'],
+      })),
       clean: settings.view((current) => ({
         intervalMs: config['log.cleaner.backoff.ms'],
         mapBytes: current['log.cleaner.dedupe.buffer.size'],

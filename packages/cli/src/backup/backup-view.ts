@@ -18,8 +18,12 @@ type TopicArchive = ArchiveStatus['topics'][number];
 
 export function statusText(status: ArchiveStatus, nowMs: number, style: Style): string {
   const { store, generation, restoredFrom, topics, problems } = status;
+  const problemLines = problems.map((problem) => `${style.red('problem')}: ${problem}`).join('\n');
   if (store === '')
-    return 'this cluster has no store: it needs archive.store on all nodes, and metadata.version 13';
+    return paragraphs(
+      'this cluster has no store: it needs archive.store on all nodes, and metadata.version 13',
+      problemLines,
+    );
   const summary =
     store === '(hidden)'
       ? ['the store and its points are hidden: they need the right "describe" on the cluster']
@@ -37,7 +41,7 @@ export function statusText(status: ArchiveStatus, nowMs: number, style: Style): 
   return paragraphs(
     summary.join('\n'),
     rows.length > 0 && table(['topic', 'local', 'remote', 'upload lag', ''], rows, style),
-    problems.map((problem) => `${style.red('problem')}: ${problem}`).join('\n'),
+    problemLines,
   );
 }
 

@@ -3,10 +3,11 @@
  * schedules the uploads and remote retention of each leader. See packages/archive/README.md.
  */
 import { Catalog } from '@relevo/archive/catalog';
+import { Loading, untilLoaded } from '@relevo/archive/loading';
 import { failureOf, unavailable } from '@relevo/archive/objects';
 import type { NewObject } from '@relevo/archive/objects';
 import { rateLimit } from '@relevo/archive/rate-limit';
-import { RemoteLogs } from '@relevo/archive/remote-logs';
+import { RemoteLogs, sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
@@ -49,6 +50,7 @@ const RETRY = { initialMs: 500, maxMs: 10_000 };
 const PROBLEMS_MAX = 5;
 
 export interface BrokerArchiveDeps extends ArchiveEnvironment, PointerCommitsDeps, RemoteLogsDeps {
+  readonly describeErasure: () => Pick<BrokerUploads, 'erasureDeadlineMs' | 'erasureHolds'>;
   /** Applies retention to one replica now. */
   readonly applyRetention: (partition: Partition) => void;
 }
@@ -250,6 +252,14 @@ export class BrokerArchive {
     );
   }
 
+  /** Returns a copy of some uploaded batches, beginning with the one that contains `offset`. */
+  batchesFrom({ pointer }: Partition, offset: number): Promise<Uint8Array> {
+    return untilLoaded(() => {
+      const block = this.#parts.remote.block(pointer, offset);
+      return block instanceof Loading ? block : new Uint8Array(sliceBatches(block.batches, offset));
+    });
+  }
+
   readonly #tick = (): void => {
     const { table, timers, applyRetention } = this.#deps;
     this.#timer = timers.after(TICK_MS, this.#tick);
@@ -366,7 +376,12 @@ export class BrokerArchive {
       this.#damage.delete(partition);
       return met ?? [];
     });
-    return { topics: [...topics.values()], problems: problems.slice(0, PROBLEMS_MAX), damage };
+    return {
+      topics: [...topics.values()],
+      problems: problems.slice(0, PROBLEMS_MAX),
+      damage,
+      ...this.#deps.describeErasure(),
+    };
   }
 
   async #repair(damage: DamagedSpan): Promise<RepairedUploads> {

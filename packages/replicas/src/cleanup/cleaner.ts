@@ -25,6 +25,8 @@ import { TurnPace } from '../turn-pace.ts';
 
 /** Delay before a log is compacted again after a failed or interrupted pass. */
 const RETRY_MS = 60_000;
+/** Delay after a demand for compaction, so that one look at all logs serves many demands. */
+const DEMAND_DELAY_MS = 100;
 /** How long compaction may compute in one event-loop turn. */
 export const CLEANER_SLICE_MS = 3;
 /**
@@ -71,6 +73,9 @@ export class Cleaner {
   readonly #options: CleanerOptions;
   /** When to compact a log again whose last compaction has failed, on the monotonic clock. */
   readonly #retries = new WeakMap<PartitionLog, number>();
+  /** The offset up to which a log must be compacted, however little of it is new. */
+  readonly #demanded = new WeakMap<PartitionLog, Offset>();
+  #isCompacting = false;
   #timer: TimerHandle | undefined;
   /** Wakes the running compaction if it is sleeping because of its rate limit. */
   #resume: () => void = () => undefined;
@@ -83,6 +88,19 @@ export class Cleaner {
 
   start(): void {
     this.#after(this.#options.intervalMs);
+  }
+
+  /**
+   * Has the log compacted up to `upTo` as soon as possible. If its last pass has failed, the next
+   * one follows within `retryMs`.
+   */
+  demand(log: PartitionLog, upTo: Offset, retryMs: number): void {
+    this.#demanded.set(log, upTo);
+    const latestMs = this.#deps.clock.monotonicMs() + retryMs;
+    this.#retries.set(log, Math.min(this.#retries.get(log) ?? 0, latestMs));
+    if (this.#isCompacting) return;
+    this.#timer?.cancel();
+    this.#after(DEMAND_DELAY_MS);
   }
 
   close(): void {
@@ -151,7 +169,7 @@ export class Cleaner {
     try {
       log.compaction.rollIfOld(nowMs);
       const end = Math.min(highWatermark, this.#deps.archive.readsUpTo(partition));
-      return log.compaction.dirt(end as Offset, nowMs);
+      return log.compaction.dirt(end as Offset, nowMs, this.#demanded.get(log));
     } catch (error) {
       // Skip this log. If the error took it offline, the log has reported that itself.
       if (error instanceof LogError) return undefined;
@@ -162,6 +180,7 @@ export class Cleaner {
   async #compact({ partition, dirt }: Candidate): Promise<void> {
     const { clock, random, codecs, cleanerMetrics } = this.#deps;
     const { log } = partition;
+    this.#isCompacting = true;
     const startedMs = clock.monotonicMs();
     const pass = log.compaction.begin(dirt, {
       codecs,
@@ -192,6 +211,7 @@ export class Cleaner {
         return;
       }
     }
+    this.#isCompacting = false;
     this.#after(0);
   }
 

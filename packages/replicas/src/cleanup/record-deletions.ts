@@ -65,7 +65,7 @@ export class RecordDeletions {
     wanted: number,
     timeoutMs: number,
     done: (outcome: DeletionOutcome) => void,
-    origin: 'client' | 'mirror' = 'client',
+    origin: 'client' | 'mirror' | 'expiry' = 'client',
   ): void {
     try {
       const { partition, role } = this.#led(at);

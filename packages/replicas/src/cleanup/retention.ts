@@ -121,6 +121,27 @@ export class Retention {
     return (leader && this.#kept.get(leader)) ?? NOTHING_KEPT;
   }
 
+  /** Returns the offset from which a leader must keep even expired records now, and the reason. */
+  holdOn(partition: Partition): { readonly from: Offset; readonly why: string } | undefined {
+    const { leader: role, logStartOffset: from, isMirrored } = partition;
+    if (isMirrored)
+      return { from, why: 'a mirror keeps what its source has: delete the records there' };
+    if (role === undefined || this.#isPaused(partition))
+      return { from, why: 'retention pauses after a restore, and while a restore point is made' };
+    const hold = this.#holdOf(partition, () => undefined);
+    if (hold === undefined) return undefined;
+    if (hold.yieldsToSize === true)
+      return {
+        from: hold.from,
+        why: 'a queue with delayed jobs keeps expired records: let it finish them, or delete it',
+      };
+    const lowest = this.#lowest(role);
+    const group =
+      lowest.kind === 'known' ? `group "${lowest.group}"` : 'groups that have not reported';
+    const why = `group.protects.retention keeps expired records for ${group}: start, reset or delete the group`;
+    return { from: hold.from, why };
+  }
+
   close(): void {
     this.#closed = true;
   }

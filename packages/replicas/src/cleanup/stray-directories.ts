@@ -68,6 +68,12 @@ export class StrayDirectories {
     this.#scanIn(SCAN_INTERVAL_MS);
   }
 
+  /** Ends the delay of the directories that are waiting for their removal. */
+  removeNow(): void {
+    for (const name of this.#due.keys()) this.#due.set(name, this.#deps.clock.monotonicMs());
+    this.#scanIn(0);
+  }
+
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();

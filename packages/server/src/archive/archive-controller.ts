@@ -32,9 +32,11 @@ import {
   ArchiveBrokerService,
   ArchiveControllerService as methods,
 } from '@relevo/rpc/gen/cluster/archive';
+import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 import type { Component } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
 import { ArchiveKeeper } from './archive-keeper.ts';
+import { diskHolds } from './disk-holds.ts';
 import { lastWholePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
@@ -259,11 +261,17 @@ export class ArchiveController implements Component {
     const { health, lastWhole } = this.#keeper;
     const problems: string[] = [];
     const sums = new Map<string, { localBytes: number; uploadLagBytes: number }>();
-    const brokers = [...image.brokers.values()].filter(({ fenced }) => archive && !fenced);
+    const deadlineMs = settings.current['erasure.deadline.ms'];
+    const answers = new Map<number, BrokerUploads>();
+    const brokers = [...image.brokers.values()].filter(
+      ({ fenced }) => (archive !== undefined || deadlineMs >= 0) && !fenced,
+    );
     const asked = brokers.map(async ({ id }) => {
       const uploads = await brokerCalls
         .call(id, ArchiveBrokerService.describeUploads, {}, overDistance(this.#deps, DESCRIBE_MS))
         .catch((error: unknown) => ({ topics: [], damage: [], problems: [messageOf(error)] }));
+      if ('erasureHolds' in uploads) answers.set(id, uploads);
+      if (archive === undefined) return;
       health.noteUnreadable(uploads.damage);
       problems.push(...uploads.problems.map((problem) => `broker ${id}: ${problem}`));
       for (const { topicId, localBytes, lagBytes } of uploads.topics) {
@@ -291,7 +299,7 @@ export class ArchiveController implements Component {
     });
     return {
       store: objects.location,
-      problems: [...this.#keeper.problems, ...problems],
+      problems: [...this.#keeper.problems, ...problems, ...diskHolds(image, deadlineMs, answers)],
       topics,
       generation: archive?.generation ?? '',
       restoredFrom: archive?.restoredFrom ?? '',

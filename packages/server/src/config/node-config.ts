@@ -17,6 +17,7 @@ import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
+import { erasureMistakes } from './erasure-limits.ts';
 import { groupFields, groupMistakes } from './group-config.ts';
 import type { GroupConfig } from './group-config.ts';
 import { httpFields } from './http-config.ts';
@@ -668,6 +669,7 @@ export function contradictions(settings: Settings): string[] {
   }
   return [
     ...found,
+    ...erasureMistakes(settings['erasure.deadline.ms']),
     ...groupMistakes(settings),
     ...CLIENT_PROTOCOLS.flatMap(({ mistakes }) => mistakes(settings)),
     ...listenerMistakes(settings),

@@ -9,6 +9,7 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { CHANGEABLE, isChangeable } from './changeable.ts';
 import type { Scope } from './changeable.ts';
+import { withErasureLimits } from './erasure-limits.ts';
 import { contradictions, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 
@@ -25,7 +26,7 @@ export class NodeSettings {
 
   constructor(configured: NodeConfig, deps: { readonly logger: Logger }) {
     this.configured = configured;
-    this.#current = configured;
+    this.#current = withErasureLimits(configured);
     this.#logger = deps.logger;
   }
 
@@ -147,6 +148,6 @@ export function settingsAt(
         ignored.set(name, mistake);
       }
     }
-    if (values.size === count) return { config, stored, ignored };
+    if (values.size === count) return { config: withErasureLimits(config), stored, ignored };
   }
 }

@@ -5,10 +5,11 @@ import { route } from '@relevo/base/ports';
 import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/cluster-load';
 import type { ClusterImage, HiddenTopic } from '@relevo/controller/image';
-import { PurgePolicy, undoPeriodMs } from '@relevo/controller/purge-policy';
+import { PurgePolicy } from '@relevo/controller/purge-policy';
 import type { PurgeCause } from '@relevo/controller/purge-policy';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { checkDeletionEnabled } from '../config/deletion-switch.ts';
+import { limitedUndoMs } from '../config/erasure-limits.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerService } from './controller-service.ts';
 
@@ -120,7 +121,7 @@ export class TopicDeletions {
 
   get #periodMs(): number {
     const { image, settings } = this.#deps;
-    return undoPeriodMs(image(), settings.current['deleted.topic.retention.ms']);
+    return limitedUndoMs(image(), settings.current);
   }
 
   async #review(): Promise<void> {

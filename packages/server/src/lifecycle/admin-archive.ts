@@ -35,7 +35,8 @@ export class ArchiveAdminClient {
   }
 
   async describeArchive(): Promise<wire.DescribeArchiveResponse> {
-    return (await this.#hasStore())
+    const erases = this.#deps.settings.current['erasure.deadline.ms'] >= 0;
+    return erases || (await this.#hasStore())
       ? this.#forward(methods.describeArchive, {}, SEARCH_MS)
       : NO_STORE;
   }

@@ -428,6 +428,10 @@ export interface BrokerUploads {
   readonly problems: readonly string[];
   /** What this broker has failed to read since the last call. */
   readonly damage: readonly DamagedSpan[];
+  /** The erasure.deadline.ms that this broker keeps; 0 if it keeps none. */
+  readonly erasureDeadlineMs: number;
+  /** What may keep records on its disk beyond that deadline. */
+  readonly erasureHolds: readonly string[];
 }
 
 /** Creates a BrokerUploads. Missing fields get proto3's default. */
@@ -435,6 +439,8 @@ export const brokerUploads = (init: Partial<BrokerUploads> = {}): BrokerUploads 
   topics: init.topics ?? [],
   problems: init.problems ?? [],
   damage: init.damage ?? [],
+  erasureDeadlineMs: init.erasureDeadlineMs ?? 0,
+  erasureHolds: init.erasureHolds ?? [],
 });
 
 export const BrokerUploadsCodec: MessageCodec<BrokerUploads> = messageCodec(
@@ -450,6 +456,8 @@ function sizeBrokerUploads(message: BrokerUploads, encoder: Encoder): number {
   for (const item of message.problems) size += 1 + encoder.stringSize(item);
   for (const item of message.damage)
     size += 1 + encoder.close(encoder.open(), DamagedSpanCodec.size(item, encoder));
+  if (message.erasureDeadlineMs !== 0) size += 1 + int64Size(message.erasureDeadlineMs);
+  for (const item of message.erasureHolds) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -468,12 +476,22 @@ function writeBrokerUploads(message: BrokerUploads, encoder: Encoder): void {
     encoder.nested();
     DamagedSpanCodec.write(item, encoder);
   }
+  if (message.erasureDeadlineMs !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.erasureDeadlineMs);
+  }
+  for (const item of message.erasureHolds) {
+    encoder.byte(42);
+    encoder.string(item);
+  }
 }
 
 function readBrokerUploads(decoder: Decoder, end: number): BrokerUploads {
   const topics: TopicUploads[] = [];
   const problems: string[] = [];
   const damage: DamagedSpan[] = [];
+  let erasureDeadlineMs: number = 0;
+  const erasureHolds: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -486,12 +504,18 @@ function readBrokerUploads(decoder: Decoder, end: number): BrokerUploads {
       case 26:
         damage.push(DamagedSpanCodec.read(decoder, decoder.end()));
         break;
+      case 32:
+        erasureDeadlineMs = decoder.int64();
+        break;
+      case 42:
+        erasureHolds.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topics, problems, damage };
+  return { topics, problems, damage, erasureDeadlineMs, erasureHolds };
 }
 
 export interface LocalStarts {

@@ -2,9 +2,10 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { HiddenTopic } from '@relevo/controller/image';
-import { oldestFirst, undoPeriodMs } from '@relevo/controller/purge-policy';
+import { oldestFirst } from '@relevo/controller/purge-policy';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkDeletionEnabled } from '../../config/deletion-switch.ts';
+import { limitedUndoMs } from '../../config/erasure-limits.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
 import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Admin, AdminDeps } from './admin.ts';
@@ -106,7 +107,7 @@ export class TopicUndo {
 
   get #periodMs(): number {
     const { image, settings } = this.#deps;
-    return undoPeriodMs(image(), settings.current['deleted.topic.retention.ms']);
+    return limitedUndoMs(image(), settings.current);
   }
 
   #find({ topic, topicId }: NamedTopic): [HiddenTopic, ...HiddenTopic[]] {

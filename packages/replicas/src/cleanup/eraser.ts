@@ -1,0 +1,326 @@
+/**
+ * Keeps `erasure.deadline.ms` on this broker's disk; see docs/erasure.md. Each of these tasks begins
+ * twenty times per deadline, and is tried in every round until it is complete:
+ *
+ *     expiry        a leader moves its log start past the expired batches (`record-expiry.ts`)
+ *     rewrite       a replica erases the records below its log start (`log-erasure.ts` in the log)
+ *     compaction    a compacted replica has the cleaner compact all that it has so far
+ *     journal       the journal's present files are deleted
+ *     leftovers     the directories of deleted topics are removed
+ *
+ * A complete task has erased all that was due when it began. If that was more than a quarter of the
+ * deadline ago, the task is reported as a hold, whatever the cause. Nothing is stored: after a start
+ * all tasks count as overdue until they are complete.
+ */
+import { rateLimit } from '@relevo/archive/rate-limit';
+import { ApiError } from '@relevo/base/errors';
+import type { Offset } from '@relevo/base/ids';
+import { StoreError } from '@relevo/base/object-store';
+import { DiskError } from '@relevo/base/ports';
+import type { Disk, TimerHandle, Timers } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
+import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import { DELETED_SUFFIX } from '@relevo/log/files/file-names';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import { BatchError } from '@relevo/record/batch-error';
+import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
+import { TurnPace } from '../turn-pace.ts';
+import { CLEANER_SLICE_MS } from './cleaner.ts';
+import type { Cleaner } from './cleaner.ts';
+import { RecordExpiry } from './record-expiry.ts';
+import type { Obstacle, RecordExpiryDeps } from './record-expiry.ts';
+import type { StrayDirectories } from './stray-directories.ts';
+
+const TASKS_PER_DEADLINE = 20;
+const ROUNDS_PER_DEADLINE = 80;
+const ROUND_INTERVAL_MAX_MS = 10_000;
+/** The share of the deadline that the disks may use. The rest is for the object store. */
+const DISK_SHARE = 1 / 4;
+const LOGS_AT_ONCE = 8;
+const HOLDS_MAX = 10;
+const BEHIND: Obstacle = {
+  why: 'the broker has not caught up: if this lasts, check its disk and log.cleaner.io.max.bytes.per.second',
+};
+
+export interface EraserOptions {
+  /** `erasure.deadline.ms`; -1 if it is off. */
+  readonly deadlineMs: number;
+  /** Limits what the eraser reads. */
+  readonly bytesPerSecond: number;
+}
+
+export interface EraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
+  readonly timers: Timers;
+  readonly disk: Disk;
+  readonly image: () => ClusterImage;
+  readonly directory: LogDirectory;
+  readonly table: PartitionTable;
+  readonly cleaner: Cleaner;
+  readonly strays: StrayDirectories;
+  /** Whether the broker has opened its logs after a start. */
+  readonly isReady: () => boolean;
+}
+
+interface Task {
+  /** When the last complete run of the task began, on the monotonic clock. */
+  cleanMs: number;
+  /** The run in progress. Its target is fixed, so that it ends although the log goes on. */
+  run?: { readonly beganMs: number; readonly target: number } | undefined;
+  obstacle?: Obstacle | undefined;
+}
+
+interface Replica {
+  readonly partition: Partition;
+  readonly log: PartitionLog;
+  readonly tasks: Record<'expiry' | 'late' | 'rewrite' | 'compaction', Task>;
+  /** The leadership that `expiry` belongs to. */
+  leader: Partition['leader'];
+  expiry: RecordExpiry;
+}
+
+type Outcome = Obstacle | undefined;
+
+export class Eraser {
+  readonly #deps: EraserDeps & RecordExpiryDeps;
+  readonly #options: EraserOptions;
+  readonly #replicas = new WeakMap<PartitionLog, Replica>();
+  readonly #journal: Task = { cleanMs: -Infinity };
+  readonly #leftovers: Task = { cleanMs: -Infinity };
+  readonly #checkpoint: Task = { cleanMs: -Infinity };
+  /** When the last round began. A log that is new to the eraser did not exist then. */
+  #roundMs = -Infinity;
+  #scheduledFor = -1;
+  #timer: TimerHandle | undefined;
+  #isBusy = false;
+  #closed = false;
+
+  constructor(deps: EraserDeps, options: EraserOptions) {
+    const turns = new TurnPace(deps, CLEANER_SLICE_MS);
+    const untilAllowed = rateLimit(deps, () => options.bytesPerSecond);
+    const pace = async (bytes: number): Promise<void> => {
+      if (bytes > 0) await untilAllowed(bytes);
+      await turns.yieldIfDue();
+    };
+    this.#deps = { ...deps, pace };
+    this.#options = options;
+  }
+
+  /** The deadline that this broker keeps; -1 if it keeps none. */
+  get deadlineMs(): number {
+    const hasLevel = levelOf(this.#deps.image().features, METADATA_VERSION) >= ERASURE_LEVEL;
+    return hasLevel && !this.#closed ? this.#options.deadlineMs : -1;
+  }
+
+  /** Starts, stops or adjusts the rounds. Call it at the start, and after each change of the image. */
+  review(): void {
+    if (this.#scheduledFor !== this.deadlineMs) this.#schedule();
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+  }
+
+  /** Describes what may keep records on this broker's disk beyond the deadline. */
+  holds(): string[] {
+    if (this.deadlineMs < 0) return [];
+    const { clock, table } = this.#deps;
+    const overdueBeforeMs = clock.monotonicMs() - this.#graceMs;
+    const found = new Set<string>();
+    const check = (prefix: string, { cleanMs, obstacle = BEHIND }: Task): void => {
+      if (cleanMs < overdueBeforeMs || obstacle.isUrgent) found.add(prefix + obstacle.why);
+    };
+    for (const task of [this.#journal, this.#leftovers, this.#checkpoint]) check('', task);
+    for (const partition of table.values()) {
+      const name = `${partition.topic}-${partition.number}`;
+      if (partition.failure !== undefined) found.add(`${name} is offline: see "relevo doctor"`);
+      else if (isInUse(partition))
+        for (const task of Object.values(this.#replicas.get(partition.log)?.tasks ?? {}))
+          check(`${name}: `, task);
+    }
+    const more = found.size > HOLDS_MAX ? [`and ${found.size - HOLDS_MAX} more`] : [];
+    return [...[...found].slice(0, HOLDS_MAX), ...more];
+  }
+
+  get #graceMs(): number {
+    return this.deadlineMs * DISK_SHARE;
+  }
+
+  get #intervalMs(): number {
+    return Math.min(this.deadlineMs / ROUNDS_PER_DEADLINE, ROUND_INTERVAL_MAX_MS);
+  }
+
+  #schedule(): void {
+    this.#timer?.cancel();
+    this.#scheduledFor = this.deadlineMs;
+    if (this.deadlineMs < 0) return;
+    this.#timer = this.#deps.timers.after(this.#intervalMs, () => {
+      this.#schedule();
+      if (!this.#isBusy && this.#deps.isReady()) void this.#round();
+    });
+  }
+
+  async #round(): Promise<void> {
+    const { table, clock, directory } = this.#deps;
+    this.#isBusy = true;
+    const replicas = [...table.values()].filter(isInUse).map((each) => this.#replicaOf(each));
+    this.#roundMs = clock.monotonicMs();
+    await this.#try(
+      this.#journal,
+      (below) => this.#checkJournal(below),
+      () => directory.retireJournal(),
+    );
+    await this.#try(this.#leftovers, () => this.#removeLeftovers());
+    await this.#each(replicas, 'expiry', ({ expiry }) => expiry.expire(this.#graceMs));
+    await this.#each(replicas, 'rewrite', (each, below) => this.#rewrite(each, below));
+    await this.#each(replicas, 'compaction', (each, upTo) => this.#compact(each, upTo));
+    this.#begin(this.#checkpoint);
+    await this.#try(this.#checkpoint, () => this.#writeCheckpoint(replicas));
+    const untilMs = clock.monotonicMs() + this.#intervalMs;
+    await this.#each(replicas, 'late', ({ expiry }) => expiry.findLate(this.#graceMs, untilMs));
+    this.#isBusy = false;
+  }
+
+  #replicaOf(partition: Partition): Replica {
+    const { log, leader } = partition;
+    const task = (): Task => ({ cleanMs: this.#roundMs });
+    const replica = this.#replicas.get(log) ?? {
+      partition,
+      log,
+      leader,
+      expiry: new RecordExpiry(partition, this.#deps),
+      tasks: { expiry: task(), late: task(), rewrite: task(), compaction: task() },
+    };
+    this.#replicas.set(log, replica);
+    if (replica.leader !== leader) {
+      replica.leader = leader;
+      replica.expiry = new RecordExpiry(partition, this.#deps);
+      this.#begin(replica.tasks.expiry);
+    }
+    // Timestamps are read in every round, while the records are still in the page cache.
+    this.#begin(replica.tasks.late);
+    return replica;
+  }
+
+  async #each(
+    replicas: readonly Replica[],
+    name: keyof Replica['tasks'],
+    attempt: (replica: Replica, target: Offset) => Promise<Outcome>,
+  ): Promise<void> {
+    // Rewrites take turns, because each needs free space for a whole segment.
+    const slots = new Semaphore(name === 'rewrite' ? 1 : LOGS_AT_ONCE);
+    const run = async (replica: Replica): Promise<void> => {
+      const { partition, log, tasks } = replica;
+      await this.#deps.pace(0);
+      if (!isInUse(partition) || partition.log !== log) return;
+      const limit = name === 'rewrite' ? log.localLogStartOffset : log.logEndOffset;
+      // A truncation may have put the target out of reach.
+      const upTo = (target: number): Offset => Math.min(target, limit) as Offset;
+      await this.#try(
+        tasks[name],
+        (target) => attempt(replica, upTo(target)),
+        () => limit,
+      );
+    };
+    const due = replicas.filter(({ tasks }) => this.#isDue(tasks[name]));
+    await Promise.all(due.map((replica) => slots.run(() => run(replica))));
+  }
+
+  #isDue({ run, cleanMs }: Task): boolean {
+    const { deadlineMs } = this;
+    const ageMs = this.#deps.clock.monotonicMs() - cleanMs;
+    return deadlineMs >= 0 && (run !== undefined || ageMs >= deadlineMs / TASKS_PER_DEADLINE);
+  }
+
+  #begin(task: Task, target = 0): NonNullable<Task['run']> {
+    return (task.run = { beganMs: this.#deps.clock.monotonicMs(), target });
+  }
+
+  /** Makes one attempt at a task, if it is due. An operating failure becomes its obstacle. */
+  async #try(
+    task: Task,
+    attempt: (target: number) => Outcome | Promise<Outcome>,
+    targetNow?: () => number,
+  ): Promise<void> {
+    if (!this.#isDue(task)) return;
+    try {
+      const { beganMs, target } = task.run ?? this.#begin(task, targetNow?.());
+      task.obstacle = await attempt(target);
+      if (task.obstacle !== undefined) return;
+      task.cleanMs = beganMs;
+      task.run = undefined;
+    } catch (error) {
+      const kinds = [LogError, DiskError, StoreError, BatchError, ApiError];
+      if (!(error instanceof Error && kinds.some((kind) => error instanceof kind))) throw error;
+      task.obstacle = { why: error.message };
+    }
+  }
+
+  #checkJournal(below: number): Outcome {
+    if (this.#deps.directory.oldestJournalFile >= below) return undefined;
+    return {
+      why: 'the journal still has old files: if this lasts, look for offline logs or a full disk',
+    };
+  }
+
+  #removeLeftovers(): Outcome {
+    const { directory, disk, strays, table } = this.#deps;
+    strays.removeNow();
+    const placed = new Set([...table.values()].map(({ name }) => name));
+    const unused = directory.leftovers().filter(({ name = '' }) => !placed.has(name));
+    const halfDeleted = disk
+      .list(directory.root)
+      .filter(({ name }) => name.endsWith(DELETED_SUFFIX));
+    const names = [...unused.map((each) => each.directory), ...halfDeleted.map(({ name }) => name)];
+    if (names.length === 0) return undefined;
+    const listed = names.slice(0, HOLDS_MAX).join(', ');
+    return {
+      why: `${directory.root} has directories that no replica uses (${listed}): remove them when you are sure that they are not needed`,
+    };
+  }
+
+  async #rewrite({ partition, log }: Replica, below: Offset): Promise<Outcome> {
+    const { retention, directory, clock } = this.#deps;
+    retention.applyTo(partition);
+    if (log.erasure.erasedBelow >= below) return undefined;
+    await log.erasure.sealBelow(below);
+    await log.erasure.run(directory.savedStart(partition.name), clock.wallMs(), this.#deps);
+    return log.erasure.erasedBelow >= below ? undefined : BEHIND;
+  }
+
+  async #compact({ partition, log }: Replica, upTo: Offset): Promise<Outcome> {
+    const { isCompacted, minCompactionLagMs } = log.config;
+    if (!isCompacted || log.compaction.compactedTo >= upTo) return undefined;
+    const { highWatermark } = partition;
+    await log.erasure.sealBelow(upTo);
+    this.#deps.cleaner.demand(log, upTo, this.deadlineMs / TASKS_PER_DEADLINE);
+    if (log.transactions.lastStableOffset(highWatermark) < Math.min(upTo, highWatermark))
+      return { why: 'an open transaction stops compaction: commit or abort it' };
+    if (minCompactionLagMs === 0) return BEHIND;
+    return { why: `min.compaction.lag.ms (${minCompactionLagMs}) delays compaction: lower it` };
+  }
+
+  /** Saves the log starts and recovery points that rewrites and compactions wait for. */
+  async #writeCheckpoint(replicas: readonly Replica[]): Promise<undefined> {
+    const waiting = replicas
+      .filter(
+        ({ partition, tasks }) => isInUse(partition) && (tasks.rewrite.run ?? tasks.compaction.run),
+      )
+      .map(({ partition }) => [partition.name, partition.highWatermark] as const);
+    if (waiting.length > 0) await this.#deps.directory.checkpoint(new Map(waiting));
+  }
+}
+
+/**
+ * Whether the eraser works on the replica. A deleted topic is purged in time instead, and a log that
+ * is being restored belongs to its loader.
+ */
+const isInUse = (partition: Partition): boolean =>
+  partition.isOpen &&
+  partition.failure === undefined &&
+  !partition.isHidden &&
+  partition.pointer.seed === undefined;

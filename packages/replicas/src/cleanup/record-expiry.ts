@@ -1,0 +1,158 @@
+/**
+ * Applies `retention.ms` batch by batch, for `eraser.ts`. Ordinary retention waits until a whole
+ * segment or upload has expired. Here the leader moves the log start past the expired batches, and
+ * finds the deleted or expired records that this does not reach.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import { readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { openRecords } from '@relevo/record/records';
+import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { DeletionOutcome } from '../partition-io.ts';
+import type { Partition } from '../partition.ts';
+import type { RecordDeletions } from './record-deletions.ts';
+import type { Retention } from './retention.ts';
+
+const READ_BYTES = 2 ** 18;
+const DELETION_TIMEOUT_MS = 1000;
+/** The most runs of late records that a log remembers. Further ones extend the last run. */
+const LATE_RUNS_MAX = 1000;
+
+/** What keeps records from being erased, and what the operator can do about it. */
+export interface Obstacle {
+  readonly why: string;
+  /** Whether to report the obstacle at once, because it may be much older than this broker knows. */
+  readonly isUrgent?: boolean;
+}
+
+export interface RecordExpiryDeps {
+  readonly clock: Clock;
+  readonly codecs: CompressionCodecs;
+  readonly archive: Pick<BrokerArchive, 'batchesFrom'>;
+  readonly retention: Retention;
+  readonly deletions: RecordDeletions;
+  readonly pace: (bytes: number) => Promise<void>;
+}
+
+export class RecordExpiry {
+  readonly #partition: Partition;
+  readonly #deps: RecordExpiryDeps;
+  #scannedTo = 0;
+  #newestMs = 0;
+  /**
+   * Runs of late records, which expire well before an earlier record or one in their batch. Both
+   * fields rise along the list, so the first run has the oldest record.
+   */
+  #late: { endOffset: number; readonly oldestMs: number }[] = [];
+
+  constructor(partition: Partition, deps: RecordExpiryDeps) {
+    this.#partition = partition;
+    this.#deps = deps;
+  }
+
+  /** Deletes the expired batches at the log start. Records may outlive their expiry by `graceMs`. */
+  async expire(graceMs: number): Promise<Obstacle | undefined> {
+    const partition = this.#partition;
+    const { clock, retention } = this.#deps;
+    const { leader, log, logStartOffset: start } = partition;
+    const { retentionMs } = log.config;
+    if (leader === undefined || (retentionMs < 0 && start === 0)) return undefined;
+    const expiredBeforeMs = retentionMs < 0 ? -Infinity : clock.wallMs() - retentionMs;
+    const hold = retention.holdOn(partition);
+    let end = start;
+    let obstacle: Obstacle | undefined;
+    for await (const { header } of this.#batches(start)) {
+      const { baseOffset, nextOffset, maxTimestamp } = header;
+      const isExpired = maxTimestamp >= 0 && maxTimestamp < expiredBeforeMs;
+      if (isExpired && nextOffset <= (hold?.from ?? Infinity)) {
+        end = nextOffset;
+        continue;
+      }
+      if (baseOffset < start) {
+        const why = `the deleted offsets ${baseOffset} to ${start - 1} share a batch with later records: delete the records before offset ${nextOffset}`;
+        obstacle = { why, isUrgent: true };
+      } else if (isExpired && hold !== undefined)
+        obstacle = { why: hold.why, isUrgent: maxTimestamp < expiredBeforeMs - graceMs };
+      break;
+    }
+    if (partition.leader !== leader || log.config.retentionMs !== retentionMs)
+      return { why: 'its leader or its retention has just changed' };
+    if (end <= partition.logStartOffset) return obstacle;
+    const holdNow = retention.holdOn(partition);
+    if (holdNow !== undefined && holdNow.from < end) return holdNow;
+    const at = { topicId: partition.topicId, partition: partition.number };
+    const outcome = await new Promise<DeletionOutcome>((done) =>
+      this.#deps.deletions.delete(at, end, DELETION_TIMEOUT_MS, done, 'expiry'),
+    );
+    return outcome.kind === 'refused' ? { why: outcome.message } : obstacle;
+  }
+
+  /**
+   * Looks for records that expired more than `graceMs` ago, but lie behind younger ones. No index
+   * shows them, so each local record is read once. A call reads until the monotonic time `untilMs`.
+   */
+  async findLate(graceMs: number, untilMs: number): Promise<Obstacle | undefined> {
+    const { clock, codecs } = this.#deps;
+    const { leader, log, localLogStartOffset, logStartOffset } = this.#partition;
+    if (leader === undefined || log.config.retentionMs < 0) return undefined;
+    const from = Math.max(this.#scannedTo, localLogStartOffset);
+    for await (const { header, bytes, at } of this.#batches(from)) {
+      const records = await openRecords(bytes, at, codecs, DECOMPRESSED_BYTES_MAX);
+      let oldestMs = Infinity;
+      while (records.next())
+        if (records.timestamp >= 0) oldestMs = Math.min(oldestMs, records.timestamp);
+      this.#note(header, oldestMs, graceMs / 4);
+      if (clock.monotonicMs() > untilMs) return { why: 'its timestamps are still being read' };
+    }
+    this.#late = this.#late.filter(({ endOffset }) => endOffset > logStartOffset);
+    const overdueBeforeMs = clock.wallMs() - log.config.retentionMs - graceMs;
+    const last = this.#late.findLast(({ oldestMs }) => oldestMs < overdueBeforeMs);
+    if (last === undefined) return undefined;
+    const why = `expired records lie behind younger ones, or have no timestamp: delete the records before offset ${last.endOffset}, and consider message.timestamp.type=LogAppendTime`;
+    return { why, isUrgent: true };
+  }
+
+  #note({ nextOffset, maxTimestamp }: BatchHeader, minTimestamp: number, slackMs: number): void {
+    this.#scannedTo = nextOffset;
+    this.#newestMs = Math.max(this.#newestMs, maxTimestamp);
+    if (maxTimestamp >= 0 && minTimestamp >= this.#newestMs - slackMs) return;
+    // A batch without timestamps goes only with its segment. Its age counts from now.
+    const oldestMs = maxTimestamp < 0 ? this.#deps.clock.wallMs() : minTimestamp;
+    const late = this.#late;
+    while ((late.at(-1)?.oldestMs ?? -1) >= oldestMs) late.pop();
+    const last = late.at(-1);
+    if (last && (oldestMs - last.oldestMs < slackMs || late.length === LATE_RUNS_MAX))
+      last.endOffset = nextOffset;
+    else late.push({ endOffset: nextOffset, oldestMs });
+  }
+
+  /** Yields the committed batches that have records, for as long as the leadership lasts. */
+  async *#batches(
+    from: number,
+  ): AsyncGenerator<{ header: BatchHeader; bytes: Uint8Array; at: number }> {
+    const partition = this.#partition;
+    const { leader, highWatermark } = partition;
+    for (let offset = from; partition.leader === leader;) {
+      offset = Math.max(offset, partition.logStartOffset);
+      if (offset >= highWatermark) return;
+      const bytes = await this.#read(offset as Offset, highWatermark);
+      if (bytes.length === 0) return;
+      await this.#deps.pace(bytes.length);
+      for (let at = 0; at < bytes.length; at += sizeInBytesAt(bytes, at)) {
+        const header = readBatchHeader(bytes, at);
+        offset = header.nextOffset;
+        if (!header.isControl && header.recordCount > 0) yield { header, bytes, at };
+      }
+    }
+  }
+
+  async #read(offset: Offset, upTo: Offset): Promise<Uint8Array> {
+    const partition = this.#partition;
+    if (offset >= partition.localLogStartOffset)
+      return partition.log.read(offset, READ_BYTES, upTo, true);
+    return this.#deps.archive.batchesFrom(partition, offset);
+  }
+}

@@ -1,0 +1,41 @@
+/** Names what may keep erased records on the brokers' disks beyond `erasure.deadline.ms`. */
+import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
+
+/** `answers` has the brokers that have described themselves, by id. */
+export function diskHolds(
+  image: ClusterImage,
+  deadlineMs: number,
+  answers: ReadonlyMap<number, BrokerUploads>,
+): string[] {
+  if (deadlineMs < 0) return [];
+  if (levelOf(image.features, METADATA_VERSION) < ERASURE_LEVEL)
+    return [
+      `erasure: it needs ${METADATA_VERSION} ${ERASURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
+    ];
+  const lagging = laggingReplicas(image);
+  const holdsOf = (id: number): readonly string[] => {
+    const answer = answers.get(id);
+    if (answer === undefined)
+      return ['it is down or does not answer: start it, or remove it and wipe its disk'];
+    if (answer.erasureDeadlineMs !== deadlineMs)
+      return ['it has another erasure.deadline.ms: set the same on all nodes'];
+    if (!lagging.has(id)) return answer.erasureHolds;
+    const why = `${lagging.get(id)} is out of sync or has no leader, and may miss deletions: see "relevo doctor"`;
+    return [...answer.erasureHolds, why];
+  };
+  return [...image.brokers.keys()].flatMap((id) =>
+    holdsOf(id).map((hold) => `erasure: broker ${id}: ${hold}`),
+  );
+}
+
+/** Returns, for each broker that has one, a partition in which it does not keep up with a leader. */
+function laggingReplicas(image: ClusterImage): Map<number, string> {
+  const found = new Map<number, string>();
+  for (const { name, partitions } of image.topicsById.values())
+    for (const [number, { replicas, leader, isr }] of partitions.entries())
+      for (const id of replicas)
+        if (leader < 0 || !isr.includes(id)) found.set(id, `${name}-${number}`);
+  return found;
+}

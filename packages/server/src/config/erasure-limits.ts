@@ -1,0 +1,43 @@
+/** How `erasure.deadline.ms` limits other settings. docs/erasure.md adds the shares up. */
+import type { ClusterImage } from '@relevo/controller/image';
+import { undoPeriodMs } from '@relevo/controller/purge-policy';
+import type { ArchiveConfig } from './archive-config.ts';
+
+/** A shorter deadline leaves no time for the work that brokers do once per second. */
+const DEADLINE_MIN_MS = 40_000;
+
+/** Each of these settings is at most the deadline divided by its number. */
+const DIVISORS = [
+  ['backup.retention.ms', 5],
+  ['backup.interval.ms', 20],
+  ['backup.restore.pause.ms', 20],
+  ['archive.gc.interval.ms', 20],
+  ['archive.range.ms', 20],
+] as const;
+const UNDO_DIVISOR = 4;
+
+/** Returns the settings as they apply under the deadline. */
+export function withErasureLimits<Config extends ArchiveConfig>(config: Config): Config {
+  if (config['erasure.deadline.ms'] < 0) return config;
+  const limited = DIVISORS.map(([name, by]) => [name, capped(config[name], config, by)] as const);
+  return { ...config, ...Object.fromEntries(limited) };
+}
+
+/** How long deleted topics are kept under the deadline. The default depends on the image. */
+export const limitedUndoMs = (
+  image: ClusterImage,
+  config: ArchiveConfig & { readonly 'deleted.topic.retention.ms'?: number | undefined },
+): number =>
+  capped(undoPeriodMs(image, config['deleted.topic.retention.ms']), config, UNDO_DIVISOR);
+
+export const erasureMistakes = (deadlineMs: number): string[] =>
+  deadlineMs < 0 || deadlineMs >= DEADLINE_MIN_MS
+    ? []
+    : [
+        `erasure.deadline.ms must be -1 (off) or at least ${DEADLINE_MIN_MS}; 30 days are 2592000000`,
+      ];
+
+function capped(valueMs: number, config: ArchiveConfig, divisor: number): number {
+  const deadlineMs = config['erasure.deadline.ms'];
+  return deadlineMs < 0 ? valueMs : Math.min(valueMs, Math.floor(deadlineMs / divisor));
+}
