@@ -288,3 +288,9 @@ describe('typed schemas', () => {
     expect(() => avro(decimal(2, 3))).toThrow('a decimal needs');
   });
 });
+
+test('the default of a decimal is written only if it fits', () => {
+  const written = (bytes: string) => parse(field(decimal(4, 0), { default: bytes })).fromJson('{}');
+  expect([...written('\u0027\u000f').bytes]).toEqual([4, 0x27, 0x0f]);
+  expect(() => written('\u0027\u0010')).toThrow('its default does not fit decimal(4, 0)');
+});

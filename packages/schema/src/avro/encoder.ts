@@ -17,11 +17,13 @@ import { Walk } from './walk.ts';
 
 /**
  * A schema spells its defaults in a form of their own, without logical types or wrapped unions. When Java
- * validates them, it takes any string for an enum, bytes or a fixed: that is `lax-default`.
+ * validates them, it takes any string for an enum, bytes or a fixed: that is `lax-default`. A default that is
+ * written in place of a missing field must also pass the check of payloads: that is `written-default`.
  */
-type InputForm = Form | 'default' | 'lax-default';
+type InputForm = Form | 'default' | 'lax-default' | 'written-default';
 
-const isDefault = (form: InputForm) => form === 'default' || form === 'lax-default';
+const isDefault = (form: InputForm) =>
+  form === 'default' || form === 'lax-default' || form === 'written-default';
 const NOT_FINITE: readonly unknown[] = ['NaN', 'Infinity', '-Infinity'];
 const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const FLOAT = Buffer.alloc(4);
@@ -120,7 +122,7 @@ export class Encoder extends Walk {
       const given = propertyOf(value, field);
       if (given !== undefined) this.#write(field.type, given, form);
       else if (field.default === undefined) this.fail('the field is missing, and has no default');
-      else this.#write(field.type, field.default, isDefault(form) ? form : 'default');
+      else this.#write(field.type, field.default, isDefault(form) ? form : 'written-default');
       this.depth--;
     }
   }
@@ -227,10 +229,15 @@ export class Encoder extends Walk {
 
   #bytesOf({ kind, logical, size }: AvroType, value: unknown, form: InputForm): Uint8Array {
     this.spend(30);
-    if (isDefault(form))
-      return typeof value === 'string'
-        ? Buffer.from(value, 'latin1')
-        : this.#expected('a string', value);
+    if (isDefault(form)) {
+      if (typeof value !== 'string') this.#expected('a string', value);
+      const bytes = Buffer.from(value, 'latin1');
+      if (form !== 'written-default' || logical?.family !== 'decimal') return bytes;
+      this.spend(30 + 3 * bytes.length);
+      if (bytes.length > DECIMAL_BYTES_MAX || digitsOf(bytes) > logical.precision)
+        this.fail(`the field is missing, and its default does not fit ${logical.name}`);
+      return bytes;
+    }
     if (logical?.family === 'decimal') {
       if (size > DECIMAL_BYTES_MAX) this.fail(`a decimal has more than ${DECIMAL_BYTES_MAX} bytes`);
       this.spend(80 + 2 * logical.precision + size);
@@ -273,3 +280,8 @@ const propertyOf = (value: Record<string, unknown>, { name }: Field): unknown =>
 
 export const listOf = <T>(items: readonly T[], text: (item: T) => string): string =>
   items.slice(0, 10).map(text).join(', ') + (items.length > 10 ? ', …' : '');
+
+/** The number of decimal digits of a big-endian integer in two's complement. */
+const digitsOf = (bytes: Buffer): number =>
+  String(BigInt.asIntN(bytes.length * 8, BigInt(`0x0${bytes.toString('hex')}`))).replace('-', '')
+    .length;
