@@ -170,10 +170,10 @@ const importsStayInTheLayers: Rule = (files) =>
 /**
  * The contract tests of a port are next to the port. Every implementation runs them. The coordinator without a network is
  * next to what it runs, and doors are tested with it. So is the quorum's world. All random histories take their seeds from
- * one place.
+ * one place, and tests of object stores their buckets and directories.
  */
 const SHARED =
-  /\/test\/[a-z-]+-contract\.ts$|\/coordination\/test\/coordinator\.ts$|\/quorum-world\.ts$|\/test\/lib\/history-seeds\.ts$/;
+  /\/test\/[a-z-]+-contract\.ts$|\/coordination\/test\/coordinator\.ts$|\/quorum-world\.ts$|\/test\/lib\/(history-seeds|store-directory|servers\/fake-bucket)\.ts$/;
 
 /** The tests of replicas write and read through doors, so they may import the server's simulated brokers and their clients. */
 const SHARED_WITH_REPLICAS =

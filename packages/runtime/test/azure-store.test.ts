@@ -12,7 +12,7 @@ import { accountOf } from '@relevo/runtime/stores/azure-account';
 import { AzureStore } from '@relevo/runtime/stores/azure-store';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { keysIn } from '../../base/test/object-store-contract.ts';
-import { listen } from './fake-bucket.ts';
+import { listen } from '../../../test/lib/servers/fake-bucket.ts';
 
 const DEFAULTS = { account: '', endpoint: '', credentials: 'environment' } as const;
 const HEADERS = { 'x-ms-request-id': '1', etag: '"1"' };

@@ -11,7 +11,7 @@ import { S3Store, type S3Options } from '@relevo/runtime/stores/s3-store';
 import { proxyFor } from '@relevo/runtime/stores/store-agent';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { storeDirectory } from '../../../test/lib/store-directory.ts';
-import { LOCKS, fakeBucket, listen, type Refusal } from './fake-bucket.ts';
+import { LOCKS, fakeBucket, listen, type Refusal } from '../../../test/lib/servers/fake-bucket.ts';
 
 const ONE = Uint8Array.of(1);
 const DENIED: Refusal = [403, 'AccessDenied'];

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { readConfig } from '#compiled/config/config-file';
 import { openStore, probeStore, readSecrets } from '#compiled/machine-setup';
 import { afterAll, expect, test } from 'vitest';
-import { LOCKS, fakeBucket } from '../../runtime/test/fake-bucket.ts';
+import { LOCKS, fakeBucket } from '../../../test/lib/servers/fake-bucket.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'relevo-store-'));
 afterAll(() => rmSync(root, { recursive: true }));

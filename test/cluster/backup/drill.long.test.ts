@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { fakeBucket } from '../../../packages/runtime/test/fake-bucket.ts';
+import { fakeBucket } from '../../lib/servers/fake-bucket.ts';
 import { CLI } from '../../lib/paths.ts';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';

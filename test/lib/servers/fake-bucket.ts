@@ -5,7 +5,7 @@ import https from 'node:https';
 import type { AddressInfo, Server } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { onTestFinished, vi } from 'vitest';
-import { s3Environment } from '../../../test/lib/servers/s3-environment.ts';
+import { s3Environment } from './s3-environment.ts';
 
 export type Refusal = readonly [status: number, code: string, headers?: Record<string, string>];
 export const LOCKS: [vendor: string, Refusal][] = [
