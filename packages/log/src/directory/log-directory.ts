@@ -454,7 +454,8 @@ export class LogDirectory {
    * there or later.
    */
   savedStart(name: string): Offset {
-    return this.#offsets.logStarts.proof(name) ?? ZERO;
+    const saved = this.#offsets.logStarts.proof(name) ?? ZERO;
+    return Math.min(saved, this.#logs.get(name)?.startSinceEmptied ?? saved) as Offset;
   }
 
   /**
@@ -463,6 +464,8 @@ export class LogDirectory {
    */
   saveStart(name: string): Promise<void> {
     const log = this.#logs.get(name);
+    if (log !== undefined && log.localLogStartOffset > (log.startSinceEmptied ?? Infinity))
+      return this.checkpoint(new Map([[name, log.recoveryPoint]]));
     if (log !== undefined) this.#offsets.logStarts.set(name, log.localLogStartOffset);
     return this.#offsets.logStarts.write();
   }

@@ -119,7 +119,8 @@ export class LogRetention {
     this.#isWaiting = true;
     try {
       if (!isMutated('segments-go-before-successor')) await this.#log.commit.request();
-      await beginsAt(start);
+      // A deletion of records may have saved a later start meanwhile, which must not be undone.
+      await beginsAt(this.#log.startOffset);
       if (health.state === 'online' && generation === this.#log.generation) {
         this.#remove(Math.min(start, durable) as Offset);
       }

@@ -183,6 +183,14 @@ export class PartitionLog {
   get recoveryPoint(): Offset {
     return this.#parts.recoveryPoint.offset;
   }
+  /**
+   * Where the log would start after a crash, if it was emptied since the last checkpoint. Recovery
+   * then ignores the saved start, which may be from before that.
+   */
+  get startSinceEmptied(): Offset | undefined {
+    const { recoveryPoint, segments } = this.#parts;
+    return recoveryPoint.isEmptied ? segments.first.baseOffset : undefined;
+  }
   get latestEpoch(): LeaderEpoch {
     return this.#parts.epochs.latestEpoch;
   }

@@ -52,6 +52,9 @@ export class RecoveryPoint {
   get offset(): Offset {
     return this.#offset;
   }
+  get isEmptied(): boolean {
+    return this.#isEmptied;
+  }
   get lowerings(): number {
     return this.#lowerings;
   }
