@@ -5,6 +5,7 @@
 import { ByteReader, ByteWriter, utf8Encode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
+import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import type { RestorePoint } from '@relevo/rpc/gen/client/backups';
 import { ClusterHeartbeatCodec, PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ClusterHeartbeat, Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -32,6 +33,9 @@ const PREFIX_BYTES = 5;
 
 export type PointSummary = RestorePoint;
 
+/** The summary of a point whose head cannot be read. */
+export const unreadablePoint = (id: string): PointSummary => restorePoint({ id });
+
 export interface Head extends PointHead {
   readonly point: PointSummary;
 }
@@ -46,7 +50,10 @@ export class Catalog {
   }
 
   register(generation: string, clusterId: string): Promise<void> {
-    return this.#objects.put({ key: CLUSTERS + generation, parts: [utf8Encode(`${clusterId}\n`)] });
+    return this.#objects.putOnce({
+      key: CLUSTERS + generation,
+      parts: [utf8Encode(`${clusterId}\n`)],
+    });
   }
 
   /**
@@ -121,9 +128,15 @@ export class Catalog {
    * point is published. So at least one side sees the other's change.
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
-    const key = uniqueKey(PINS + scope.generation, scope, random);
-    await this.#objects.put({ ...this.#publication(head), key });
+    // There are two copies, because the loss of the only one would cost the restored records.
+    await Promise.all([this.putPin(scope, head, random), this.putPin(scope, head, random)]);
     return (await this.published(head.point.generation, head.point.id)) !== undefined;
+  }
+
+  /** Writes one copy of a pin. Earlier versions can read it, also if its point is partial. */
+  putPin(scope: Scope, head: Head, random: Random): Promise<void> {
+    const key = uniqueKey(PINS + scope.generation, scope, random);
+    return this.#objects.put({ key, parts: this.#prefixed(PointHeadCodec.encode(head)) });
   }
 
   /** Returns the heads of all pinned restore points, by the key of the pin. A damaged pin has its error. */

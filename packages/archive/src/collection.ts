@@ -14,6 +14,7 @@
  */
 import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
+import type { Random } from '@relevo/base/ports';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
@@ -60,6 +61,13 @@ export interface Roots extends Scope {
   readonly strays: readonly Head[];
   /** The ids of topics that are permanently deleted from the cluster. */
   readonly purged: Iterable<string>;
+  /** Whether an erasure overwrites shared objects, because earlier versions may read them. */
+  readonly erasesInPlace: boolean;
+}
+
+export interface CollectionDeps {
+  readonly objects: Objects;
+  readonly random: Random;
 }
 
 export interface Collected {
@@ -82,13 +90,14 @@ export interface Collected {
  * holds, because they can no longer be identified by name.
  */
 export const collectGarbage = (
-  objects: Objects,
+  deps: CollectionDeps,
   roots: Roots,
   erased?: readonly string[],
-): Promise<Collected> => new Collection(objects, roots).run(erased);
+): Promise<Collected> => new Collection(deps, roots).run(erased);
 
 class Collection {
   readonly #objects: Objects;
+  readonly #random: Random;
   readonly #catalog: Catalog;
   readonly #roots: Roots;
   readonly #reachable: Reachable;
@@ -98,7 +107,8 @@ class Collection {
   #failure: string | undefined;
   #erasureFailure: string | undefined;
 
-  constructor(objects: Objects, roots: Roots) {
+  constructor({ objects, random }: CollectionDeps, roots: Roots) {
+    this.#random = random;
     this.#objects = objects;
     this.#catalog = new Catalog(objects);
     this.#roots = roots;
@@ -144,7 +154,7 @@ class Collection {
    */
   async #mark(isErased: (topicId: string) => boolean, marksOwnPins: boolean): Promise<string[]> {
     const reachable = this.#reachable;
-    const { generation, restoredFrom, pointers, points, strays } = this.#roots;
+    const { generation, pointers, points, strays } = this.#roots;
     for (const extent of isMutated('points-keep-nothing') ? [] : points)
       await reachable.addPointAt(extent, isErased);
     for (const head of strays) await reachable.addPoint(head, isErased);
@@ -153,26 +163,38 @@ class Collection {
     const borrows =
       reachable.problem !== undefined ||
       [...reachable.generations].some((other) => other !== generation);
-    const unusedPins: string[] = [];
+    const own = new Map<string, Head | StoreError>();
     for (const [key, head] of isMutated('pins-ignored') ? [] : await this.#catalog.pins()) {
       const isOwn = ownerOfPin(key) === generation;
-      const isUsed = borrows && (head instanceof StoreError || head.point.id === restoredFrom);
-      if (isOwn && !isUsed) unusedPins.push(key);
+      if (isOwn) own.set(key, head);
       if (!isOwn || marksOwnPins) await reachable.addPin(key, head);
     }
-    return unusedPins;
+    return borrows ? this.#renewPins(own) : [...own.keys()];
+  }
+
+  /** Replaces lost copies of the pin that this cluster needs. Returns the keys of its other pins. */
+  async #renewPins(own: ReadonlyMap<string, Head | StoreError>): Promise<string[]> {
+    const isNeeded = (head: Head | StoreError): head is Head =>
+      !(head instanceof StoreError) && head.point.id === this.#roots.restoredFrom;
+    const [head, ...copies] = [...own.values()].filter(isNeeded);
+    // Without an intact copy, a damaged one still warns the other clusters.
+    if (head === undefined)
+      return [...own].flatMap(([key, pin]) => (pin instanceof StoreError ? [] : key));
+    if (copies.length === 0)
+      await this.#attempt(this.#catalog.putPin(this.#roots, head, this.#random));
+    return [...own].flatMap(([key, pin]) => (isNeeded(pin) ? [] : key));
   }
 
   async #sweep(isErased: (topicId: string) => boolean, erased?: readonly string[]): Promise<void> {
     const reachable = this.#reachable;
-    const { generation, round, purged } = this.#roots;
+    const { generation, purged } = this.#roots;
     const unnamed = [...purged].filter((topicId) => !reachable.topics.has(topicId));
     const gone = new Set(erased && [...erased, ...unnamed]);
     const goneByKey = new Map([...gone].map((topicId) => [topicKey(topicId), topicId]));
     const [lastHeartbeat] = await this.#catalog.heartbeatKeys(generation);
 
     const redact = (key: string): Promise<void> =>
-      eraseBlocks(this.#objects, { key, round }, ({ topicId, position }: TailBlock) => {
+      eraseBlocks(this.#objects, key, this.#roots, ({ topicId, position }: TailBlock) => {
         const isBorrowed = reachable.borrowed.has(idOf({ key: originalKey(key), position }));
         this.#keepsErased ||= isBorrowed && erased?.includes(topicId) === true;
         return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;

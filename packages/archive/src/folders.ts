@@ -77,6 +77,50 @@ export async function planRelease(
   return { folder, topics, warnings };
 }
 
+/**
+ * The other folders that may have a cluster's records, or pin them: those of the clusters that it was
+ * restored from or into, and its own from before a reset. They have its id, or some of its topics.
+ */
+export async function relatedFolders(
+  objects: Objects,
+  { generation, clusterId }: Pick<ClusterFolder, 'generation' | 'clusterId'>,
+  isOwnTopic: (topicId: string) => boolean,
+): Promise<string[]> {
+  const catalog = new Catalog(objects);
+  const pins = await intactPins(catalog);
+  const isRelated = async (other: string): Promise<boolean> => {
+    const identity =
+      (await objects.find(RELEASED + other)) ?? (await objects.find(CLUSTERS + other));
+    if (identity && utf8Decode(identity).trim() === clusterId) return true;
+    const heads = pins
+      .filter(({ owner, head }) => owner === other || head.point.generation === other)
+      .map(({ head }) => head);
+    const ids = await objects.names(pointsFolder(other));
+    // The oldest point may have a topic that was deleted there since.
+    for (const id of new Set([...ids.slice(0, 1), ...ids.slice(-1)])) {
+      const head = await catalog.published(other, id);
+      if (head !== undefined) heads.push(head);
+    }
+    for (const { point, topics } of heads) {
+      const { names } = await objects.decode(topics, PointTopicsCodec);
+      if (point.generation === generation || [...names.keys()].some(isOwnTopic)) return true;
+    }
+    return false;
+  };
+  const related: string[] = [];
+  for (const other of await generationsIn(objects))
+    if (other !== generation && ((await unlessLost(isRelated(other))) ?? true)) related.push(other);
+  return related;
+}
+
+/** Each pin once, although it has two copies. */
+async function intactPins(catalog: Catalog): Promise<{ owner: string; head: Head }[]> {
+  const pins = [...(await catalog.pins())].flatMap(([key, head]) =>
+    head instanceof StoreError ? [] : { owner: ownerOfPin(key), head },
+  );
+  return [...new Map(pins.map((pin) => [pin.owner + pin.head.point.id, pin])).values()];
+}
+
 async function generationsIn(objects: Objects): Promise<string[]> {
   const owners = (await objects.names(PINS)).map((name) => ownerOfPin(PINS + name));
   const named = [...(await objects.names(CLUSTERS)), ...(await objects.names(RELEASED))];
@@ -90,9 +134,7 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
     size.objects += page.length;
     for (const { bytes } of page) size.bytes += bytes;
   }
-  const pins = [...(await catalog.pins())].flatMap(([key, head]) =>
-    head instanceof StoreError ? [] : { owner: ownerOfPin(key), head },
-  );
+  const pins = await intactPins(catalog);
   const pinned = pins.filter(({ owner }) => owner === generation).map(({ head }) => head);
   const ids = await objects.names(pointsFolder(generation));
   const last = await unlessLost(catalog.published(generation, ids.at(-1) ?? 'none'));

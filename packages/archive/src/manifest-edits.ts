@@ -1,4 +1,4 @@
-/** Replaces the end of a manifest for a repair, or its first range to drop deleted records. */
+/** Replaces a part of a manifest for a repair, or its first range to drop deleted records. */
 import {
   ManifestCodec,
   manifest as newManifest,
@@ -48,6 +48,51 @@ export async function truncatedRoot(
     epochs: root.epochs.filter((epoch) => epoch.startOffset < upTo),
     producers: undefined,
   };
+}
+
+/** The end of a manifest, from the beginning of a range on. */
+export interface ManifestRest {
+  readonly startOffset: number;
+  readonly root: Manifest;
+  readonly producers: Uint8Array;
+}
+
+/** The ranges that begin at `from` or later. Undefined if there are none. */
+export async function restOf(
+  objects: Objects,
+  { manifest }: RemoteLog,
+  from: number,
+): Promise<ManifestRest | undefined> {
+  const read: ReadPage = (extent) => objects.decode(extent, ManifestCodec);
+  const isEarlier = ({ startOffset }: ManifestEntry): boolean => startOffset < from;
+  const entries: ManifestEntry[] = [];
+  for await (const entry of walk(
+    read,
+    manifest,
+    from,
+    (one) => one.height > RANGE && isEarlier(one),
+  ))
+    if (!isEarlier(entry)) entries.push(entry);
+  if (entries[0] === undefined) return undefined;
+  const root = await objects.decode(manifest, ManifestCodec);
+  const producers = await objects.read(root.producers);
+  return { startOffset: entries[0].startOffset, root: { ...root, entries }, producers };
+}
+
+/** Builds an object without records, whose root lists the ranges of a log and then those of `rest`. */
+export async function joinedWith(
+  objects: Objects,
+  { manifest }: RemoteLog,
+  rest: ManifestRest,
+  key: string,
+): Promise<FinishedRange> {
+  const { entries } = await objects.decode(manifest, ManifestCodec);
+  const object = new ObjectBuilder(key, objects.crc32c);
+  return finishRange(object, [], {
+    ...rest.root,
+    entries: [...entries, ...rest.root.entries],
+    producers: rest.root.producers && object.add(rest.producers),
+  });
 }
 
 /**

@@ -86,11 +86,13 @@ export function reusedBlocks(
 /**
  * Replaces an object with a copy in which some blocks are zeros. All other bytes keep their place,
  * so extents stay valid. No key is written twice: the copy is named after the `round` of garbage
- * collection, and readers look for it when the object is missing.
+ * collection, and readers look for it when the object is missing. While nodes of earlier versions
+ * may read it, which look for no copy, the object is overwritten instead (`erasesInPlace`).
  */
 export async function eraseBlocks(
   objects: Objects,
-  { key, round }: { readonly key: string; readonly round: number },
+  key: string,
+  { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },
   isErased: (block: TailBlock) => boolean,
 ): Promise<void> {
   const folder = redactedFolder(originalKey(key));
@@ -109,6 +111,7 @@ export async function eraseBlocks(
     .filter((block) => block.some((byte) => byte !== 0));
   for (const block of erased) block.fill(0);
   if (erased.length === 0) return;
+  if (erasesInPlace) return objects.put({ key, parts: [bytes] });
   await objects.putOnce({ key: folder + round, parts: [bytes] });
   await objects.delete(key);
 }

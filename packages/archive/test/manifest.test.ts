@@ -59,7 +59,7 @@ test('a tree of three heights finds, counts and keeps what a list does', async (
   for (const startOffset of [0, 9, 10, 639, 640, 645, 20_000, 40_959, 40_960, 41_605, 41_999]) {
     const log = { manifest, startOffset, seed: undefined };
     const first = Math.floor(startOffset / 10);
-    const reachable = new Reachable(objects);
+    const reachable = new Reachable(objects, 'none');
     await reachable.addPointer(log);
     expect(keys.filter((key) => reachable.has(key))).toEqual(keys.slice(first));
     for (const key of keys.slice(0, first)) stored.delete(key);

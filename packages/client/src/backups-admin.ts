@@ -117,9 +117,12 @@ export class BackupsAdmin {
   }
 
   /** Stores a point with everything that was acknowledged with acks=all before the call. */
-  async create(options: PointCreationOptions = {}): Promise<RestorePoint> {
+  async create(options: AdminCallOptions | PointCreationOptions = {}): Promise<RestorePoint> {
     checkCall('call of backups.create', options, { allowPartial: true });
-    const allowPartial = flag('allowPartial', options.allowPartial ?? false);
+    const allowPartial = flag(
+      'allowPartial',
+      'allowPartial' in options && (options.allowPartial ?? false),
+    );
     return this.#call(methods.createPoint, { allowPartial }, 'making a restore point', options);
   }
 
@@ -196,9 +199,11 @@ export class BackupsAdmin {
   }
 
   /** For a store that was lost or replaced: forgets all points, and uploads everything again. Deletes no object. */
-  async reset(options: ArchiveResetOptions = {}): Promise<{ readonly generation: string }> {
+  async reset(
+    options: AdminCallOptions | ArchiveResetOptions = {},
+  ): Promise<{ readonly generation: string }> {
     checkCall('call of backups.reset', options, { acceptLoss: true });
-    const acceptLoss = flag('acceptLoss', options.acceptLoss ?? false);
+    const acceptLoss = flag('acceptLoss', 'acceptLoss' in options && (options.acceptLoss ?? false));
     return this.#call(methods.resetArchive, { acceptLoss }, 'resetting the archive', options);
   }
 

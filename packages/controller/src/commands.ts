@@ -567,7 +567,10 @@ export interface RestoreFromPoint {
    * if only `topics` are restored.
    */
   readonly cluster:
-    | ({ readonly source: ClusterImage } & Pick<ArchiveChange, 'restoredFrom' | 'pausedUntilMs'>)
+    | ({ readonly source: ClusterImage } & Pick<
+        ArchiveChange,
+        'restoredFrom' | 'pausedUntilMs' | 'versionBase'
+      >)
     | undefined;
   /** A random number that breaks ties in the placement of replicas. */
   readonly seed: number;

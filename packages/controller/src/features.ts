@@ -167,7 +167,10 @@ export const MIRRORS_LEVEL = 15;
  * From this level on, the object store may have partial points, repaired manifests and redacted
  * copies, which an older node would misread, and heartbeats, which an older controller would miss.
  */
-export const STORE_UPKEEP_LEVEL = 16;
+const STORE_UPKEEP_LEVEL = 16;
+
+export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
+  levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
 /** From this level on, all brokers keep `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;

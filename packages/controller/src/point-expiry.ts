@@ -15,19 +15,23 @@ function periodMs(ageMs: number): number {
 
 /**
  * The restore points to delete, because they are past retention or thinned out with age. `points`
- * must be oldest first. The newest one never expires.
+ * must be oldest first. The newest one never expires, nor does the newest whole one.
  */
-export function expiredPoints<Point extends Pick<PointChange, 'timeMs' | 'isRequested'>>(
-  points: readonly Point[],
-  nowMs: number,
-  retentionMs: number,
-): Point[] {
+export function expiredPoints<
+  Point extends Pick<PointChange, 'timeMs' | 'isRequested' | 'isPartial'>,
+>(points: readonly Point[], nowMs: number, retentionMs: number): Point[] {
+  const lastWhole = points.findLast(({ isPartial }) => !isPartial);
   let keptMs = -Infinity;
-  return points.slice(0, -1).filter(({ timeMs, isRequested }) => {
-    if (nowMs - timeMs >= retentionMs) return true;
+  let keptWholeMs = -Infinity;
+  return points.slice(0, -1).filter((point) => {
+    const { timeMs, isRequested, isPartial } = point;
     const period = periodMs(nowMs - timeMs);
-    if (!isRequested && Math.floor(timeMs / period) === Math.floor(keptMs / period)) return true;
+    // A partial point cannot stand in for a whole one of the same period.
+    const rivalMs = isPartial ? keptMs : keptWholeMs;
+    const isSpare = !isRequested && Math.floor(timeMs / period) === Math.floor(rivalMs / period);
+    if (point !== lastWhole && (isSpare || nowMs - timeMs >= retentionMs)) return true;
     keptMs = timeMs;
+    if (!isPartial) keptWholeMs = timeMs;
     return false;
   });
 }

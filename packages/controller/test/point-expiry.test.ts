@@ -18,3 +18,15 @@ test('points thin out with age, requested ones stay until they expire, and the l
   expect(ages).toEqual([...Array(WEEK).keys()].filter(stays));
   expect(expiredPoints(points, Infinity, WEEK)).toEqual(points.slice(0, -1));
 });
+
+test('a partial point displaces no whole one, and the last whole one outlasts its retention', () => {
+  const points = [true, false, false, false, true, true].map((isPartial, at) => ({
+    timeMs: at * MINUTE_MS,
+    isRequested: false,
+    isPartial,
+  }));
+  const expired = (retentionMs: number) =>
+    expiredPoints(points, 120 * MINUTE_MS, retentionMs).map((point) => points.indexOf(point));
+  expect(expired(Infinity)).toEqual([2, 4]);
+  expect(expired(1)).toEqual([0, 1, 2, 4]);
+});

@@ -58,6 +58,7 @@ test.each(['data', 'data/a/b', 'link/store'])('%s is refused as part of log.dir'
 test('a login in a URL is refused, and not repeated', () => {
   for (const open of [
     () => locationOf('s3://id:hunter/2@logs'),
+    () => locationOf('azure://logs?sv=1&sig=hunter2'),
     () => locationOf('s3://logs', 'http://id:hunter2@127.0.0.1'),
   ]) {
     expect(open).toThrow('must be');

@@ -219,3 +219,64 @@ test('a reset names the records that were only in the lost store, and keeps the 
     ]);
     expect(await problemsOf(stage)).toBe('');
   }));
+
+test('a repair uploads only the damaged ranges again', () =>
+  staged({ 'archive.range.bytes': '1024', 'archive.gc.interval.ms': '60000' }, async (stage) => {
+    await stage.create('t', KEPT_LOCAL);
+    await stage.write('t', 0, 350);
+    await stage.backups.create();
+    const before = rangesOf(stage);
+    for (const at of [3, 40, 66]) stage.store.objects.delete(before[at]);
+    await leaveDisks(stage, 't');
+    // Each repair writes its range and a new root.
+    expect(rangesOf(stage).filter((key) => !before.includes(key))).toHaveLength(6);
+    expect(await stage.read('t')).toEqual(numbers(0, 350));
+  }));
+
+test('a restored cluster outlives the loss of each copy of its pin', () =>
+  staged({ 'backup.retention.ms': '1000' }, async (old) => {
+    const { store, world } = old;
+    await old.create('t');
+    await old.write('t', 0, 50);
+    await old.untilRemote('t');
+    await old.backups.create();
+    const fresh = await old.another('second', 1);
+    await fresh.backups.restoreCluster('latest');
+    await old.admin.deleteTopic('t', { purge: true });
+    await old.backups.create();
+    for (const key of store.keys('pins/')) {
+      store.objects.delete(key);
+      await world.sleep(10_000);
+    }
+    expect(await world.within('the read', 9000, fresh.read('t'))).toEqual(numbers(0, 50));
+  }));
+
+test('while an earlier version may run, the store gets nothing that it would misread', () =>
+  staged({ 'metadata.version.max': '15' }, async (stage) => {
+    const { backups, store } = stage;
+    await stage.admin.createTopic({ topic: 'lonely', assignment: [[2]] });
+    await stage.create('t', {});
+    await stage.write('t', 0, 5, () => ({ key: 'private' }));
+    await backups.create();
+    await stage.admin.deleteTopic('t', { purge: true });
+    await backups.eraseTopic('t');
+    expect(holding(stage, 'private')).toEqual([]);
+    await stage.cluster.stop(2);
+    await expect(backups.create({ allowPartial: true })).rejects.toThrow('has no leader');
+    expect([...store.keys('/redacted/'), ...store.keys('/heartbeats/')]).toEqual([]);
+  }));
+
+test('nothing leaves the disks while an empty store stands in for the real one', () =>
+  staged({}, async (stage) => {
+    const { objects } = stage.store;
+    await stage.create('t');
+    await stage.backups.create();
+    const real = new Map(objects);
+    objects.clear();
+    await stage.write('t', 0, 50);
+    await stage.world.sleep(3000);
+    objects.clear();
+    for (const [key, bytes] of real) objects.set(key, bytes);
+    await leaveDisks(stage, 't');
+    expect(await stage.world.within('the read', 9000, stage.read('t'))).toEqual(numbers(0, 50));
+  }));

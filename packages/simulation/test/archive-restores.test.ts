@@ -90,7 +90,6 @@ test('groups and queues come back with their offsets, but without members', () =
     void old.relevo.consumer(options).run({ handler: () => undefined });
     void old.relevo.queue({ group: 'q', topics: ['t'] }).run(() => undefined);
     await old.world.sleep(8000);
-    await old.write('t', 5, 6);
     await old.backups.create();
     const counts = async ({ admin }: Stage) => [
       (await admin.describeGroup('g')).members.length,
@@ -101,6 +100,7 @@ test('groups and queues come back with their offsets, but without members', () =
     const fresh = await old.another('second', 1);
     await fresh.backups.restoreCluster('latest');
     expect(await counts(fresh)).toEqual([0, 0]);
+    await fresh.write('t', 5, 6);
     const consumer = fresh.relevo.consumer(options);
     expect((await consumer[Symbol.asyncIterator]().next()).value.offset).toBe(5);
     expect((await fresh.admin.describeGroup('g')).epoch).toBeGreaterThan(10_000);
@@ -217,4 +217,28 @@ test('a cluster that has had a topic waits for no restore', () =>
     await stage.restart();
     await stage.admin.deleteTopic('t', { purge: true });
     await expect(stage.create('u', {})).resolves.toBeDefined();
+  }));
+
+test('a client of the old cluster follows the metadata of a restored one with the same id', () =>
+  staged({}, async (stage) => {
+    await stage.create('t', {});
+    const { id } = await stage.backups.create();
+    for (const at of numbers(0, 50)) await stage.create(`later${at}`, {});
+    await replace(stage);
+    await stage.backups.restoreCluster(id);
+    await stage.create('later0', {});
+    await stage.write('later0', 0, 5);
+    expect(await stage.read('later0')).toEqual(numbers(0, 5));
+  }));
+
+test('records that are deleted just after a restore stay deleted through a power cut', () =>
+  staged({}, async (stage) => {
+    await stage.create('t', {});
+    await stage.write('t', 0, 15);
+    await stage.admin.deleteRecords({ topic: 't', before: 5 });
+    await stage.backups.create();
+    await stage.backups.restoreTopic('latest', { topic: 't', as: 'copy' });
+    await stage.admin.deleteRecords({ topic: 'copy', before: 10 });
+    await stage.restart();
+    expect(await stage.read('copy')).toEqual(numbers(10, 15));
   }));

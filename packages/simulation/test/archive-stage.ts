@@ -1,4 +1,5 @@
 /** Simulated clusters around one store, with sizes and periods so small that everything happens within seconds. */
+import type { Cipher } from '@relevo/base/object-store';
 import type { Relevo, TopicConfig } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
@@ -23,6 +24,7 @@ export const numbers = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, at) => from + at);
 
 const inverted = (bytes: Uint8Array) => bytes.map((byte) => ~byte);
+const INVERTING = { encrypt: inverted, decrypt: inverted };
 
 export class Stage {
   readonly world: World;
@@ -32,7 +34,14 @@ export class Stage {
   relevo!: Relevo;
   producer!: ReturnType<Relevo['producer']>;
 
-  constructor(world: World, store: SimulatedStore, settings: Settings, name: string, brokers = 3) {
+  constructor(
+    world: World,
+    store: SimulatedStore,
+    settings: Settings,
+    name: string,
+    brokers = 3,
+    cipher: Cipher | undefined = 'archive.secret.file' in settings ? INVERTING : undefined,
+  ) {
     this.world = world;
     this.store = store;
     this.settings = { ...SMALL, ...settings };
@@ -43,8 +52,6 @@ export class Stage {
           value.replace('{host}', `${name}-${id}`),
         ]),
       );
-    const cipher =
-      'archive.secret.file' in settings ? { encrypt: inverted, decrypt: inverted } : undefined;
     const options = { store, name, brokers, cipher, settings: settingsOf };
     this.cluster = new SimulatedCluster(world, options);
   }

@@ -1,6 +1,8 @@
 /** The procedures of "Faults" and "Clusters that are gone" in docs/archive.md, with real brokers. */
-import { readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Relevo } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';
@@ -85,6 +87,8 @@ test('a store that does not answer is not called damaged, and a lost one is rese
   await fails('backup verify', 75);
   rmSync(store);
   await write('c');
+  const [, folder] = /: (\S+) is gone: .* or create that folder/.exec(await fails('backup reset'));
+  mkdirSync(folder, { recursive: true });
   const plan = await ok('backup reset');
   expect(plan).toMatch(/t +0 +0 to 1 +2/);
   await ok(adviceIn(plan));
@@ -110,4 +114,71 @@ test('the pin of a scratch cluster is listed, and released once that is silent',
   expect(readFileSync(objectsIn(store, '/ranges/')[0], 'utf8')).toContain('<a>');
   await ok(adviceIn(plan));
   expect([...objectsIn(store, '/ranges/'), ...objectsIn(store, generation)]).toEqual([]);
+});
+
+test('a value that compaction has removed leaves the store with the points that had it', async () => {
+  const { store, ok, cluster } = await started({
+    'backup.retention.ms': 1000,
+    'backup.interval.ms': 500,
+  });
+  await ok('topic create t -p 1 -c cleanup.policy=compact -c max.compaction.lag.ms=100');
+  await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
+  const producer = relevo.producer({ compression: 'none' });
+  const keys = Array.from({ length: 300 }, (_, at) => `${at}`);
+  await Promise.all(keys.map((key) => producer.send({ topic: 't', key, value: `<${key}>...` })));
+  await ok('backup create');
+  // An object may be collected between the listing and the read.
+  const isStored = async () =>
+    (
+      await Promise.all(
+        objectsIn(store, '').map((path) => readFile(path, 'latin1').catch(() => '')),
+      )
+    ).some((text) => text.includes('<7>...'));
+  expect(await isStored()).toBe(true);
+  await producer.send({ topic: 't', key: '7', value: null });
+  await until('the value to leave the store', async () => !(await isStored()));
+  await ok('backup restore latest --topic t --as copy');
+  const values = (await ok('consume copy --from earliest')).match(/(?<=<)\d+/g);
+  expect(values).toEqual(keys.filter((key) => key !== '7'));
+});
+
+test('points are partial while a partition has no leader, and whole when its broker is back', async () => {
+  const settings = { 'backup.interval.ms': 500, 'backup.retention.ms': 2000 };
+  const { ok, fails, json, cluster } = await operate(storeDirectory(), { brokers: 3, settings });
+  await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
+  await relevo.admin.createTopic({ topic: 'lonely', assignment: [[3]] });
+  await ok('topic create t -p 1');
+  await ok('backup create');
+  await cluster.broker(3).stop();
+  await ok('produce t', { stdin: 'meanwhile\n' });
+  const points = async () => (await relevo.admin.backups.list()).points;
+  await until('a partial point', async () => (await points()).at(-1).stalePartitions?.length > 0);
+  expect(await fails('backup status')).toContain('is partial: lonely-0');
+  expect((await json('backup verify')).point.stalePartitions).toEqual([]);
+  const { id } = JSON.parse(await fails('backup create --json'));
+  await ok(`backup restore ${id} --topic t --as copy`);
+  expect(await ok('consume copy --from earliest')).toContain('meanwhile');
+  cluster.broker(3).start();
+  await until('a whole point', async () => (await points()).at(-1).stalePartitions.length === 0);
+});
+
+test('while the store is down, writes go on, the status fails, and nothing leaves the disk', async () => {
+  const { store, ok, fails, write, read, untilRemote } = await started();
+  await ok(`${TIERED} -c local.retention.ms=1`);
+  await ok('backup create');
+  const away = join(storeDirectory(), 'away');
+  renameSync(store, away);
+  writeFileSync(store, 'not a directory');
+  await write('a', 'b');
+  await until('the status to fail', () =>
+    fails('backup status').then(
+      (text) => text.includes('t-0 cannot be archived'),
+      () => false,
+    ),
+  );
+  expect(await read()).toEqual(['a', 'b']);
+  rmSync(store);
+  renameSync(away, store);
+  await untilRemote();
+  expect(await read()).toEqual(['a', 'b']);
 });

@@ -1,7 +1,13 @@
-/** `relevo backup`: status, list, create, verify and restore. */
+/** `relevo backup`: status, list, create, verify, restore and reset. */
 import { Command } from 'commander';
-import type { Admin, PointRestoreOptions } from '@relevo/client';
-import { pointText, pointsText, restoreText, statusText } from '../backup/backup-view.ts';
+import type { Admin, PointRestoreOptions, RemoteOnlyRecords } from '@relevo/client';
+import {
+  lossesText,
+  pointText,
+  pointsText,
+  restoreText,
+  statusText,
+} from '../backup/backup-view.ts';
 import { choosePoint, parsePoint } from '../backup/point-choice.ts';
 import {
   action,
@@ -61,6 +67,14 @@ export function backupCommand(host: Host): Command {
     .option('--execute', 'restore the cluster')
     .option('--no-wait', 'do not wait until the partitions serve clients')
     .action(action(host, restore));
+  backup
+    .command('reset')
+    .description(
+      'begin anew in a store that was lost or replaced. Only shows what would be forgotten and lost, unless --execute is given',
+    )
+    .option('--execute', 'forget all points and uploads')
+    .option('--accept-loss', 'also give up the records that are only in the store')
+    .action(action(host, reset));
   addStoreCommands(backup, host);
   backup.commands.forEach(withClusterOptions);
   return backup.addCommand(drillCommand(host));
@@ -180,4 +194,32 @@ function waiting(out: Output, wait: boolean): PointRestoreOptions {
       show(ready / (partitions || 1), text, problems[0]);
     },
   };
+}
+
+async function reset(
+  { connect, out }: CommandContext,
+  {
+    execute = false,
+    acceptLoss = false,
+  }: { readonly execute?: boolean; readonly acceptLoss?: boolean },
+): Promise<void> {
+  const { backups } = (await connect()).admin;
+  const { points, store } = await backups.status();
+  const losses = await backups.planReset().catch((error: unknown): readonly RemoteOnlyRecords[] => {
+    // Older brokers make no plan. They refuse a reset that would lose records.
+    if (explain(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
+    throw error;
+  });
+  if (!out.json && losses.length > 0)
+    out.result({ losses }, (shown) => `${lossesText(shown.losses, out.style)}\n`);
+  const done = execute ? await backups.reset({ acceptLoss }) : {};
+  const forgotten = plural(points, 'restore point');
+  out.result({ store, points, losses, ...done, executed: execute }, (shown) =>
+    execute
+      ? `the cluster has forgotten ${forgotten}, and uploads everything to ${shown.store} again`
+      : `the cluster would forget ${forgotten}, and upload everything to ${shown.store} again`,
+  );
+  const flags = losses.length > 0 ? '--execute --accept-loss' : '--execute';
+  if (!execute && !out.json)
+    out.note(`nothing was changed; to do this: relevo backup reset ${flags}`);
 }

@@ -36,6 +36,11 @@ export interface ArchiveChange {
   readonly restoredFrom: string;
   /** Committed offsets do not expire before this wall time. */
   readonly pausedUntilMs: number;
+  /**
+   * Added to the version of the metadata that clients get. A restored cluster may have the id of the
+   * old one, whose clients ignore metadata with a lower version than they have seen.
+   */
+  readonly versionBase: number;
 }
 
 export interface PointChange {
@@ -43,6 +48,8 @@ export interface PointChange {
   readonly id: string;
   readonly timeMs: number;
   readonly isRequested: boolean;
+  /** Whether the point lacks the newest records of partitions that had no working leader. */
+  readonly isPartial: boolean;
   /**
    * Where the restore point's top-level description (`PointHead`) is in the object store. A copy of
    * it is published there once this record is committed.

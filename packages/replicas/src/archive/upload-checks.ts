@@ -7,6 +7,7 @@ import { unavailable } from '@relevo/archive/objects';
 import { firstDamage } from '@relevo/archive/read-back';
 import type { CheckedSpan } from '@relevo/archive/read-back';
 import { Semaphore } from '@relevo/base/semaphore';
+import { hasStoreUpkeep } from '@relevo/controller/features';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
@@ -69,8 +70,10 @@ export class UploadChecks {
 
   async #release(): Promise<void> {
     const { partition } = this.#uploader;
-    const { image } = this.#deps;
+    const { image, catalog } = this.#deps;
     const generation = image().archive?.generation;
+    // New uploads to a store that was emptied or replaced read back well, but a reset gives them up.
+    await catalog.checkRegistered(generation ?? 'none');
     const end = this.#wantedTo();
     const damage = await this.#check(partition.localLogStartOffset, end);
     // After a reset, the objects that were read no longer count.
@@ -86,31 +89,45 @@ export class UploadChecks {
   async #repair(): Promise<void> {
     const uploader = this.#uploader;
     const { partition } = uploader;
-    const { catalog, image, logger, uploadLimitOf, reportDamage } = this.#deps;
+    const { catalog, image, reportDamage } = this.#deps;
     const { pointer, localLogStartOffset: start } = partition;
     // In the wrong store, or in a directory that is not mounted, everything looks lost.
     await catalog.checkRegistered(image().archive?.generation ?? 'none');
-    const damage = await this.#check(start, pointer.endOffset);
-    const why = damage?.problem ?? uploader.lostManifest;
-    await uploader.exclusively(async () => {
-      const { pointer: now, localLogStartOffset } = partition;
-      if (why === undefined || !hasRemotePart(now)) return;
-      const from = Math.max(damage?.startOffset ?? now.endOffset, localLogStartOffset);
-      const upTo = uploadLimitOf(partition);
-      if (upTo < now.endOffset) throw unavailable('its leader does not know yet what is committed');
-      if (from >= upTo) return;
-      await uploader.uploadAgain(from, upTo);
-      logger.warn('repaired damaged uploads from the disk', {
-        partition: partition.name,
-        from,
-        why,
-      });
-    });
+    for (let from: number = start; from < pointer.endOffset;) {
+      const damage = await this.#check(from, pointer.endOffset);
+      if (damage === undefined) break;
+      await this.#uploadAgain(damage);
+      from = damage.endOffset;
+    }
+    const { lostManifest: problem } = uploader;
+    if (problem !== undefined)
+      await this.#uploadAgain({ startOffset: Infinity, endOffset: Infinity, bytes: 0, problem });
     // The damaged object may have begun before the records on the disk.
-    const lost = why && (await this.#check(start - 1, start));
+    const lost = await this.#check(start - 1, start);
     if (lost) reportDamage(partition, lost);
     this.#damage = undefined;
     uploader.lostManifest = undefined;
+  }
+
+  /** Damage beyond the end of the uploads is in their root: the next records then get a new one. */
+  #uploadAgain({ startOffset, endOffset, problem: why }: CheckedSpan): Promise<void> {
+    const uploader = this.#uploader;
+    const { partition } = uploader;
+    const { image, logger, uploadLimitOf } = this.#deps;
+    return uploader.exclusively(async () => {
+      const { pointer, localLogStartOffset, name } = partition;
+      if (!hasRemotePart(pointer)) return;
+      if (!hasStoreUpkeep(image()))
+        throw unavailable(`${why}, or upgrade all nodes, which then repair it`);
+      const from = Math.max(Math.min(startOffset, pointer.endOffset), localLogStartOffset);
+      const upTo = uploadLimitOf(partition);
+      if (upTo < pointer.endOffset)
+        throw unavailable('its leader does not know yet what is committed');
+      if (from >= Math.min(upTo, endOffset)) return;
+      await uploader.uploadAgain({ startOffset: from, endOffset }, upTo);
+      uploader.lostManifest = undefined;
+      logger.warn('repaired damaged uploads from the disk', { partition: name, from, why });
+    });
   }
 
   async #check(from: number, endOffset: number): Promise<CheckedSpan | undefined> {

@@ -1,22 +1,26 @@
 /**
- * Rids a partition's uploads of deleted records, once per `refreshMs`. Uploads never change, so
+ * Rids a partition's uploads of deleted records, within `refreshMs`. Uploads never change, so
  * they would otherwise keep two kinds for ever: what compaction has removed from the log, and the
  * deleted beginning of the oldest range.
  */
-import { unlessLost } from '@relevo/archive/objects';
-import type { ArchiveParts } from './archive-parts.ts';
+import { isLost } from '@relevo/archive/objects';
+import { utf8Encode } from '@relevo/base/bytes';
+import type { UploadChecksDeps } from './upload-checks.ts';
 import { startingAt } from './uploader.ts';
 import type { Uploader } from './uploader.ts';
 
 export class UploadRefresh {
   readonly #uploader: Uploader;
-  readonly #parts: ArchiveParts;
+  readonly #parts: UploadChecksDeps;
   /** The wall time at which the uploads last had no deleted records, as far as this leader knows. */
   #cleanMs = 0;
+  /** The share of `refreshMs` that this partition waits, so that not all upload at the same time. */
+  readonly #share: number;
 
-  constructor(uploader: Uploader, parts: ArchiveParts) {
+  constructor(uploader: Uploader, parts: UploadChecksDeps) {
     this.#uploader = uploader;
     this.#parts = parts;
+    this.#share = 1 - (parts.crc32c(utf8Encode(uploader.partition.name)) % 250) / 1000;
   }
 
   get isDue(): boolean {
@@ -25,10 +29,21 @@ export class UploadRefresh {
     return logStartOffset > 0 || this.#mayHoldCompacted;
   }
 
-  /** Call it within `Uploader.exclusively`. Damaged uploads are left to the scrubbing and the repair. */
+  /** Call it within `Uploader.exclusively`. */
   async run(): Promise<void> {
-    const beganMs = this.#parts.clock.wallMs();
-    this.#cleanMs = (await unlessLost(this.#refresh())) ?? beganMs;
+    const { clock, reportDamage } = this.#parts;
+    const beganMs = clock.wallMs();
+    try {
+      this.#cleanMs = (await this.#refresh()) ?? beganMs;
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      const { partition } = this.#uploader;
+      if (!partition.pointer.isTiered) return this.#uploader.startOver();
+      const { startOffset } = partition.pointer;
+      const span = { startOffset, endOffset: startOffset + 1, bytes: 0 };
+      reportDamage(partition, { ...span, problem: error.message });
+      throw error;
+    }
   }
 
   /** Returns the time of an earlier refresh, if that is recent enough. */
@@ -61,6 +76,6 @@ export class UploadRefresh {
   /** A time in the future comes from a wrong clock, and must not put the refresh off. */
   #isOld(wallMs: number): boolean {
     const { clock, options } = this.#parts;
-    return Math.abs(clock.wallMs() - wallMs) >= options.refreshMs;
+    return Math.abs(clock.wallMs() - wallMs) >= this.#share * options.refreshMs;
   }
 }

@@ -6,10 +6,11 @@
 import { rangeKey } from '@relevo/archive/keys';
 import type { Scope } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
-import { trimFirstRange, truncatedRoot } from '@relevo/archive/manifest-edits';
-import { isLost, unavailable } from '@relevo/archive/objects';
+import { joinedWith, restOf, trimFirstRange, truncatedRoot } from '@relevo/archive/manifest-edits';
+import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
 import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
 import type { Block } from '@relevo/archive/range-writer';
+import type { Span } from '@relevo/archive/read-back';
 import { assert, defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
@@ -179,18 +180,30 @@ export class Uploader {
   }
 
   /**
-   * Replaces a tiered log's uploads from offset `from` on with the local records up to `upTo`. One
-   * commit switches to all of them, so the uploaded part never shrinks. Call it within `exclusively`.
+   * Replaces the `damaged` uploads of a tiered log with the local records, to the end of their range.
+   * If no later range can be kept, it goes on to the end of the uploads, and at most to `upTo`. One
+   * commit switches over, so the uploaded part never shrinks. Call it within `exclusively`.
    */
-  async uploadAgain(from: number, upTo: number): Promise<void> {
-    const { objects, clock, slots } = this.#parts;
+  async uploadAgain(damaged: Span, upTo: number): Promise<void> {
+    const { objects, clock, slots, put } = this.#parts;
     const scope = this.#scope;
-    const { pointer } = this.partition;
-    const root = await truncatedRoot(objects, pointer, from, clock.wallMs());
-    const kept = { ...pointer, endOffset: from, bytes: bytesOf(root.entries) };
-    let after = await slots.run(() => this.#addRange(kept, upTo, scope, root));
-    while (after.endOffset < pointer.endOffset)
-      after = await slots.run(() => this.#addRange(after, upTo, scope));
+    const { pointer, log } = this.partition;
+    const root = await truncatedRoot(objects, pointer, damaged.startOffset, clock.wallMs());
+    // Where the log was once compacted, no local batch may end where a range does.
+    const rest =
+      damaged.startOffset < log.gapsBelow
+        ? undefined
+        : await unlessLost(restOf(objects, pointer, damaged.endOffset));
+    const limit = rest?.startOffset ?? upTo;
+    const kept = { ...pointer, endOffset: damaged.startOffset, bytes: bytesOf(root.entries) };
+    let after = await slots.run(() => this.#addRange(kept, limit, scope, root));
+    while (after.endOffset < Math.min(limit, pointer.endOffset))
+      after = await slots.run(() => this.#addRange(after, limit, scope));
+    if (rest !== undefined) {
+      const joined = await joinedWith(objects, after, rest, this.#newKey(scope, limit));
+      await Promise.all(joined.objects.map(put));
+      after = { ...pointer, manifest: joined.manifest };
+    }
     await this.#replace(pointer, after, scope);
   }
 

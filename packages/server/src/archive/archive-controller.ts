@@ -2,7 +2,7 @@
  * The active controller's RPC service for tiered storage, restore points and restores. See
  * packages/archive/README.md.
  */
-import { Catalog } from '@relevo/archive/catalog';
+import { Catalog, unreadablePoint } from '@relevo/archive/catalog';
 import type { Head, PointSummary } from '@relevo/archive/catalog';
 import { listFolders, planRelease } from '@relevo/archive/folders';
 import { CLUSTERS } from '@relevo/archive/keys';
@@ -20,14 +20,6 @@ import type { Method, Route } from '@relevo/base/ports';
 import { remoteOnlyRefusal } from '@relevo/controller/archive-commands';
 import { isTiered } from '@relevo/controller/tiering';
 import { topicSettings } from '@relevo/controller/topic-config';
-import { restorePoint } from '@relevo/rpc/gen/client/backups';
-import type {
-  ReleaseFolderRequest,
-  ReleaseFolderResponse,
-  RemoteOnlyRecords,
-  VerifyPointRequest,
-  VerifyPointResponse,
-} from '@relevo/rpc/gen/client/backups';
 import {
   ArchiveBrokerService,
   ArchiveControllerService as methods,
@@ -39,12 +31,15 @@ import { ArchiveKeeper } from './archive-keeper.ts';
 import { diskHolds } from './disk-holds.ts';
 import { lastWholePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
+import type { RemoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
 import { LATEST, findPoint, imageAt, notFound, pointsWith } from './stored-points.ts';
 
 const DESCRIBE_MS = 1500;
 
-type Description = ReturnType<typeof methods.describeArchive.response.decode>;
+type Methods = typeof methods;
+type RequestOf<Name extends keyof Methods> = ReturnType<Methods[Name]['request']['decode']>;
+type AnswerOf<Name extends keyof Methods> = ReturnType<Methods[Name]['response']['decode']>;
 
 export class ArchiveController implements Component {
   readonly name = 'archive controller';
@@ -139,18 +134,18 @@ export class ArchiveController implements Component {
       if (this.#deps.objects.location !== '')
         return handle(request, (await this.#keeper.open()).generation);
       const message =
-        'this cluster has no store: set archive.store to s3://BUCKET/PREFIX or a shared directory, on all nodes';
+        'this cluster has no store: set archive.store to s3://BUCKET/PREFIX, azure://CONTAINER/PREFIX or a shared directory, on all nodes';
       throw new ApiError('INVALID_CONFIG', message);
     });
   }
 
   async #verify(
-    { point, cursor }: VerifyPointRequest,
+    { point, cursor }: RequestOf<'verifyPoint'>,
     generation: string,
-  ): Promise<VerifyPointResponse> {
+  ): Promise<AnswerOf<'verifyPoint'>> {
     const deps = this.#deps;
     const { health, last } = this.#keeper;
-    const whole = point === LATEST ? await lastWholePoint(deps) : undefined;
+    const whole = point === LATEST ? lastWholePoint(deps) : undefined;
     if (point === LATEST && last && !whole) throw notFound('this cluster has only partial points');
     const id = whole?.id ?? point;
     let head: Head;
@@ -160,7 +155,7 @@ export class ArchiveController implements Component {
       if (!isLost(error)) throw error;
       await health.noteDamaged(id, []);
       return {
-        point: restorePoint({ id }),
+        point: unreadablePoint(id),
         cursor: '',
         checkedBytes: 0,
         problems: [error.message],
@@ -188,9 +183,9 @@ export class ArchiveController implements Component {
   }
 
   async #release(
-    request: ReleaseFolderRequest,
+    request: RequestOf<'releaseFolder'>,
     generation: string,
-  ): Promise<ReleaseFolderResponse> {
+  ): Promise<AnswerOf<'releaseFolder'>> {
     const { objects, catalog, clock, logger } = this.#deps;
     await catalog.checkRegistered(generation);
     const plan = await planRelease(objects, request.generation, {
@@ -254,7 +249,7 @@ export class ArchiveController implements Component {
     return { points, warnings };
   }
 
-  async #describe(): Promise<Description> {
+  async #describe(): Promise<AnswerOf<'describeArchive'>> {
     const { objects, settings, topicDefaults, brokerCalls, clock } = this.#deps;
     const image = this.#deps.image();
     const { archive } = image;

@@ -2,8 +2,8 @@
  * The active controller's regular work in the object store: it makes restore points, lets them
  * expire, and collects garbage.
  */
-import { isWhole } from '@relevo/archive/catalog';
-import type { Head } from '@relevo/archive/catalog';
+import { isWhole, unreadablePoint } from '@relevo/archive/catalog';
+import type { Head, PointSummary } from '@relevo/archive/catalog';
 import { collectGarbage } from '@relevo/archive/collection';
 import type { Collected } from '@relevo/archive/collection';
 import { pointsFolder, randomHex } from '@relevo/archive/keys';
@@ -15,7 +15,12 @@ import { StoreError } from '@relevo/base/object-store';
 import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
-import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import {
+  ARCHIVE_LEVEL,
+  METADATA_VERSION,
+  hasStoreUpkeep,
+  levelOf,
+} from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
 import { expiredPoints } from '@relevo/controller/point-expiry';
@@ -26,6 +31,7 @@ import { makePoint } from './make-point.ts';
 import type { PointWish } from './make-point.ts';
 import { lastWholePoint, partialWarnings } from './partial-points.ts';
 import { StoreHealth } from './store-health.ts';
+import { StoreHolds } from './store-holds.ts';
 
 const TICK_MS = 100;
 /**
@@ -47,6 +53,7 @@ export class ArchiveKeeper {
   readonly health: StoreHealth;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
+  readonly #holds: StoreHolds;
   readonly #tasks: ArchiveTasks;
   /**
    * Why the store has refused to delete some expired points, by their ids. The next garbage
@@ -55,18 +62,15 @@ export class ArchiveKeeper {
   readonly #undeletable = new Map<string, string>();
   readonly #failures: Counter;
   /**
-   * The id of the last restore point that this node has published in the object store. It starts
-   * empty, because a former controller may have failed between committing a point and publishing
-   * it.
+   * The last restore point that this node has published in the object store. It starts undefined,
+   * because a former controller may have failed between committing a point and publishing it.
    */
-  #published = '';
+  #published: PointSummary | undefined;
   /**
    * The wall-clock time at which this node became responsible for making periodic restore points;
    * undefined while it is not.
    */
   #expectedMs: number | undefined;
-  /** Set while the last point that this node has published is partial. */
-  #partial: { readonly head: Head; readonly lastWhole: PointChange | undefined } | undefined;
   /** When the attempts at a whole point began to fail, on the monotonic clock. */
   #failingSinceMs: number | undefined;
   #isSwept = true;
@@ -77,6 +81,7 @@ export class ArchiveKeeper {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
     this.health = new StoreHealth(deps);
+    this.#holds = new StoreHolds(deps);
     const tasks: Task[] = [
       { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
       {
@@ -91,7 +96,7 @@ export class ArchiveKeeper {
       },
       { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
     ];
-    this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks], deps);
+    this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks, this.#holds.task], deps);
     this.#failures = metrics.counter(
       'relevo_backup_failures_total',
       'Attempts at a restore point that have failed.',
@@ -123,14 +128,15 @@ export class ArchiveKeeper {
   }
 
   get lastWhole(): PointChange | undefined {
-    return this.#partial ? this.#partial.lastWhole : this.last;
+    return lastWholePoint(this.#deps);
   }
 
   get problems(): string[] {
     return [
       ...this.#tasks.problems,
       ...this.health.problems,
-      ...(this.#partial ? partialWarnings(this.#partial.head.point) : []),
+      ...this.#holds.problems,
+      ...(this.#published && this.last?.isPartial ? partialWarnings(this.#published) : []),
       ...(this.#keptFor ? [`the last collection has left garbage: ${this.#keptFor}`] : []),
       ...[...this.#undeletable.values()]
         .slice(0, 1)
@@ -154,7 +160,15 @@ export class ArchiveKeeper {
   }
 
   reset(dropsRemoteParts: boolean): Promise<ArchiveChange> {
-    return this.turns.run(() => this.#newGeneration(dropsRemoteParts));
+    const { image, catalog } = this.#deps;
+    return this.turns.run(async () => {
+      const { archive: former, clusterId = '' } = image();
+      const next = await this.#newGeneration(dropsRemoteParts);
+      // Leaders may have uploaded to the former folder after the store was lost. An operator must
+      // be able to see it, and to release it.
+      if (former !== undefined) await catalog.register(former.generation, clusterId);
+      return next;
+    });
   }
 
   async requestPoint(allowPartial: boolean): Promise<Head> {
@@ -176,7 +190,7 @@ export class ArchiveKeeper {
    * `erased` lists topics whose records must be removed at once. See `collectGarbage`.
    */
   collect(erased?: readonly string[]): Promise<Collected> {
-    const { objects, logger } = this.#deps;
+    const { logger } = this.#deps;
     return this.#collections.run(async () => {
       const { image, strays } = await this.turns.run(() => this.#beginRound(erased !== undefined));
       const roots = {
@@ -185,14 +199,16 @@ export class ArchiveKeeper {
         points: [...image.points.values()].map(({ head }) => head),
         strays,
         purged: image.deletedTopics,
+        erasesInPlace: !hasStoreUpkeep(image),
       };
-      const collected = await collectGarbage(objects, roots, erased).catch((error: unknown) => {
+      const collected = await collectGarbage(this.#deps, roots, erased).catch((error: unknown) => {
         this.#isSwept = false;
         throw error;
       });
       this.#isSwept = true;
       this.#undeletable.clear();
       this.#keptFor = collected.problem;
+      this.#holds.outdate();
       logger.info('collected garbage in the store', {
         round: roots.round,
         deleted: collected.deleted,
@@ -213,6 +229,7 @@ export class ArchiveKeeper {
     this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
     if (!isOn) {
       this.health.forget();
+      this.#holds.outdate();
       this.#failingSinceMs = undefined;
     }
     this.#tasks.review(isOn);
@@ -246,14 +263,14 @@ export class ArchiveKeeper {
 
   get #unpublished(): PointChange | undefined {
     const { last } = this;
-    return last?.id === this.#published ? undefined : last;
+    return last?.id === this.#published?.id ? undefined : last;
   }
 
   #expired(): PointChange[] {
     const { image, clock, settings } = this.#deps;
     const points = [...image().points.values()];
     return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']).filter(
-      ({ id }) => !this.#undeletable.has(id) && id !== this.#partial?.lastWhole?.id,
+      ({ id }) => !this.#undeletable.has(id),
     );
   }
 
@@ -266,6 +283,7 @@ export class ArchiveKeeper {
       kind: 'archiveChange',
       restoredFrom: '',
       pausedUntilMs: 0,
+      versionBase: 0,
       ...scope,
       generation,
       round: 0,
@@ -273,7 +291,6 @@ export class ArchiveKeeper {
     };
     await controller.execute({ kind: 'changeArchive', scope, record, dropsRemoteParts });
     this.#keptFor = undefined;
-    this.#partial = undefined;
     this.#undeletable.clear();
     logger.info('the cluster has a new folder in the store', {
       store: objects.location,
@@ -299,16 +316,16 @@ export class ArchiveKeeper {
       const nowMs = this.#deps.clock.monotonicMs();
       const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
       const allowPartial =
-        wish.allowPartial && failingMs >= overDistance(this.#deps, PARTIAL_AFTER_MS);
+        wish.allowPartial &&
+        hasStoreUpkeep(this.#deps.image()) &&
+        failingMs >= overDistance(this.#deps, PARTIAL_AFTER_MS);
       try {
         await this.#checked();
         await this.#publishLast();
-        const { lastWhole } = this;
         const head = await makePoint(this.#deps, { ...wish, allowPartial });
-        this.#partial = isWhole(head) ? undefined : { head, lastWhole };
         if (isWhole(head)) this.#failingSinceMs = undefined;
         await this.#deps.catalog.publish(head);
-        this.#published = head.point.id;
+        this.#published = head.point;
         return head;
       } catch (error) {
         this.#failingSinceMs ??= nowMs;
@@ -325,9 +342,7 @@ export class ArchiveKeeper {
     // A damaged restore point must not prevent the next one from being made.
     const head = await unlessLost(catalog.headAt(last.head));
     if (head !== undefined) await catalog.publishOnce(head);
-    this.#partial =
-      head && !isWhole(head) ? { head, lastWhole: await lastWholePoint(this.#deps) } : undefined;
-    this.#published = last.id;
+    this.#published = head?.point ?? unreadablePoint(last.id);
   }
 
   /**

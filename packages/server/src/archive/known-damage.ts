@@ -94,13 +94,13 @@ export class KnownDamage {
     if (!this.#isNeeded(span)) return undefined;
     const localStart = span.isLost ? span.endOffset : await this.#repair(span);
     const pointer = pointerOf(this.#deps.image(), uuid(span.topicId), span.partition);
-    const lost = await firstLostRun(this.#deps, pointer.manifest, {
+    const lost = await lostPartOf(this.#deps, pointer.manifest, {
       startOffset: Math.max(span.startOffset, pointer.startOffset),
       endOffset: Math.min(span.endOffset, localStart),
       limit: localStart,
     });
     if (lost === undefined) return undefined;
-    const isSame = span.isLost && lost.startOffset === span.startOffset;
+    const isSame = span.isLost && covers(lost, span) && covers(span, lost);
     return isSame ? span : { ...span, ...lost, isLost: true };
   }
 
@@ -136,10 +136,10 @@ export class KnownDamage {
 }
 
 /**
- * Finds the first damage in a span. A reader knows only the offset at which it has failed, so
- * damage that goes on after the span is followed up to `limit`.
+ * Narrows a span to its first and last damage. A reader knows only the offset at which it has
+ * failed, so damage that goes on after the span is followed up to `limit`.
  */
-async function firstLostRun(
+async function lostPartOf(
   { objects }: ArchiveDeps,
   manifest: Extent | undefined,
   span: Span & { readonly limit: number },
@@ -147,6 +147,11 @@ async function firstLostRun(
   const first = await firstDamage({ objects }, manifest, span);
   if (first === undefined) return undefined;
   let { endOffset } = span;
+  if (!(await firstDamage({ objects }, manifest, { startOffset: endOffset - 1, endOffset }))) {
+    let last = first;
+    for await (const next of readBack({ objects }, manifest, span)) if (next.problem) last = next;
+    return { ...first, endOffset: last.endOffset };
+  }
   const rest = { startOffset: endOffset, endOffset: span.limit };
   for await (const next of readBack({ objects }, manifest, rest)) {
     if (next.problem === '') break;

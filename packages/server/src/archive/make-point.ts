@@ -108,7 +108,15 @@ export async function makePoint(
   await controller.execute({
     kind: 'changeArchive',
     scope,
-    record: { kind: 'pointChange', id, timeMs, isRequested, head: extent, removed: false },
+    record: {
+      kind: 'pointChange',
+      id,
+      timeMs,
+      isRequested,
+      isPartial: stale.size > 0,
+      head: extent,
+      removed: false,
+    },
   });
   return head;
 }

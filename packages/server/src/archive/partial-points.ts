@@ -3,11 +3,12 @@
  * such a partition as the point before had it, so it is not of one moment, and never the `latest`.
  */
 import { partitionsOf } from '@relevo/archive/backups';
-import { isWhole } from '@relevo/archive/catalog';
 import type { PointSummary } from '@relevo/archive/catalog';
 import { unlessLost } from '@relevo/archive/objects';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
+import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import { partitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -16,10 +17,11 @@ const NAMED_MAX = 10;
 
 /** Returns stand-ins for the partitions that the brokers' `lists` lack, by their names. */
 export async function stalePartitions(
-  { objects, catalog }: ArchiveDeps,
+  deps: ArchiveDeps,
   image: ClusterImage,
   lists: readonly Extent[],
 ): Promise<Map<string, PartitionBackup>> {
+  const { objects, catalog } = deps;
   const byId = async (partitions: readonly Extent[]): Promise<Map<string, PartitionBackup>> =>
     new Map(
       (await partitionsOf(objects, { partitions })).map((one) => [
@@ -32,30 +34,46 @@ export async function stalePartitions(
   const earlier =
     last && (await unlessLost(catalog.headAt(last.head).then((head) => byId(head.partitions))));
   const stale = new Map<string, PartitionBackup>();
-  for (const { id: topicId, name, partitions } of image.topicsById.values()) {
-    for (const partition of partitions.keys()) {
-      const id = `${topicId}-${partition}`;
+  for (const topic of image.topicsById.values()) {
+    for (const partition of topic.partitions.keys()) {
+      const id = `${topic.id}-${partition}`;
       if (uploaded.has(id)) continue;
-      stale.set(
-        `${name}-${partition}`,
-        earlier?.get(id) ?? partitionBackup({ topicId, partition, manifestEpoch: -1 }),
-      );
+      const standIn = earlier?.get(id) ?? uploadsOf(deps, image, topic, partition);
+      stale.set(`${topic.name}-${partition}`, standIn);
     }
   }
   return stale;
 }
 
-/** This cluster's last point that is not known to be partial. */
-export async function lastWholePoint({
-  catalog,
-  image,
-}: ArchiveDeps): Promise<PointChange | undefined> {
-  for (const point of [...image().points.values()].reverse()) {
-    const head = await unlessLost(catalog.headAt(point.head));
-    if (head === undefined || isWhole(head)) return point;
-  }
-  return undefined;
+/** What a partition has uploaded by itself, for when no earlier point has it. */
+function uploadsOf(
+  { topicDefaults }: ArchiveDeps,
+  image: ClusterImage,
+  topic: LiveTopic,
+  partition: number,
+): PartitionBackup {
+  const empty = partitionBackup({ topicId: topic.id, partition, manifestEpoch: -1 });
+  const { manifest, startOffset, endOffset, lastEpoch, bytes, isTiered } = pointerOf(
+    image,
+    topic.id,
+    partition,
+  );
+  if (manifest === undefined) return empty;
+  return {
+    ...empty,
+    manifest,
+    startOffset,
+    endOffset,
+    leaderEpoch: lastEpoch,
+    manifestEnd: endOffset,
+    manifestEpoch: lastEpoch,
+    manifestBytes: bytes,
+    isCompacted: !isTiered && isCompacted(topicSettings(topic.config, topicDefaults)),
+  };
 }
+
+export const lastWholePoint = ({ image }: ArchiveDeps): PointChange | undefined =>
+  [...image().points.values()].findLast(({ isPartial }) => !isPartial);
 
 /** A warning if the point is partial. */
 export function partialWarnings({ id, stalePartitions: stale }: PointSummary): string[] {

@@ -2,12 +2,19 @@
 import { overDistance } from '@relevo/base/distance';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { labelOf } from '@relevo/controller/topic-image';
-import type { RemoteOnlyRecords } from '@relevo/rpc/gen/client/backups';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 
 const ASK_MS = 5000;
 const UNKNOWN = -1;
+
+export interface RemoteOnlyRecords {
+  readonly topic: string;
+  readonly partition: number;
+  readonly startOffset: number;
+  /** -1 if the leader does not answer. */
+  readonly endOffset: number;
+}
 
 /** Unless `isStoreLost`, a tiered log that is whole on the disk is listed too, with no offsets. */
 export async function remoteOnlyRecords(

@@ -15,7 +15,7 @@ import { racksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -49,6 +49,9 @@ import {
   notFound,
   pointsWith,
 } from './stored-points.ts';
+
+/** No controller commits entries this fast, so a later restore begins above all earlier versions. */
+const VERSIONS_PER_MS = 100;
 
 export interface RestoredTopic {
   readonly topic: string;
@@ -88,8 +91,6 @@ export async function restoreCluster(
     const message = `the point ${point.id} is of this cluster: restore single topics, or start an empty cluster`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  if (writes && !(await catalog.pin(scope, head, random)))
-    throw notFound(`the point ${point.id} has just expired`);
   const source = await imageAt(deps, head);
   const level = levelOf(source.features, METADATA_VERSION);
   if (level > levelOf(image.features, METADATA_VERSION))
@@ -97,6 +98,8 @@ export async function restoreCluster(
       'UNSUPPORTED_VERSION',
       `the point ${point.id} needs metadata.version ${level}: upgrade this cluster`,
     );
+  if (writes && !(await catalog.pin(scope, head, random)))
+    throw notFound(`the point ${point.id} has just expired`);
 
   const backups = await partitionsOf(deps.objects, head);
   // A plan does without the coordinators' logs, which can be large.
@@ -275,7 +278,7 @@ class Restore {
    * of the whole cluster is restored too.
    */
   async commit(source?: ClusterImage): Promise<void> {
-    const { objects, controller, random } = this.#deps;
+    const { objects, controller, random, image, clock } = this.#deps;
     const command: RestoreFromPoint = {
       kind: 'restoreFromPoint',
       scope: this.#scope,
@@ -283,6 +286,7 @@ class Restore {
       cluster: source && {
         source,
         restoredFrom: this.#pointId,
+        versionBase: hasStoreUpkeep(image()) ? Math.floor(clock.wallMs()) * VERSIONS_PER_MS : 0,
         pausedUntilMs: this.#pausedUntilMs,
       },
       seed: Math.floor(random.float() * 2 ** 31),

@@ -4,6 +4,7 @@
  */
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { uuid } from '@relevo/base/ids';
+import { hasStoreUpkeep } from '@relevo/controller/features';
 import { storedPartition } from '@relevo/controller/partition-image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
@@ -25,6 +26,9 @@ const MISSED_HEARTBEATS = 3;
 const HEARTBEAT_PAUSE_MS = 1000;
 /** For the pace of scrubbing, a block counts with at least this size, because requests cost money too. */
 const BLOCK_BYTES_MIN = 256 * 1024;
+
+/** How often dropping a damaged backup is tried while its leader's uploads get in between. */
+const DROP_TRIES = 5;
 
 /** See `ClusterHeartbeat`. It is valid for one generation, while this node is the active controller. */
 interface State {
@@ -107,7 +111,8 @@ export class StoreHealth {
     // In the wrong store, or in a directory that is not mounted, everything looks lost.
     await this.#deps.catalog.checkRegistered(state.generation);
     if (pointId !== undefined && pointId === this.#lastPoint?.id) state.damagedPoint = pointId;
-    await this.#dropBackups(state.generation, spans);
+    for (let left = spans, tries = 0; left.length > 0 && tries < DROP_TRIES; tries++)
+      left = await this.#dropBackups(state.generation, left);
     state.damage.add(spans);
   }
 
@@ -142,6 +147,7 @@ export class StoreHealth {
   }
 
   #isHeartbeatDue({ written, damage, damagedPoint }: State): boolean {
+    if (!hasStoreUpkeep(this.#deps.image())) return false;
     if (written === undefined) return true;
     const hasNews =
       written.damage !== damage.spans ||
@@ -217,8 +223,9 @@ export class StoreHealth {
   /**
    * Keeps later restore points from reusing damaged objects. A log that is whole on the disks loses
    * its manifest. The pointer's new version also makes the leader upload its newest records again.
+   * Returns the spans of the logs that still have a manifest, because an upload was committed first.
    */
-  async #dropBackups(generation: string, spans: readonly DamagedSpan[]): Promise<void> {
+  async #dropBackups(generation: string, spans: readonly DamagedSpan[]): Promise<DamagedSpan[]> {
     const image = this.#deps.image();
     const byPartition = new Map(spans.map((span) => [`${span.topicId}-${span.partition}`, span]));
     const proposals = [...byPartition.values()].map(({ topicId: id, partition }) => {
@@ -230,6 +237,10 @@ export class StoreHealth {
       return { topicId, partition, leaderEpoch, generation, round: undefined, pointer };
     });
     await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
+    return spans.filter(({ topicId, partition }) => {
+      const { manifest, isTiered } = pointerOf(this.#deps.image(), uuid(topicId), partition);
+      return manifest !== undefined && !isTiered;
+    });
   }
 
   get #heartbeatMs(): number {

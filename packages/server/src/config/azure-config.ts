@@ -30,7 +30,7 @@ export interface AzureConfig {
   /**
    * How a node logs in to Azure. `environment` takes a connection string, key, SAS token, workload
    * identity or service principal from Azure's usual variables. `managed-identity` asks the machine.
-   * Default: `environment`.
+   * Default: environment.
    */
   readonly 'archive.azure.credentials': 'environment' | 'managed-identity';
 }

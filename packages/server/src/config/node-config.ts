@@ -633,7 +633,8 @@ function wrongValues(
   for (const { path, message } of issues) {
     const key = String(path[0]);
     const value = given[key];
-    const hasLogin = typeof value === 'string' && /^\s*(s3|https?):\/\/.*@/i.test(value);
+    const hasLogin =
+      typeof value === 'string' && /^\s*(s3|azure|https?):\/\/.*@|\b(sig|AccountKey)=/i.test(value);
     found.add(
       value === undefined
         ? `${key} is not set: set it to ${REQUIRED[key]}`

@@ -12,7 +12,7 @@ export const s3Fields: Fields<S3Config> = {
 export interface S3Config {
   /**
    * Where a request names the bucket: `virtual` in the host name, `path` in the path. `auto` is
-   * `virtual` without an endpoint and for Alibaba and Tencent, otherwise `path`. Default: `auto`.
+   * `virtual` without an endpoint and for Alibaba and Tencent, otherwise `path`. Default: auto.
    */
   readonly 'archive.s3.addressing.style': 'auto' | 'path' | 'virtual';
   /**

@@ -104,11 +104,23 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'log.young.bytes.max':
     'How much new partitions together may keep in the journal before they get files of their own. Also the size of a journal file, up to 32 MiB, and the memory for appends that are not written to their segments yet, up to 24 MiB. 0: no journal; each partition syncs its own files.',
   'archive.store':
-    'Where tiered records and restore points are kept: `s3://bucket/prefix`, or a directory that all nodes share.',
+    'Where tiered records and restore points are kept: `s3://bucket/prefix`, `azure://container/prefix`, or a directory that all nodes share.',
   'archive.s3.endpoint':
     "The URL of the S3 server, if it is not Amazon's. Without this setting, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` is used.",
   'archive.s3.region':
     'The region of the bucket. Without this setting, `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1` is used.',
+  'archive.s3.addressing.style':
+    'Where a request names the bucket: `virtual` in the host name, `path` in the path. `auto` is `virtual` without an endpoint and for Alibaba and Tencent, otherwise `path`.',
+  'archive.s3.kms.key.id':
+    "The id, ARN or alias of the KMS key with which the store encrypts new objects. Without this setting, the bucket's default encryption applies.",
+  'archive.azure.account':
+    'The storage account of an `azure://` store. Without this setting, that of `AZURE_STORAGE_CONNECTION_STRING` or `AZURE_STORAGE_ACCOUNT` is used.',
+  'archive.azure.endpoint':
+    "The URL of the account's Blob service, if it is neither in Azure's public cloud nor in the connection string.",
+  'archive.azure.credentials':
+    "How a node logs in to Azure. `environment` takes a connection string, key, SAS token, workload identity or service principal from Azure's usual variables. `managed-identity` asks the machine.",
+  'backup.restore.wait':
+    'An empty cluster serves no client until `relevo backup restore` has restored it. This has no effect on a cluster that has ever had a topic, or was restored.',
   'archive.secret.file':
     'A file with a secret that encrypts the metadata of restore points, which has the password hashes. Further lines are earlier secrets, for older points.',
   'archive.range.bytes':
@@ -118,9 +130,17 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'archive.cache.bytes': 'Memory for records that were read from the object store.',
   'archive.gc.interval.ms':
     'How often objects are deleted that nothing refers to. An upload that takes longer may be repeated.',
+  'archive.scrub.interval.ms':
+    'How often the cluster downloads its objects to check them. 0: never.',
+  'archive.scrub.bytes.per.second':
+    'Limits the downloads of `archive.scrub.interval.ms`, for the whole cluster.',
+  'archive.heartbeat.interval.ms':
+    'How often the cluster shows life in the store. After three missed heartbeats, its folder can be released.',
   'backup.interval.ms': 'How often a restore point is made. 0: only on request.',
   'backup.retention.ms': 'Restore points expire at this age, but never the latest.',
   'backup.restore.pause.ms': 'After a restore, retention and the expiry of offsets wait this long.',
+  'erasure.deadline.ms':
+    'Deleted, expired and compacted records leave all disks and the store within this time. -1: no promise.',
   'log.local.retention.ms': 'The default of `local.retention.ms`.',
   'log.local.retention.bytes': 'The default of `local.retention.bytes`.',
   'remote.log.manager.fetch.max.bytes.per.second':

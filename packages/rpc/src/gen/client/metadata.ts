@@ -113,6 +113,7 @@ export interface ClusterMetadata {
   readonly clusterId: string;
   /**
    * Index in the controller log that this metadata corresponds to. It only grows, but differs between brokers.
+   * A restored cluster adds a constant, so that its versions follow those of the cluster before it.
    */
   readonly version: number;
   /** -1: unknown. */

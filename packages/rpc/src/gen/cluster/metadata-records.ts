@@ -3296,6 +3296,8 @@ export interface ArchiveChange {
   readonly roundMs: number;
   readonly restoredFrom: string;
   readonly pausedUntilMs: number;
+  /** Needs metadata.version 16. */
+  readonly versionBase: number;
 }
 
 /** Creates a ArchiveChange. Missing fields get proto3's default. */
@@ -3305,6 +3307,7 @@ export const archiveChange = (init: Partial<ArchiveChange> = {}): ArchiveChange 
   roundMs: init.roundMs ?? 0,
   restoredFrom: init.restoredFrom ?? '',
   pausedUntilMs: init.pausedUntilMs ?? 0,
+  versionBase: init.versionBase ?? 0,
 });
 
 export const ArchiveChangeCodec: MessageCodec<ArchiveChange> = messageCodec(
@@ -3320,6 +3323,7 @@ function sizeArchiveChange(message: ArchiveChange, encoder: Encoder): number {
   if (message.roundMs !== 0) size += 1 + int64Size(message.roundMs);
   if (message.restoredFrom !== '') size += 1 + encoder.stringSize(message.restoredFrom);
   if (message.pausedUntilMs !== 0) size += 1 + int64Size(message.pausedUntilMs);
+  if (message.versionBase !== 0) size += 1 + int64Size(message.versionBase);
   return size;
 }
 
@@ -3344,6 +3348,10 @@ function writeArchiveChange(message: ArchiveChange, encoder: Encoder): void {
     encoder.byte(40);
     encoder.int64(message.pausedUntilMs);
   }
+  if (message.versionBase !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.versionBase);
+  }
 }
 
 function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
@@ -3352,6 +3360,7 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
   let roundMs: number = 0;
   let restoredFrom: string = '';
   let pausedUntilMs: number = 0;
+  let versionBase: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3370,12 +3379,15 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
       case 40:
         pausedUntilMs = decoder.int64();
         break;
+      case 48:
+        versionBase = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { generation, round, roundMs, restoredFrom, pausedUntilMs };
+  return { generation, round, roundMs, restoredFrom, pausedUntilMs, versionBase };
 }
 
 export interface PointChange {
@@ -3384,6 +3396,8 @@ export interface PointChange {
   readonly isRequested: boolean;
   readonly removed: boolean;
   readonly head: Extent | undefined;
+  /** Needs metadata.version 16. */
+  readonly isPartial: boolean;
 }
 
 /** Creates a PointChange. Missing fields get proto3's default. */
@@ -3393,6 +3407,7 @@ export const pointChange = (init: Partial<PointChange> = {}): PointChange => ({
   isRequested: init.isRequested ?? false,
   removed: init.removed ?? false,
   head: init.head,
+  isPartial: init.isPartial ?? false,
 });
 
 export const PointChangeCodec: MessageCodec<PointChange> = messageCodec(
@@ -3409,6 +3424,7 @@ function sizePointChange(message: PointChange, encoder: Encoder): number {
   if (message.removed) size += 1 + 1;
   if (message.head !== undefined)
     size += 1 + encoder.close(encoder.open(), ExtentCodec.size(message.head, encoder));
+  if (message.isPartial) size += 1 + 1;
   return size;
 }
 
@@ -3434,6 +3450,10 @@ function writePointChange(message: PointChange, encoder: Encoder): void {
     encoder.nested();
     ExtentCodec.write(message.head, encoder);
   }
+  if (message.isPartial) {
+    encoder.byte(48);
+    encoder.bool(message.isPartial);
+  }
 }
 
 function readPointChange(decoder: Decoder, end: number): PointChange {
@@ -3442,6 +3462,7 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
   let isRequested: boolean = false;
   let removed: boolean = false;
   let head: Extent | undefined = undefined;
+  let isPartial: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3460,12 +3481,15 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
       case 42:
         head = ExtentCodec.read(decoder, decoder.end());
         break;
+      case 48:
+        isPartial = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, timeMs, isRequested, removed, head };
+  return { id, timeMs, isRequested, removed, head, isPartial };
 }
 
 export interface PointerChange {

@@ -116,7 +116,8 @@ export class Topics {
     const { clusterId, image, freshness, controllerId } = this.#deps;
     // A fenced broker names no controller, because the one that it remembers may be gone.
     const active = freshness.isCurrent ? controllerId() : undefined;
-    return { clusterId, version: image().index, controllerId: active ?? -1 };
+    const version = image().index + (image().archive?.versionBase ?? 0);
+    return { clusterId, version, controllerId: active ?? -1 };
   }
 
   /**

@@ -1,0 +1,57 @@
+/** Names what keeps deleted records in the object store for longer than `erasure.deadline.ms`. */
+import { relatedFolders } from '@relevo/archive/folders';
+import { uuid } from '@relevo/base/ids';
+import type { ArchiveDeps } from './archive-deps.ts';
+import type { Task } from './archive-tasks.ts';
+
+export class StoreHolds {
+  readonly task: Task;
+  readonly #deps: ArchiveDeps;
+  #folders: readonly string[] = [];
+  #isCurrent = false;
+
+  constructor(deps: ArchiveDeps) {
+    this.#deps = deps;
+    this.task = {
+      what: 'look for copies of erased records',
+      isDue: () => this.#deadlineMs >= 0 && deps.image().archive !== undefined && !this.#isCurrent,
+      run: () => this.#look(),
+    };
+  }
+
+  get problems(): string[] {
+    if (this.#deadlineMs < 0) return [];
+    const { image, clock, settings } = this.#deps;
+    const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': graceMs } =
+      settings.current;
+    const holds = this.#folders.map(
+      (folder) =>
+        `the folder ${folder} has copies from a restore or a reset, or pins them: see "relevo backup folders"`,
+    );
+    const [oldest] = image().points.values();
+    if (oldest !== undefined && clock.wallMs() - oldest.timeMs > retentionMs + graceMs)
+      holds.push(
+        `the point ${oldest.id} cannot expire: make a later whole one with "relevo backup create"`,
+      );
+    return holds.map((hold) => `erasure: ${hold}`);
+  }
+
+  /** Call it when the folders in the store may have changed. */
+  outdate(): void {
+    this.#isCurrent = false;
+  }
+
+  async #look(): Promise<void> {
+    const { archive, clusterId = '', storedTopics, deletedTopics } = this.#deps.image();
+    this.#folders = await relatedFolders(
+      this.#deps.objects,
+      { generation: archive?.generation ?? '', clusterId },
+      (id) => storedTopics.has(uuid(id)) || deletedTopics.has(uuid(id)),
+    );
+    this.#isCurrent = true;
+  }
+
+  get #deadlineMs(): number {
+    return this.#deps.settings.current['erasure.deadline.ms'];
+  }
+}
