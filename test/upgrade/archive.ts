@@ -1,8 +1,10 @@
 /**
  * A broker and its store, with a tiered topic and an encrypted point. It is a cluster of its own, because the other
- * recorded brokers are also opened without a store.
+ * recorded brokers are also opened without a store. From level 16 on, the topic's manifest was repaired, the point's
+ * tails are redacted, and a second topic has a segment with erased records.
  */
-import { writeFileSync } from 'node:fs';
+import { deepStrictEqual } from 'node:assert';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
@@ -40,19 +42,32 @@ export const recordArchive = (): Promise<RecordedArchive> =>
     const { admin } = relevo;
     const config = {
       'remote.storage.enable': 'true',
-      'local.retention.ms': 1,
       'segment.bytes': 65_536,
     };
     await admin.createTopic({ topic, partitions: 1, config });
     const producer = relevo.producer();
     for (const value of VALUES.slice(0, -1)) await producer.send({ topic, value });
+    await admin.backups.create();
+    const paths = () => Object.keys(filesBelow(cluster.directory));
+    rmSync(
+      join(
+        cluster.directory,
+        paths().find((path) => /ranges.*\/0\/5-/.test(path)),
+      ),
+    );
+    await admin.alterTopicConfig({ topic, set: { 'local.retention.ms': 1 } });
+    await recordErasure(relevo, cluster);
     await until('most records to be only in the store', async () =>
       (await admin.backups.status()).topics.some((one) => one.isTiered && one.localBytes < 65_536),
     );
     await admin.alterTopicConfig({ topic, set: { 'local.retention.ms': -1 } });
     await producer.send({ topic, value: 'tail' });
     await recordDelivery(relevo);
+    await admin.createTopic({ topic: 'purged', partitions: 1 });
+    await producer.send({ topic: 'purged', value: 'private' });
     const { id } = await admin.backups.create();
+    await admin.deleteTopic('purged', { purge: true });
+    await admin.backups.eraseTopic('purged');
     await producer.send({ topic, value: 'later' });
     await cluster.broker(1).stop();
     const files = Object.entries(filesBelow(cluster.directory));
@@ -61,6 +76,21 @@ export const recordArchive = (): Promise<RecordedArchive> =>
     return { point: id, broker: below('broker-1/'), store: below('store/') };
   });
 
+async function recordErasure(relevo: Relevo, cluster: TestCluster): Promise<void> {
+  const { admin } = relevo;
+  await admin.createTopic({ topic: 'trimmed', partitions: 1 });
+  const producer = relevo.producer({ compression: 'none' });
+  for (const value of ['forget me', 'kept']) await producer.send({ topic: 'trimmed', value });
+  await admin.deleteRecords({ topic: 'trimmed', before: 1 });
+  await admin.alterBrokerSettings({ set: { 'erasure.deadline.ms': 40_000 } });
+  await until('the erasure', () =>
+    Object.values(filesBelow(cluster.broker(1).directory)).every(
+      (file) => !Buffer.from(file, 'base64').includes('forget me'),
+    ),
+  );
+  await admin.alterBrokerSettings({ set: { 'erasure.deadline.ms': -1 } });
+}
+
 /** Starts the recorded broker, and an empty one that has only a copy of the store. */
 export async function readArchive({ point, broker, store }: RecordedArchive) {
   const reopened = await withBroker({ ...broker, ...store }, async (relevo) => {
@@ -68,6 +98,8 @@ export async function readArchive({ point, broker, store }: RecordedArchive) {
     await backups.restoreTopic(point, { topic, as: 'earlier' });
     const [live, atPoint] = [await valuesOf(relevo, topic), await valuesOf(relevo, 'earlier')];
     const { problems } = await backups.verify((await backups.create()).id);
+    if (Object.keys(broker).some((path) => path.includes('/trimmed-0/')))
+      deepStrictEqual(await valuesOf(relevo, 'trimmed'), ['kept']);
     return { live, atPoint, problems };
   });
   const restored = await withBroker(store, async (relevo) => {
