@@ -189,6 +189,11 @@ export class PartitionProducer<
   answered(attempt: Attempt<Batch, Answer>, answer: Answer): Decision<Batch, Answer>[] {
     if (attempt.pending.attempt !== attempt) return [];
     attempt.answer = answer;
+    return this.decideAnswered();
+  }
+
+  /** Returns what to do about the answers whose turn has come. Call it after `giveUp`, if later batches go on. */
+  decideAnswered(): Decision<Batch, Answer>[] {
     const decisions: Decision<Batch, Answer>[] = [];
     for (;;) {
       const head = this.#queue[0]?.attempt;

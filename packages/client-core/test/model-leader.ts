@@ -106,7 +106,11 @@ export class ModelLeader {
   answer(at: number): void {
     const [next] = this.#answers.splice(at % Math.max(1, this.#answers.length), 1);
     if (next === undefined) return;
-    for (const { kind, pending } of this.producer.answered(next.attempt, next.answer)) {
+    this.#follow(this.producer.answered(next.attempt, next.answer));
+  }
+
+  #follow(decisions: readonly Decision<ModelBatch, LeaderAnswer>[]): void {
+    for (const { kind, pending } of decisions) {
       this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
       if (kind === 'retry' || kind === 'restart') continue;
       this.#settle(pending, kind !== 'failed');
@@ -139,6 +143,7 @@ export class ModelLeader {
     if (oldest === undefined) return;
     this.producer.giveUp(oldest);
     this.#settle(oldest, false);
+    this.#follow(this.producer.decideAnswered());
   }
 
   /** The leader forgets the producer, which has been silent for a long time. */

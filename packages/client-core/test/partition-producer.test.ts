@@ -258,3 +258,11 @@ describe('a batch', () => {
     expect(producer.queue.length).toBe(1);
   });
 });
+
+test('an answer that came before its turn counts when the batch before it is given up', () => {
+  const { producer, send } = started();
+  const [first, second] = [send(), send()];
+  expect(producer.answered(second, answerOf('NONE'))).toEqual([]);
+  producer.giveUp(first.pending);
+  expect(producer.decideAnswered()).toMatchObject([{ kind: 'written', pending: second.pending }]);
+});

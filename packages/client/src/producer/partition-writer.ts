@@ -290,6 +290,7 @@ export class PartitionWriter implements ChannelUser {
       const [oldest] = this.#producer.queue;
       if (oldest === undefined || oldest.batch.deadlineMs > nowMs) break;
       this.#giveUp(oldest, this.#timedOut(oldest));
+      for (const decision of this.#producer.decideAnswered()) this.#follow(decision);
     }
     this.drain();
     const oldest = this.#producer.queue[0]?.batch ?? this.#open;
