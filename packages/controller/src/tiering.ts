@@ -75,6 +75,17 @@ export function changeTiering(
       pointer: { ...pointer, version: pointer.version + 1, isTiered: false },
     }));
   }
+  // The backup of a compacted log has values that the log no longer has. Once compaction ends,
+  // nothing would remove them, and tiering would serve them again.
+  if (isCompacted(before) && !isCompacted(after))
+    return pointers
+      .filter(([, pointer]) => !pointer.isTiered && pointer.seed === undefined)
+      .map(([partition, pointer]) => ({
+        kind: 'pointerChange',
+        topicId,
+        partition,
+        pointer: { ...pointer, version: pointer.version + 1, manifest: undefined, bytes: 0 },
+      }));
   const hasRemote = pointers.some(([, pointer]) => hasRemotePart(pointer));
   if (!hasRemote || isCompacted(before) || !isCompacted(after)) return [];
   throw new ApiError(

@@ -280,3 +280,26 @@ test('nothing leaves the disks while an empty store stands in for the real one',
     await leaveDisks(stage, 't');
     expect(await stage.world.within('the read', 9000, stage.read('t'))).toEqual(numbers(0, 50));
   }));
+
+test('values that compaction has removed do not return when the topic becomes tiered', () =>
+  staged({}, async (stage) => {
+    await stage.create('t', { 'cleanup.policy': 'compact', 'max.compaction.lag.ms': 100 });
+    await stage.write('t', 0, 50, (at) => ({ key: `${at}` }));
+    await stage.backups.create();
+    await stage.write('t', 50, 55, (at) => ({ key: `${at - 50}` }));
+    while ((await stage.records('t')).length > 50) await stage.world.sleep(500);
+    await stage.admin.alterTopicConfig({ topic: 't', set: { 'cleanup.policy': 'delete' } });
+    await leaveDisks(stage, 't');
+    expect(await stage.read('t')).toEqual(numbers(5, 55));
+  }));
+
+test('damage that keeps deleted records in the first range is repaired without anybody asking', () =>
+  staged({ 'backup.retention.ms': '4000', 'backup.interval.ms': '1000' }, async (stage) => {
+    await stage.create('t', KEPT_LOCAL);
+    await stage.write('t', 0, 50, (at) => (at === 0 ? { key: 'private' } : {}));
+    await stage.backups.create();
+    stage.store.damage(rangesOf(stage)[0], 3000);
+    await stage.admin.deleteRecords({ topic: 't', before: 5 });
+    await stage.world.sleep(30_000);
+    expect([holding(stage, 'private'), await stage.read('t')]).toEqual([[], numbers(5, 50)]);
+  }));

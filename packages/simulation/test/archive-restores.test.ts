@@ -242,3 +242,15 @@ test('records that are deleted just after a restore stay deleted through a power
     await stage.restart();
     expect(await stage.read('copy')).toEqual(numbers(10, 15));
   }));
+
+test('a deadline for erasure that comes with the restore shortens the pause of retention', () =>
+  staged({}, async (old) => {
+    await old.admin.alterBrokerSettings({ set: { 'erasure.deadline.ms': 40_000 } });
+    await old.create('t', { 'retention.ms': 5000 });
+    await old.write('t', 0, 5);
+    await old.backups.create();
+    const fresh = await old.another('second', 1);
+    await fresh.backups.restoreCluster('latest');
+    await fresh.world.sleep(10_000);
+    expect(await fresh.offset('t', 'earliest')).toBe(5);
+  }));

@@ -122,7 +122,7 @@ test('a drill tells damage from an outage and from expiry, and can be stopped', 
   );
   expect(await drill(() => void bucket.objects.delete(tail)).exits(1)).toContain(tail);
   expect(await drill((key) => key === range && 'lost').exits(75)).toContain('could not be checked');
-  expect(await drill((key) => key === range && void bucket.objects.clear()).exits(75)).toContain(
+  expect(await drill((key) => key === range && bucket.objects.clear()).exits(75)).toContain(
     'has expired',
   );
 

@@ -31,7 +31,7 @@ export async function fakeBucket(identity?: https.ServerOptions) {
     /** `lost`: the request takes effect, and the connection breaks. */
     fault: (_method: string, _key: string): Refusal | 'lost' | 'hang' | false | undefined => false,
   };
-  server.on('request', async (request, response) => {
+  const answer = async (request, response) => {
     bucket.requests.push(request);
     const url = new URL(request.url, bucket.endpoint);
     const key = url.pathname.replace(/^\/(logs\/)?/, '');
@@ -51,7 +51,8 @@ export async function fakeBucket(identity?: https.ServerOptions) {
       .filter(([name]) => name.startsWith(url.searchParams.get('prefix')))
       .map(([name, { length }]) => `<Contents><Key>${name}</Key><Size>${length}</Size></Contents>`);
     return response.end(`<ListBucketResult>${listed.join('')}</ListBucketResult>`);
-  });
+  };
+  server.on('request', (request, response) => void answer(request, response));
   for (const [name, value] of Object.entries(s3Environment(bucket.endpoint)))
     vi.stubEnv(name, value);
   for (const name of ['https_proxy', 'HTTPS_PROXY', 'no_proxy', 'NO_PROXY', 'AWS_CA_BUNDLE'])

@@ -4,6 +4,7 @@
  * deleted beginning of the oldest range.
  */
 import { isLost } from '@relevo/archive/objects';
+import { firstDamage } from '@relevo/archive/read-back';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { UploadChecksDeps } from './upload-checks.ts';
 import { startingAt } from './uploader.ts';
@@ -14,6 +15,8 @@ export class UploadRefresh {
   readonly #parts: UploadChecksDeps;
   /** The wall time at which the uploads last had no deleted records, as far as this leader knows. */
   #cleanMs = 0;
+  /** Where the oldest range ended at the last refresh. It bounds the search for damage. */
+  #firstRangeEnd = 0;
   /** The share of `refreshMs` that this partition waits, so that not all upload at the same time. */
   readonly #share: number;
 
@@ -39,9 +42,11 @@ export class UploadRefresh {
       if (!isLost(error)) throw error;
       const { partition } = this.#uploader;
       if (!partition.pointer.isTiered) return this.#uploader.startOver();
-      const { startOffset } = partition.pointer;
-      const span = { startOffset, endOffset: startOffset + 1, bytes: 0 };
-      reportDamage(partition, { ...span, problem: error.message });
+      const damage = await firstDamage(this.#parts, partition.pointer.manifest, {
+        startOffset: partition.pointer.startOffset,
+        endOffset: Math.max(this.#firstRangeEnd, partition.pointer.startOffset + 1),
+      });
+      if (damage !== undefined) reportDamage(partition, damage);
       throw error;
     }
   }
@@ -60,6 +65,7 @@ export class UploadRefresh {
     if (!this.#isOld(refreshedMs)) return refreshedMs;
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
+    this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
     if (this.#mayHoldCompacted) await uploader.startOver();
     else if (first.done !== true && first.value.startOffset < pointer.startOffset)
       await uploader.trim(pointer, first.value);

@@ -31,7 +31,7 @@ export class StoreAgent extends https.Agent {
 
   override createConnection(
     options: https.RequestOptions,
-    done?: (error: Error | null, socket: Duplex) => void,
+    onConnected?: (error: Error | null, socket: Duplex) => void,
   ): Duplex | null | undefined {
     const target = { host: options.host ?? '', port: Number(options.port) };
     const proxy = proxyFor(target, process.env);
@@ -42,7 +42,7 @@ export class StoreAgent extends https.Agent {
         this.problems.set('HTTPS_PROXY', `failed too (${messageOf(error)})`);
         return this.#connect(target);
       })
-      .then((socket) => done?.(null, socket.setNoDelay().setTimeout(options.timeout ?? 0)));
+      .then((socket) => onConnected?.(null, socket.setNoDelay().setTimeout(options.timeout ?? 0)));
     return undefined;
   }
 

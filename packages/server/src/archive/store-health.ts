@@ -3,11 +3,12 @@
  * repaired. It writes that knowledge into the cluster's heartbeats, where its successor finds it.
  */
 import { rateLimit } from '@relevo/archive/rate-limit';
+import { overDistance } from '@relevo/base/distance';
 import { uuid } from '@relevo/base/ids';
 import { hasStoreUpkeep } from '@relevo/controller/features';
-import { storedPartition } from '@relevo/controller/partition-image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
+import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import { partitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
   ClusterHeartbeat,
@@ -17,11 +18,13 @@ import type {
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { Task } from './archive-tasks.ts';
 import { KnownDamage } from './known-damage.ts';
+import { pointerEdit } from './pointer-edits.ts';
 import { readPoint, scrubTails, scrubUploads } from './scrubbing.ts';
 import type { Scrubbed } from './scrubbing.ts';
 
 /** A cluster counts as gone when it has missed this many heartbeats. */
 const MISSED_HEARTBEATS = 3;
+const ASK_MS = 5000;
 /** New findings are written at once, but no more often than this. */
 const HEARTBEAT_PAUSE_MS = 1000;
 /** For the pace of scrubbing, a block counts with at least this size, because requests cost money too. */
@@ -45,6 +48,7 @@ export class StoreHealth {
   readonly #deps: ArchiveDeps;
   readonly #untilAllowed: (bytes: number) => Promise<void>;
   #loaded: State | undefined;
+  #askedMs = 0;
 
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
@@ -76,6 +80,13 @@ export class StoreHealth {
         'scrub the store',
         (state) => this.#isScrubDue(state),
         (state) => this.#scrub(state),
+      ),
+      task(
+        'ask the brokers for damage',
+        () =>
+          this.#ageMs(this.#askedMs) >=
+          Math.min(this.#heartbeatMs, deps.settings.current['archive.gc.interval.ms']),
+        () => this.#askBrokers(),
       ),
       task(
         'repair the store',
@@ -144,6 +155,25 @@ export class StoreHealth {
       scrubCursor: last?.scrubCursor,
     };
     return this.#loaded;
+  }
+
+  async #askBrokers(): Promise<void> {
+    const { image, brokerCalls, clock } = this.#deps;
+    this.#askedMs = clock.wallMs();
+    const live = [...image().brokers.values()].filter(({ fenced }) => !fenced);
+    // A broker that does not answer is asked again the next time.
+    const answers = await Promise.allSettled(
+      live.map(({ id }) =>
+        brokerCalls.call(
+          id,
+          ArchiveBrokerService.describeUploads,
+          {},
+          overDistance(this.#deps, ASK_MS),
+        ),
+      ),
+    );
+    for (const answer of answers)
+      if (answer.status === 'fulfilled') this.noteUnreadable(answer.value.damage);
   }
 
   #isHeartbeatDue({ written, damage, damagedPoint }: State): boolean {
@@ -230,11 +260,9 @@ export class StoreHealth {
     const byPartition = new Map(spans.map((span) => [`${span.topicId}-${span.partition}`, span]));
     const proposals = [...byPartition.values()].map(({ topicId: id, partition }) => {
       const topicId = uuid(id);
-      const before = pointerOf(image, topicId, partition);
-      const dropped = before.isTiered ? {} : { manifest: undefined, bytes: 0 };
-      const pointer = { ...before, ...dropped, version: before.version + 1 };
-      const leaderEpoch = storedPartition(image, topicId, partition)?.leaderEpoch ?? -1;
-      return { topicId, partition, leaderEpoch, generation, round: undefined, pointer };
+      const { isTiered } = pointerOf(image, topicId, partition);
+      const dropped = isTiered ? {} : { manifest: undefined, bytes: 0 };
+      return { ...pointerEdit(image, topicId, partition, dropped), generation };
     });
     await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
     return spans.filter(({ topicId, partition }) => {

@@ -3,6 +3,7 @@ import { relatedFolders } from '@relevo/archive/folders';
 import { uuid } from '@relevo/base/ids';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { Task } from './archive-tasks.ts';
+import { shortenPauses } from './pointer-edits.ts';
 
 export class StoreHolds {
   readonly task: Task;
@@ -13,9 +14,9 @@ export class StoreHolds {
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
     this.task = {
-      what: 'look for copies of erased records',
+      what: 'review what holds erased records',
       isDue: () => this.#deadlineMs >= 0 && deps.image().archive !== undefined && !this.#isCurrent,
-      run: () => this.#look(),
+      run: () => shortenPauses(deps).then(() => this.#look()),
     };
   }
 

@@ -41,7 +41,10 @@ export async function restoreCluster(
   await cluster.start();
   const client = await connectClient(world, `${options.name}-client`, cluster.addresses);
   await cluster.until(() =>
-    cluster.image.archive && [...old.cluster.image.points.keys()].some((id) => checker.points.get(id)?.isPartial === false) ? [] : ['no point can be restored'],
+    cluster.image.archive &&
+    [...old.cluster.image.points.keys()].some((id) => checker.points.get(id)?.isPartial === false)
+      ? []
+      : ['no point can be restored'],
   );
   const faults = Promise.all(
     Array.from({ length: prng.integer(0, 3) }, (_, at) =>

@@ -1,0 +1,41 @@
+/** Changes that the controller itself makes to the pointers of partitions. A leader's commit may overtake them. */
+import type { Uuid } from '@relevo/base/ids';
+import type { PointerProposal } from '@relevo/controller/commands';
+import type { ClusterImage } from '@relevo/controller/image';
+import { storedPartition } from '@relevo/controller/partition-image';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import type { ArchiveDeps } from './archive-deps.ts';
+
+export function pointerEdit(
+  image: ClusterImage,
+  topicId: Uuid,
+  partition: number,
+  change: Partial<ArchivePointer>,
+): PointerProposal {
+  const before = pointerOf(image, topicId, partition);
+  return {
+    topicId,
+    partition,
+    leaderEpoch: storedPartition(image, topicId, partition)?.leaderEpoch ?? -1,
+    generation: image.archive?.generation ?? '',
+    round: undefined,
+    pointer: { ...before, ...change, version: before.version + 1 },
+  };
+}
+
+/**
+ * Applies the limit that `erasure.deadline.ms` puts on the pause of retention to the pauses that
+ * began before it took effect. A restored cluster gets its deadline only with the restore.
+ */
+export async function shortenPauses(deps: ArchiveDeps): Promise<void> {
+  const image = deps.image();
+  const pauseMs = deps.settings.current['backup.restore.pause.ms'];
+  const pausedUntilMs = Math.ceil(deps.clock.wallMs()) + pauseMs;
+  const proposals = [...image.pointers].flatMap(([topicId, ofTopic]) =>
+    [...ofTopic]
+      .filter(([, pointer]) => pointer.pausedUntilMs > pausedUntilMs)
+      .map(([partition]) => pointerEdit(image, topicId, partition, { pausedUntilMs })),
+  );
+  if (proposals.length > 0) await deps.controller.execute({ kind: 'commitPointers', proposals });
+}
