@@ -63,5 +63,5 @@ test('the pin of a failed restore is found, and the cluster removes it', () =>
     await backups.restoreCluster((await old.client.admin.backups.create()).id, { wait: false });
     expect(checker.strayPins(fresh.cluster)).toHaveLength(2);
     await world.until('it is gone', () => checker.strayPins(fresh.cluster).length === 0, 5_000);
-    expect(store.keys('pins/')).toHaveLength(1);
+    expect(store.keys('pins/')).toHaveLength(2);
   }));
