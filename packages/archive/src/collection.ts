@@ -123,6 +123,7 @@ class Collection {
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
     }
     const isErased = await this.#catalog.erasures(generation);
+    if (erased !== undefined) this.#reachable.tailParts = new Map();
     const unusedPins = await this.#mark(isErased, released.length > 0);
     await this.#sweep(isErased, erased);
     for (const folder of released) await this.#sweepReleased(folder);
@@ -194,11 +195,17 @@ class Collection {
     const [lastHeartbeat] = await this.#catalog.heartbeatKeys(generation);
 
     const redact = (key: string): Promise<void> =>
-      eraseBlocks(this.#objects, key, this.#roots, ({ topicId, position }: TailBlock) => {
-        const isBorrowed = reachable.borrowed.has(idOf({ key: originalKey(key), position }));
-        this.#keepsErased ||= isBorrowed && erased?.includes(topicId) === true;
-        return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
-      });
+      eraseBlocks(
+        this.#objects,
+        key,
+        this.#roots,
+        ({ topicId, position }: TailBlock) => {
+          const isBorrowed = reachable.borrowed.has(idOf({ key: originalKey(key), position }));
+          this.#keepsErased ||= isBorrowed && erased?.includes(topicId) === true;
+          return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
+        },
+        this.#partsInUse(originalKey(key)),
+      );
     const sweep = async ({ key }: { readonly key: string }): Promise<void> => {
       const original = originalKey(key);
       // Published points and the marks of erased topics have no stamp.
@@ -234,6 +241,13 @@ class Collection {
   #isNeeded(key: string, isErased = false): boolean {
     const original = originalKey(key);
     return this.#reachable.has(original) || this.#reachable.mayHave(original, isErased);
+  }
+
+  /** Undefined if an unreadable object, or a point that is being made, may use further parts. */
+  #partsInUse(key: string): ReadonlyMap<number, number> | undefined {
+    const isNew = (stampOf(key)?.round ?? Infinity) >= this.#roots.round;
+    if (isNew || this.#reachable.mayHave(key, false)) return undefined;
+    return this.#reachable.tailParts?.get(key) ?? new Map();
   }
 
   #isOld(key: string): boolean {

@@ -11,6 +11,7 @@ import { ObjectBuilder, unlessLost } from './objects.ts';
 import type { Objects } from './objects.ts';
 import { finishRange } from './range-writer.ts';
 import type { FinishedRange } from './range-writer.ts';
+import { problemOf } from './read-back.ts';
 import { sliceBatches } from './remote-logs.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
@@ -96,6 +97,20 @@ export async function joinedWith(
 }
 
 /**
+ * If the producer snapshot of a manifest is lost, no point with it can be restored. This builds a
+ * root without one, whose producers begin anew after a restore. Undefined if there is no such need.
+ */
+export async function withoutLostProducers(
+  objects: Objects,
+  { manifest }: RemoteLog,
+  key: string,
+): Promise<FinishedRange | undefined> {
+  const root = await unlessLost(objects.decode(manifest, ManifestCodec));
+  if (!root?.producers || (await problemOf({ objects }, root.producers)) === '') return undefined;
+  return finishRange(new ObjectBuilder(key, objects.crc32c), [], { ...root, producers: undefined });
+}
+
+/**
  * Copies `first`, the oldest range of a log, to a new object with this key, without the batches
  * below the log's start. Nothing in the new manifest refers to the range's old object.
  */
@@ -121,6 +136,7 @@ export async function trimFirstRange(
   const listsFirst = (entry: ManifestEntry): boolean => entry.startOffset < first.endOffset;
   for await (const entry of walk(read, manifest, first.endOffset, listsFirst)) entries.push(entry);
   const root = await objects.decode(manifest, ManifestCodec);
-  const producers = root.producers && object.add(await objects.read(root.producers));
+  const snapshot = root.producers && (await unlessLost(objects.read(root.producers)));
+  const producers = snapshot && object.add(snapshot);
   return finishRange(object, blocks, { ...root, entries, producers, refreshedMs: nowMs });
 }

@@ -152,7 +152,8 @@ export function finishRange(
   root: Manifest,
 ): FinishedRange {
   const manifest = object.add(ManifestCodec.encode(root));
-  const listsOnlyItself = root.entries.length === 1 && root.entries[0]?.height === RANGE;
+  const listsOnlyItself =
+    blocks.length > 0 && root.entries.length === 1 && root.entries[0]?.height === RANGE;
   if (listsOnlyItself) return { manifest, objects: [object] };
   const parts = encodeIndexCopy(bytesOf(blocks), object.parts.slice(blocks.length));
   return { manifest, objects: [object, { key: indexCopyKey(object.key), parts }] };

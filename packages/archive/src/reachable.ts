@@ -58,6 +58,8 @@ export class Reachable {
    * reachable that may not be.
    */
   problem: string | undefined;
+  /** If set, it collects the parts in use of each object in `tails/`, as lengths by position. */
+  tailParts: Map<string, Map<number, number>> | undefined;
   readonly #objects: Objects;
   readonly #catalog: Catalog;
   readonly #generation: string;
@@ -108,6 +110,9 @@ export class Reachable {
     const found = this.#found.get(folder) ?? new Set();
     this.#found.set(folder, found.add(randomOf(extent.key)));
     this.generations.add(generationOf(extent.key));
+    if (this.tailParts === undefined || !folder.endsWith('/tails')) return;
+    const parts = this.tailParts.get(extent.key) ?? new Map<number, number>();
+    this.tailParts.set(extent.key, parts.set(extent.position, extent.length));
   }
 
   async addPointer({ manifest, startOffset, seed }: Pointer): Promise<void> {

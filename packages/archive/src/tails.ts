@@ -6,6 +6,7 @@
  *     blocks │ PartitionBackups, in the last one │ TailDirectory │ its length int32 │ its CRC uint32
  */
 import { ByteReader, ByteWriter } from '@relevo/base/bytes';
+import type { ByteRange } from '@relevo/base/object-store';
 import { PartitionBackupsCodec, TailDirectoryCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
   Extent,
@@ -88,25 +89,23 @@ export function reusedBlocks(
  * so extents stay valid. No key is written twice: the copy is named after the `round` of garbage
  * collection, and readers look for it when the object is missing. While nodes of earlier versions
  * may read it, which look for no copy, the object is overwritten instead (`erasesInPlace`).
+ * If the object's directory is damaged, only the parts `inUse` (lengths by position) are kept.
  */
 export async function eraseBlocks(
   objects: Objects,
   key: string,
   { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },
   isErased: (block: TailBlock) => boolean,
+  inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
   const folder = redactedFolder(originalKey(key));
   // Copies move only to later rounds, so two controllers cannot delete each other's last one.
   if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;
   const bytes = await objects.find(key);
   if (bytes === undefined) return;
-  if (bytes.length < SUFFIX_BYTES) throw objects.damaged(key, 'it is cut off');
-  const suffix = new ByteReader(bytes.subarray(-SUFFIX_BYTES));
-  const directory = bytes.subarray(-SUFFIX_BYTES - suffix.int32(), -SUFFIX_BYTES);
-  if (objects.crc32c(directory) !== suffix.uint32())
-    throw objects.damaged(key, 'the checksum of its directory is wrong');
-  const erased = TailDirectoryCodec.decode(directory)
-    .blocks.filter(isErased)
+  const blocks = directoryOf(objects, bytes)?.filter(isErased) ?? (inUse && gapsOf(inUse, bytes));
+  if (blocks === undefined) throw objects.damaged(key, 'its directory cannot be read');
+  const erased = blocks
     .map(({ position, length }) => bytes.subarray(position, position + length))
     .filter((block) => block.some((byte) => byte !== 0));
   for (const block of erased) block.fill(0);
@@ -114,4 +113,24 @@ export async function eraseBlocks(
   if (erasesInPlace) return objects.put({ key, parts: [bytes] });
   await objects.putOnce({ key: folder + round, parts: [bytes] });
   await objects.delete(key);
+}
+
+/** The blocks of an object. Undefined if their list is damaged, or was itself erased. */
+function directoryOf({ crc32c }: Objects, bytes: Uint8Array): readonly TailBlock[] | undefined {
+  if (bytes.length < SUFFIX_BYTES) return undefined;
+  const suffix = new ByteReader(bytes.subarray(-SUFFIX_BYTES));
+  const directory = bytes.subarray(-SUFFIX_BYTES - suffix.int32(), -SUFFIX_BYTES);
+  if (crc32c(directory) !== suffix.uint32()) return undefined;
+  return TailDirectoryCodec.decode(directory).blocks;
+}
+
+/** All bytes outside the given parts. The suffix stays, so that the directory still counts as damaged. */
+function gapsOf(parts: ReadonlyMap<number, number>, { length: size }: Uint8Array): ByteRange[] {
+  const gaps: ByteRange[] = [];
+  let position = 0;
+  for (const [start, length] of [...parts].sort(([a], [b]) => a - b)) {
+    gaps.push({ position, length: start - position });
+    position = start + length;
+  }
+  return [...gaps, { position, length: Math.max(0, size - SUFFIX_BYTES - position) }];
 }

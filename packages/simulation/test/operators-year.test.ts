@@ -13,3 +13,12 @@ test("a few operators' years reach restores, losses and erasures", async () => {
     ]),
   );
 });
+
+test.each([
+  ['a lost producer snapshot spoils no later point', 10_015],
+  ['an erasure warns of a topic that only a pinned point has', 10_099],
+  ['a topic is restored through the published copy of a damaged head', 10_208],
+  ['a topic is erased from an object with a damaged directory', 10_239],
+])('%s', async (_, seed) => {
+  expect((await runYear(seed))['points intact']).toBeGreaterThan(0);
+});

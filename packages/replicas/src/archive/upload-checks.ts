@@ -74,6 +74,7 @@ export class UploadChecks {
     const generation = image().archive?.generation;
     // New uploads to a store that was emptied or replaced read back well, but a reset gives them up.
     await catalog.checkRegistered(generation ?? 'none');
+    this.#uploader.checkLeads();
     const end = this.#wantedTo();
     const damage = await this.#check(partition.localLogStartOffset, end);
     // After a reset, the objects that were read no longer count.
@@ -102,6 +103,7 @@ export class UploadChecks {
     const { lostManifest: problem } = uploader;
     if (problem !== undefined)
       await this.#uploadAgain({ startOffset: Infinity, endOffset: Infinity, bytes: 0, problem });
+    await uploader.exclusively(() => uploader.dropLostProducers());
     // The damaged object may have begun before the records on the disk.
     const lost = await this.#check(start - 1, start);
     if (lost) reportDamage(partition, lost);

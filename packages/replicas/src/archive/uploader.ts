@@ -6,7 +6,13 @@
 import { rangeKey } from '@relevo/archive/keys';
 import type { Scope } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
-import { joinedWith, restOf, trimFirstRange, truncatedRoot } from '@relevo/archive/manifest-edits';
+import {
+  joinedWith,
+  restOf,
+  trimFirstRange,
+  truncatedRoot,
+  withoutLostProducers,
+} from '@relevo/archive/manifest-edits';
 import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
 import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
 import type { Block } from '@relevo/archive/range-writer';
@@ -205,6 +211,21 @@ export class Uploader {
       after = { ...pointer, manifest: joined.manifest };
     }
     await this.#replace(pointer, after, scope);
+  }
+
+  /** See `withoutLostProducers`. Call it within `exclusively`. */
+  async dropLostProducers(): Promise<void> {
+    const { objects, put } = this.#parts;
+    const scope = this.#scope;
+    const { pointer } = this.partition;
+    const root = await withoutLostProducers(
+      objects,
+      pointer,
+      this.#newKey(scope, pointer.endOffset),
+    );
+    if (root === undefined) return;
+    await Promise.all(root.objects.map(put));
+    await this.#replace(pointer, { ...pointer, manifest: root.manifest }, scope);
   }
 
   /** Replaces `first`, the oldest range, with a copy that lacks the deleted batches. Call it within `exclusively`. */

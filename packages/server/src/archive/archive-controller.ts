@@ -33,7 +33,14 @@ import { lastWholePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import type { RemoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
-import { LATEST, findPoint, imageAt, notFound, pointsWith } from './stored-points.ts';
+import {
+  LATEST,
+  findPoint,
+  imageAt,
+  notFound,
+  pinnedTopicIds,
+  pointsWith,
+} from './stored-points.ts';
 
 const DESCRIBE_MS = 1500;
 
@@ -229,6 +236,9 @@ export class ArchiveController implements Component {
     const { catalog, image } = this.#deps;
     // Wait for any restore point that is being made, because it may still hold the topic.
     const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
+    // A pinned point may have the topic when all points that are still listed lack it.
+    for (const topicId of await pinnedTopicIds(this.#deps, name))
+      if (!ids.includes(topicId) && !image().storedTopics.has(uuid(topicId))) ids.push(topicId);
     for (const topicId of ids) await catalog.markErased(generation, topicId);
     const { keepsErased, problem, erasureFailure } = await this.#keeper.collect(ids);
     if (erasureFailure !== undefined)

@@ -5,7 +5,7 @@
 import { readBackup } from '@relevo/archive/backups';
 import { isWhole } from '@relevo/archive/catalog';
 import type { Head } from '@relevo/archive/catalog';
-import { unavailable, unlessLost } from '@relevo/archive/objects';
+import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -68,7 +68,12 @@ export async function* pointsWith(
     .filter((point) => id === LATEST || id === point.id)
     .reverse()
     .map(async (point) => {
-      const head = await catalog.headAt(point.head);
+      // `verify` reads the published copy of the head, so that one must do for a restore too.
+      const head = await catalog.headAt(point.head).catch(async (error: unknown) => {
+        const copy = isLost(error) && (await catalog.published(archive.generation, point.id));
+        if (copy) return copy;
+        throw error;
+      });
       return { head, ...(await objects.decode(head.topics, PointTopicsCodec)) };
     });
   // Wait for all reads without throwing. The loop below throws a read's error only if the caller
@@ -81,6 +86,20 @@ export async function* pointsWith(
     for (const [topicId, had] of names)
       if (had === name) yield { head, topicId, isErased: isErased(topicId) };
   }
+}
+
+/** The ids that topics of this name have in the points of this cluster that others have pinned. */
+export async function pinnedTopicIds(
+  { catalog, image, objects }: ArchiveDeps,
+  name: string,
+): Promise<string[]> {
+  const ids: string[] = [];
+  for (const head of (await catalog.pins()).values()) {
+    if (head instanceof Error || head.point.generation !== image().archive?.generation) continue;
+    const topics = await unlessLost(objects.decode(head.topics, PointTopicsCodec));
+    for (const [topicId, had] of topics?.names ?? []) if (had === name) ids.push(topicId);
+  }
+  return ids;
 }
 
 export async function imageAt(

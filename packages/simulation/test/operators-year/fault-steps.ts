@@ -31,7 +31,7 @@ export async function damageObject(year: Year) {
   if (prng.chance(0.5)) store.objects.delete(key);
   else store.damage(key, prng.integer(0, intact.length - 1));
   year.damaged.push(twinsOf(key));
-  world.note('fault', 'store', `damaged ${key}`);
+  year.print?.({ timeMs: world.nowMs, damaged: key });
   // A segment whose upload was read back just before the damage still leaves the disks.
   await world.sleep(100);
 
@@ -57,6 +57,7 @@ async function giveUpLosses(year: Year, limits: ReadonlyMap<ModelTopic, number>)
   for (let tries = 0; tries < 6; tries++) {
     const { problems } = await stage.backups.verify((await makePoint(year)).id);
     if (problems.length === 0) return;
+    year.print?.({ timeMs: world.nowMs, problems });
     await world.sleep(1000);
     const status = (await stage.backups.status()).problems.join();
     for (const [, name, before] of status.matchAll(

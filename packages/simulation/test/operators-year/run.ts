@@ -44,7 +44,7 @@ export async function runYear(seed: number) {
     ? (line: object) => process.stdout.write(`${JSON.stringify(line)}\n`)
     : undefined;
   const world = new World({ seed, limitMs: 900_000, onLog: print });
-  const year = new Year(world);
+  const year = new Year(world, print);
   const { prng } = year;
   // Each year leaves out some kinds of step, so that the others meet more often.
   const steps = WEIGHTS.flatMap(([step, weight]) =>

@@ -13,6 +13,7 @@ export const UNDO_MS = 6000;
 export class Year {
   readonly world: World;
   readonly prng: World['prng'];
+  readonly print: ((line: object) => unknown) | undefined;
   readonly stage: Stage;
   readonly hasDeadline: boolean;
   topics: ModelTopic[] = [];
@@ -31,7 +32,8 @@ export class Year {
   readonly #neededMs = new Map<string, number>();
   #heldMs = -Infinity;
 
-  constructor(world: World) {
+  constructor(world: World, print: Year['print']) {
+    this.print = print;
     const prng = world.prng.split('operator');
     this.world = world;
     this.prng = prng;
