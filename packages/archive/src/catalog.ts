@@ -30,6 +30,7 @@ const FORMAT = 1;
 const PARTIAL_FORMAT = 2;
 /** Size of the prefix of a stored head or heartbeat: the format version and the checksum. */
 const PREFIX_BYTES = 5;
+const PIN_LISTINGS_MAX = 5;
 
 export type PointSummary = RestorePoint;
 
@@ -141,6 +142,14 @@ export class Catalog {
 
   /** Returns the heads of all pinned restore points, by the key of the pin. A damaged pin has its error. */
   async pins(): Promise<Map<string, Head | StoreError>> {
+    for (let tries = 0; tries < PIN_LISTINGS_MAX; tries++) {
+      const pins = await this.#readPins();
+      if (pins !== undefined) return pins;
+    }
+    throw unavailable('the pins in the store keep changing: try again');
+  }
+
+  async #readPins(): Promise<Map<string, Head | StoreError> | undefined> {
     const pins = new Map<string, Head | StoreError>();
     for (const name of await this.#objects.names(PINS)) {
       const head = await this.#read(PINS + name).catch((error: unknown) => {
@@ -148,9 +157,9 @@ export class Catalog {
         throw error;
       });
       // A pin protects a restore point from garbage collection. If a pin was removed after the
-      // listing, fail instead of skipping it. A cluster that was restored from the pin's owner may
+      // listing, list again instead of skipping it. A cluster that was restored from the pin's owner may
       // have added its own pin meanwhile, and the listing would lack that new pin.
-      if (head === undefined) throw unavailable(`${PINS}${name} was removed meanwhile`);
+      if (head === undefined) return undefined;
       pins.set(PINS + name, head);
     }
     return pins;

@@ -34,7 +34,9 @@ export async function listFolders(objects: Objects, viewer: Viewer): Promise<Clu
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
     folders.push((await survey(objects, generation, viewer)).folder);
-  return folders;
+  // A released folder may have gone during the survey.
+  const present = await generationsIn(objects);
+  return folders.filter(({ generation }) => present.includes(generation));
 }
 
 /** Tells what is at risk. Rejects if the folder must not be released. */

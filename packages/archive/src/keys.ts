@@ -72,6 +72,10 @@ export function rangeKey(
   return uniqueKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
 }
 
+/** The offset at which the object with a key from `rangeKey` begins. */
+export const firstOffsetOf = (key: string): number =>
+  Number.parseInt(key.slice(key.lastIndexOf('/') + 1), 10);
+
 /**
  * Parses the garbage collection round and the random number at the end of a key from `uniqueKey`.
  * Returns undefined for other keys: somebody else has put the object there.

@@ -19,6 +19,7 @@ test.each([
   ['an erasure warns of a topic that only a pinned point has', 10_099],
   ['a topic is restored through the published copy of a damaged head', 10_208],
   ['a topic is erased from an object with a damaged directory', 10_239],
+  ['a trimmed range leaves the store when the rest of it is deleted', 30_191],
 ])('%s', async (_, seed) => {
   expect((await runYear(seed))['points intact']).toBeGreaterThan(0);
 });

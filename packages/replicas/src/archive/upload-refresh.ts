@@ -3,6 +3,7 @@
  * they would otherwise keep two kinds for ever: what compaction has removed from the log, and the
  * deleted beginning of the oldest range.
  */
+import { firstOffsetOf } from '@relevo/archive/keys';
 import { isLost } from '@relevo/archive/objects';
 import { firstDamage } from '@relevo/archive/read-back';
 import { utf8Encode } from '@relevo/base/bytes';
@@ -66,8 +67,13 @@ export class UploadRefresh {
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
     this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
+    // After a trim, the root shares its object with the oldest range, and keeps it beyond its deletion.
+    const rootFrom = pointer.manifest ? firstOffsetOf(pointer.manifest.key) : Infinity;
     if (this.#mayHoldCompacted) await uploader.startOver();
-    else if (first.done !== true && first.value.startOffset < pointer.startOffset)
+    else if (
+      first.done !== true &&
+      Math.min(first.value.startOffset, rootFrom) < pointer.startOffset
+    )
       await uploader.trim(pointer, first.value);
     return undefined;
   }
