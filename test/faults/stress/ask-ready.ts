@@ -17,7 +17,7 @@ const RUNS_AT_MOST_MS = 30 * 60_000;
 
 export interface Readiness {
   readonly answersMs: number[];
-  readonly refusals: string[];
+  readonly refusals: { readonly wallMs: number; readonly text: string }[];
 }
 
 const seen: Readiness = { answersMs: [], refusals: [] };
@@ -25,14 +25,16 @@ const endMs = performance.now() + RUNS_AT_MOST_MS;
 let isRunning = true;
 
 async function ask(address: string): Promise<void> {
+  const refused = (why: string) =>
+    seen.refusals.push({ wallMs: Date.now(), text: `${address}: ${why}` });
   while (isRunning && performance.now() < endMs) {
     const askedMs = performance.now();
     try {
       const response = await fetch(`http://${address}/readyz`);
       const text = await response.text();
-      if (response.status !== 200) seen.refusals.push(`${address}: ${text}`);
+      if (response.status !== 200) refused(text);
     } catch (error) {
-      seen.refusals.push(`${address}: ${messageOf(error)}`);
+      refused(messageOf(error));
     }
     seen.answersMs.push(performance.now() - askedMs);
     await pause(ASK_EVERY_MS);

@@ -18,6 +18,7 @@ import protobuf from 'protobufjs';
 import { type Figures, percentile } from '../../lib/figures.ts';
 import { loadRoot } from '../../../packages/rpc/proto-files.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
+import type { Readiness } from './ask-ready.ts';
 import { ReadinessProbe, fencings, memoryOver, residentBytes } from './probe.ts';
 
 const TOPIC = 'fuzzed';
@@ -27,6 +28,8 @@ const AT_ONCE = 64;
 const DEADLINE_MS = 1_000;
 /** Time after which a silent stream is closed. */
 const SILENCE_MS = 50;
+/** An active controller hands over at most this long before its vote is removed. */
+const HAND_OVER_MS = 2_000;
 
 const bytes: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
 
@@ -98,13 +101,26 @@ export async function fuzz(
     BrokersLost: cluster.brokers.length - survivors.length,
     ReadyzMsP99: percentile(ready.answersMs, 0.99),
     ReadyzMsMax: Math.max(...ready.answersMs),
-    Unready: ready.refusals.length,
+    Unready: withoutHandOvers(cluster, ready).length,
     Fenced: fencings(cluster),
     MemoryOverMiB: over / 2 ** 20,
     SyncedAfter: after.syncedOn.length,
   };
   return Object.fromEntries(
     Object.entries(figures).map(([name, value]) => [`${prefix}${name}`, value]),
+  );
+}
+
+/** A random RemoveVoter can be valid. If it names the active controller, there is none for a moment. */
+function withoutHandOvers(cluster: TestCluster, { refusals }: Readiness): Readiness['refusals'] {
+  const removalsMs = cluster.brokers
+    .flatMap((broker) => broker.logLines())
+    .filter(({ event }) => event === 'a voter was removed on request')
+    .map(({ time }) => Date.parse(String(time)));
+  return refusals.filter(
+    ({ wallMs, text }) =>
+      !text.includes('no active controller') ||
+      removalsMs.every((removalMs) => Math.abs(removalMs - wallMs) > HAND_OVER_MS),
   );
 }
 

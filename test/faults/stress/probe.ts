@@ -28,7 +28,8 @@ export class ReadinessProbe {
     const said = once(asker, 'message') as Promise<[Readiness]>;
     asker.send('stop');
     const [seen] = await said;
-    for (const text of new Set(seen.refusals)) console.log(`  unready: ${text.trim()}`);
+    for (const text of new Set(seen.refusals.map((one) => one.text)))
+      console.log(`  unready: ${text.trim()}`);
     return seen;
   }
 }
