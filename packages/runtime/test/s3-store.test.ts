@@ -172,3 +172,14 @@ describe('in a company network', async () => {
     expect(bucket.requests).toEqual([]);
   });
 });
+
+test('a write that MinIO denies is tried once more', async () => {
+  const bucket = await fakeBucket();
+  const store = storeAt(bucket.endpoint);
+  let denials = 1;
+  bucket.fault = (method) =>
+    method === 'PUT' && denials-- > 0 && [403, 'AccessDenied', { server: 'MinIO' }];
+  await store.put('a', [ONE]);
+  denials = 2;
+  await expect(store.put('b', [ONE])).rejects.toMatchObject({ code: 'REFUSED' });
+});

@@ -96,6 +96,9 @@ export class S3Store implements ObjectStore {
     };
     await this.#call('write', key, { headers, parts }, async (response, isRetry) => {
       if (response.status === 200 && response.headers.etag !== undefined) return true;
+      // MinIO may deny a write while a deletion removes its folder, so one denial proves nothing.
+      if (!isRetry && response.headers['server'] === 'MinIO' && codeOf(response) === 'AccessDenied')
+        throw new StoreError('UNAVAILABLE', 'the write was denied');
       if (!isRetry || isTransient(this.#errorOf('write', response))) return undefined;
       // An earlier attempt may have arrived, and a locked bucket refuses to replace its object.
       const stored = await this.get(key).catch(rethrowTransient);

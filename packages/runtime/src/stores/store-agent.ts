@@ -57,7 +57,8 @@ export class StoreAgent extends https.Agent {
       method: 'CONNECT',
       path: host,
       headers: username ? { 'proxy-authorization': `Basic ${login}` } : {},
-      agent: new (protocol === 'https:' ? https : http).Agent(this.options),
+      // In Node.js 24, this agent's options name its protocol, which a plain agent would take over.
+      agent: protocol === 'https:' ? new https.Agent(this.options) : new http.Agent(),
       signal,
     });
     // As an option, this header would also be the name that the proxy's certificate must have.
