@@ -66,7 +66,14 @@ export async function outlivesBrokers(stage: Stage): Promise<void> {
     sent.filter((_, at) => at % PARTITIONS === partition),
   );
   expect(read.map(({ value }) => value)).toEqual(inOrder);
-  await Promise.all(members.map((member) => member.leave()));
+  // The restarted coordinator may take its group back just now, and sarama does not repeat a leave.
+  const left = await Promise.allSettled(members.map((member) => member.leave()));
+  for (const outcome of left)
+    if (
+      outcome.status === 'rejected' &&
+      !/^.*not coordinated by this broker/.test(String(outcome.reason))
+    )
+      throw outcome.reason;
   await Promise.all(members.map(({ program }) => program.kill()));
 }
 
