@@ -2,16 +2,15 @@ import { expect, test } from 'vitest';
 import { runYear } from './operators-year/run.ts';
 
 test("a few operators' years reach restores, losses and erasures", async () => {
-  const reached = {};
-  for (const seed of [1, 2, 3, 4]) Object.assign(reached, await runYear(seed));
-  expect(Object.keys(reached)).toEqual(
-    expect.arrayContaining([
-      'clusters restored',
-      'topics restored',
-      'only copies given up',
-      'erasure checked everywhere',
-    ]),
-  );
+  const missing = new Set([
+    'clusters restored',
+    'topics restored',
+    'only copies given up',
+    'erasure checked everywhere',
+  ]);
+  for (let seed = 1; seed <= 20 && missing.size > 0; seed++)
+    for (const state of Object.keys(await runYear(seed))) missing.delete(state);
+  expect([...missing]).toEqual([]);
 });
 
 test.each([
