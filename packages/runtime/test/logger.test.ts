@@ -8,12 +8,13 @@ const run = promisify(execFile);
 async function output(
   options: object,
   use: string,
+  ending = 'process.exit(0);',
 ): Promise<{ readonly stdout: string; readonly stderr: string }> {
   const program = `
     import { createLogger } from '@relevo/runtime/logger';
     const logger = createLogger(${JSON.stringify(options)});
     ${use}
-    process.exit(0);`;
+    ${ending}`;
   const flags = ['--input-type=module'];
   return run(process.execPath, [...flags, '-e', program], { cwd: import.meta.dirname });
 }
@@ -72,6 +73,8 @@ test('no key is written twice, and a value that loses its key gets one with an u
      node.info('taken', { node: 2, node_: 'mine' });
      logger.child({ event: 'a', level: 'b' }).info('bound', { event: 'c' });
      logger.child({ error: new Error('outer') }).info('errors', { error: new Error('inner') });`,
+    // At an abrupt exit, the buffered lines may overtake the write that is under way.
+    '',
   );
   const lines = stderr.trim().split('\n');
   // Parsing drops a repeated key, so the text would differ.
