@@ -44,6 +44,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 15: mirrors.
  * - 16: partial restore points, heartbeats, repairs and redacted copies in the object store; the
  *   deadline for erasure.
+ * - 17: timelines of topics; frozen topics; the moments of mirrors, and rewinds of logs.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -175,9 +176,15 @@ export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels 
 /** From this level on, all brokers keep `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;
 
+/** From this level on, topics have timelines, can be frozen, and can be rewound by a mirror. */
+export const TIMELINES_LEVEL = 17;
+
+export const hasTimelines = ({ features }: { readonly features: FeatureLevels }): boolean =>
+  levelOf(features, METADATA_VERSION) >= TIMELINES_LEVEL;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 16 }],
+  [METADATA_VERSION, { min: 0, max: 17 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

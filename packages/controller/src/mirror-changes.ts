@@ -1,5 +1,12 @@
 /** What brokers ask the controller to change about mirrors. */
-import type { MirrorCheckpoint, MirrorEntry } from './parts/mirrors.ts';
+import type {
+  Cut,
+  MirrorCheckpoint,
+  MirrorEntry,
+  MirrorMoment,
+  TopicMoment,
+} from './parts/mirrors.ts';
+import type { Timeline } from '@relevo/base/timeline';
 
 export interface MirrorChange {
   readonly name: string;
@@ -18,6 +25,7 @@ export interface MirrorChange {
     | { readonly case: 'follow'; readonly value: FollowedTopic }
     | { readonly case: 'transition'; readonly value: MirrorTransition }
     | { readonly case: 'removal'; readonly value: MirrorRemoval }
+    | { readonly case: 'moment'; readonly value: MomentCommit }
     | { readonly case: undefined };
 }
 
@@ -34,6 +42,27 @@ export interface FollowedTopic {
   readonly partitions: number;
   readonly replicationFactor: number;
   readonly config: ReadonlyMap<string, string>;
+  /** The timeline of the topic at the source. */
+  readonly timeline: Timeline | undefined;
+}
+
+export interface MomentCommit {
+  readonly moment: Omit<MirrorMoment, 'kind'> | undefined;
+  /** The mirror's other topics are not part of the moment. */
+  readonly topics: readonly {
+    readonly topicId: string;
+    readonly moment: TopicMoment | undefined;
+  }[];
+}
+
+export interface TopicTransition {
+  readonly topicId: string;
+  /** By partition: the source's end for `promote`, and the offset of the rewind for `rewound`. */
+  readonly ends: readonly number[];
+  /** For `failOverToMoment`, the controller takes only `savedTopic` from it. */
+  readonly cut: Cut | undefined;
+  /** Only `rejoin` needs it. */
+  readonly sourceTopicId: string;
 }
 
 export interface MirrorTransition {
@@ -42,7 +71,7 @@ export interface MirrorTransition {
    * topic stays as it is if the event does not apply to its phase.
    */
   readonly event: string;
-  readonly topics: readonly { readonly topicId: string; readonly ends: readonly number[] }[];
+  readonly topics: readonly TopicTransition[];
   readonly problem: string;
   /** Whether the mirror stops adding new topics; see `MirrorEntry.isClosed`. */
   readonly closes: boolean;
@@ -77,6 +106,8 @@ export interface CheckpointProposal {
    * not assign them again. Used only once the partition is ready for promotion (sealed).
    */
   readonly lastProducerId: number;
+  /** The id of the topic's new timeline, in case this proposal completes its promotion. */
+  readonly timelineId: string;
 }
 
 export interface CommitCheckpoints {

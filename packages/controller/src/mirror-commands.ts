@@ -16,9 +16,10 @@ import type {
   FollowedTopic,
   MirrorRemoval,
   MirrorTransition,
+  TopicTransition,
 } from './mirror-changes.ts';
-import { FOLLOWED_SETTINGS, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
-import { checkpointOf, followsSource, topicsOfMirror } from './parts/mirrors.ts';
+import { FOLLOWED_SETTINGS, FROZEN_SETTING, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
+import { checkpointOf, followsSource, readOnlyTopic, topicsOfMirror } from './parts/mirrors.ts';
 import type { MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
 import { serialOf } from './producer-id-commands.ts';
 import type { MetadataRecord } from './records.ts';
@@ -30,6 +31,12 @@ import {
   decideDeleteTopic,
 } from './topic-commands.ts';
 import { restorationOf } from './undo-commands.ts';
+import { branch, timelineOf } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/base/timeline';
+import { hasTimelines } from './features.ts';
+import { commitMoment, cutAt, NO_CUT, selectionChanged } from './mirror-moments.ts';
+import { rewindOf } from './rewinds.ts';
+import type { LiveTopic } from './topic-image.ts';
 
 const MIRRORS_MAX = 100;
 /**
@@ -44,7 +51,19 @@ const TRANSITIONS: Readonly<Record<string, Partial<Record<MirrorPhase, MirrorPha
   cancel: { promoting: 'mirroring' },
   drain: { promoting: 'sealing' },
   failOver: { mirroring: 'sealing', promoting: 'sealing' },
+  failOverToMoment: { mirroring: 'rewinding', promoting: 'rewinding' },
+  rewound: { rewinding: 'sealing', rejoining: 'mirroring' },
 };
+
+const NEW_ENTRY = {
+  kind: 'mirroredTopic',
+  phase: 'mirroring',
+  ends: [],
+  problem: '',
+  moment: undefined,
+  cut: undefined,
+  removed: false,
+} as const;
 
 export function decideAlterMirror(
   image: ClusterImage,
@@ -70,15 +89,23 @@ export function decideAlterMirror(
   }
   switch (change.case) {
     case 'update': {
-      const isClosed = mirror.isClosed && bytesEqual(mirror.definition, change.value.definition);
-      return decided([{ ...mirror, ...change.value, isClosed }]);
+      const isSame = bytesEqual(mirror.definition, change.value.definition);
+      return decided([
+        { ...mirror, ...change.value, isClosed: mirror.isClosed && isSame },
+        ...(isSame ? [] : selectionChanged(image, name)),
+      ]);
     }
+    case 'moment':
+      return decided(commitMoment(image, name, change.value));
     case 'follow':
       return decided(follow(image, command, change.value, defaults));
     case 'transition':
       return decided(transition(image, mirror, change.value));
     case 'removal':
-      return decided(removal(image, mirror, change.value, command));
+      return decided([
+        ...selectionChanged(image, name),
+        ...removal(image, mirror, change.value, command),
+      ]);
     case undefined:
       throw new ApiError('INVALID_REQUEST', 'the change of the mirror is missing');
   }
@@ -107,15 +134,17 @@ function follow(
   wanted: FollowedTopic,
   defaults: ClusterDefaults,
 ): readonly MetadataRecord[] {
-  const { name, sourceTopicId, partitions, config } = wanted;
+  const { name, sourceTopicId, partitions, config, timeline } = wanted;
   const topicId = checkedUuid(wanted.topicId);
   const entry = topicsOfMirror(image, mirror).find((one) => one.name === name);
   if (entry === undefined) {
     const rest = { topicId, seed, assignment: [], validateOnly: false, internal: false };
-    const state = { phase: 'mirroring', ends: [], problem: '', removed: false } as const;
+    const wasEmpty = image.mirrorMoments.get(mirror)?.hasAllTopics === true;
+    const moment = wasEmpty ? { starts: [0], stables: [0], ends: [0], isReached: true } : undefined;
     return [
       ...decideCreateTopic(image, { kind: 'createTopic', ...wanted, ...rest }, defaults).records,
-      { kind: 'mirroredTopic', topicId, mirror, name, sourceTopicId, ...state },
+      { ...NEW_ENTRY, topicId, mirror, name, sourceTopicId, moment },
+      ...putOn(image, topicId, timeline),
     ];
   }
   const topic = image.topicsById.get(entry.topicId);
@@ -126,6 +155,10 @@ function follow(
   const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
   const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
   return [
+    // A copy from before timelines stays on its own, by which its readers know it.
+    ...(topic.timeline && topic.timeline.id !== timeline?.id
+      ? putOn(image, topic.id, timeline)
+      : []),
     ...decideAlterTopicConfig(plain, settings, defaults).records,
     ...(partitions > topic.partitions.length
       ? decideCreatePartitions(plain, growth, defaults).records
@@ -138,14 +171,62 @@ function transition(
   mirror: MirrorEntry,
   { event, topics, problem, closes }: MirrorTransition,
 ): MetadataRecord[] {
-  const changed = topics.flatMap(({ topicId, ends }) => {
-    const entry = image.mirroredTopics.get(checkedUuid(topicId));
+  const changed = topics.flatMap((wanted): MetadataRecord[] => {
+    const topicId = checkedUuid(wanted.topicId);
+    const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
+    if (event === 'rejoin') return topic ? rejoin(image, mirror.name, topic, wanted) : [];
     const phase = entry?.mirror === mirror.name ? TRANSITIONS[event]?.[entry.phase] : undefined;
-    return entry && phase ? [{ ...entry, phase, ends, problem }] : [];
+    if (!entry || !phase) return [];
+    const next = { ...entry, phase, problem, ends: wanted.ends, cut: wanted.cut };
+    if (event === 'failOverToMoment') {
+      const savedTopic = wanted.cut?.savedTopic ?? '';
+      return [
+        { ...next, cut: { ...cutAt(image.mirrorMoments.get(mirror.name), entry), savedTopic } },
+      ];
+    }
+    if (event !== 'rewound') return [next];
+    if (topic === undefined) return [];
+    return [
+      { ...next, ends: [], moment: undefined },
+      ...putOn(image, topicId, entry.cut?.timeline),
+      ...rewindOf(image, topic, wanted.ends),
+    ];
   });
+  if (event === 'rejoin')
+    return [{ ...mirror, isClosed: false }, ...selectionChanged(image, mirror.name), ...changed];
   const isCancelled = event === 'cancel' && changed.length > 0;
   return [{ ...mirror, isClosed: closes || (mirror.isClosed && !isCancelled) }, ...changed];
 }
+
+/**
+ * Makes a topic of this cluster the read-only copy of its successor in another. The checkpoints of
+ * an earlier mirror are removed, and the leaders of new epochs begin to run the copy.
+ */
+function rejoin(
+  image: ClusterImage,
+  mirror: string,
+  topic: LiveTopic,
+  { cut, sourceTopicId }: TopicTransition,
+): MetadataRecord[] {
+  const { id: topicId, name } = topic;
+  if (readOnlyTopic(image, topicId) !== undefined) return [];
+  const earlier = [...image.mirroredTopics.values()].filter(
+    (one) => one.topicId === topicId || (one.mirror === mirror && one.name === name),
+  );
+  return [
+    ...earlier.map((one) => ({ ...one, removed: true })),
+    { ...NEW_ENTRY, phase: 'rejoining', topicId, mirror, name, sourceTopicId, cut },
+    { kind: 'topicSetting', topicId, name: FROZEN_SETTING, value: undefined },
+    ...restorationOf(topic, name),
+  ];
+}
+
+const putOn = (
+  image: ClusterImage,
+  topicId: Uuid,
+  timeline: Timeline | undefined,
+): MetadataRecord[] =>
+  timeline && hasTimelines(image) ? [{ kind: 'topicTimeline', topicId, timeline }] : [];
 
 function removal(
   image: ClusterImage,
@@ -159,9 +240,15 @@ function removal(
     if (!removesMirror && !named.has(topicId)) return [];
     if (phase === 'promoted' || !image.storedTopics.has(topicId))
       return [{ ...entry, removed: true }];
-    const detached: MirroredTopic = { ...entry, mirror: '', phase: 'sealing' };
+    const detached: MirroredTopic = {
+      ...entry,
+      mirror: '',
+      phase: 'sealing',
+      moment: undefined,
+      cut: phase === 'sealing' ? entry.cut : undefined,
+    };
     if (!image.topicsById.has(topicId)) return [detached];
-    if (!named.has(topicId) || phase === 'sealing') {
+    if (!named.has(topicId) || !followsSource(entry)) {
       throw new ApiError(
         'POLICY_VIOLATION',
         `topic "${name}" of mirror "${mirror.name}" is not promoted: keep it with "relevo mirror promote" or ` +
@@ -182,7 +269,7 @@ export function decideCommitCheckpoints(
   { proposals }: CommitCheckpoints,
 ): Decision<Nothing> {
   const records: MetadataRecord[] = [];
-  const sealed = new Set<Uuid>();
+  const sealed = new Map<Uuid, string>();
   let next: number = image.nextProducerId;
   for (const { partition, leaderEpoch, checkpoint, lastProducerId, ...rest } of proposals) {
     const topicId = checkedUuid(rest.topicId);
@@ -193,13 +280,16 @@ export function decideCommitCheckpoints(
     if (!isCurrent) continue;
     records.push({ kind: 'mirroredPartition', topicId, partition, checkpoint });
     if (!checkpoint.isSealed) continue;
-    sealed.add(topicId);
+    sealed.set(topicId, rest.timelineId);
     const serial = serialOf(lastProducerId);
     if (serial < PASSED_SERIAL_MAX) next = Math.max(next, serial + 1);
   }
   if (next > image.nextProducerId) records.push({ kind: 'producerIds', next: producerId(next) });
   const after = replay(image, records, image).image;
-  return decided([...records, ...[...sealed].flatMap((topicId) => promotion(after, topicId))]);
+  return decided([
+    ...records,
+    ...[...sealed].flatMap(([topicId, timelineId]) => promotion(after, topicId, timelineId)),
+  ]);
 }
 
 /**
@@ -208,13 +298,35 @@ export function decideCommitCheckpoints(
  * tells copied batches from new batches, and so does not take a new batch for a duplicate of one
  * from the source cluster's producers.
  */
-function promotion(image: ClusterImage, topicId: Uuid): MetadataRecord[] {
+function promotion(image: ClusterImage, topicId: Uuid, timelineId: string): MetadataRecord[] {
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
   if (entry?.phase !== 'sealing' || topic === undefined) return [];
   if (topic.partitions.some((_, number) => !checkpointOf(image, topicId, number).isSealed))
     return [];
   return [
-    { ...entry, phase: 'promoted', removed: entry.mirror === '' },
+    { ...entry, phase: 'promoted', moment: undefined, removed: entry.mirror === '' },
+    ...(timelineId === ''
+      ? []
+      : putOn(image, topicId, nextTimeline(image, entry, topic, timelineId))),
     ...restorationOf(topic, topic.name),
   ];
+}
+
+function nextTimeline(
+  image: ClusterImage,
+  { sourceTopicId, cut = NO_CUT }: MirroredTopic,
+  topic: LiveTopic,
+  id: string,
+): Timeline {
+  const checkpoints = topic.partitions.map((_, number) => checkpointOf(image, topic.id, number));
+  const fork = {
+    ...cut,
+    ends: checkpoints.map(({ finalOffset }) => finalOffset),
+    stables: checkpoints.map(({ finalOffset, aborted }) =>
+      Math.min(finalOffset, ...aborted.map(({ firstOffset }) => firstOffset)),
+    ),
+  };
+  // A copy from before timelines has two ids for one history: the source's and its own.
+  const parent = topic.timeline ?? branch(timelineOf({ id: sourceTopicId }), topic.id, fork);
+  return branch(parent, id, fork);
 }

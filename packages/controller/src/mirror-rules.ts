@@ -50,6 +50,22 @@ export function checkNotMirrored(image: ClusterImage, topicId: Uuid, action: str
   );
 }
 
+/** The topic setting with which a planned switch stops all changes at the source. */
+export const FROZEN_SETTING = 'topic.frozen';
+
+export const isFrozen = ({ topicsById }: ClusterImage, topicId: Uuid): boolean =>
+  topicsById.get(topicId)?.config.get(FROZEN_SETTING) === 'true';
+
+/** Throws POLICY_VIOLATION if the topic is frozen. `action` completes the message "so you cannot …". */
+export function checkNotFrozen(image: ClusterImage, topicId: Uuid, action: string): void {
+  if (!isFrozen(image, topicId)) return;
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `topic "${image.topicsById.get(topicId)?.name}" has ${FROZEN_SETTING}=true, as after a switch to another cluster, ` +
+      `so you cannot ${action}: connect to that cluster`,
+  );
+}
+
 export function checkHasMirrors({ features }: ClusterImage): void {
   if (levelOf(features, METADATA_VERSION) >= MIRRORS_LEVEL) return;
   throw new ApiError(

@@ -233,6 +233,9 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   mirrorEntry: false,
   mirroredTopic: false,
   mirroredPartition: false,
+  mirrorMoment: false,
+  topicTimeline: false,
+  topicRewind: false,
 };
 
 /**

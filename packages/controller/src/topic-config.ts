@@ -130,6 +130,11 @@ export interface TopicSettings {
    * Default: 7 days.
    */
   readonly segmentMs: number;
+  /**
+   * The topic takes no more records, committed offsets or results of jobs, and its open transactions are aborted.
+   * `relevo mirror switch` sets it at the source. Default: false.
+   */
+  readonly topicFrozen: boolean;
   /** Allows a replica that is not in sync to lead if there is no other. Default: false. */
   readonly uncleanLeaderElectionEnable: boolean;
   /**
@@ -180,6 +185,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   schemaIdRequired: false,
   segmentBytes: GIB,
   segmentMs: 7 * DAY_MS,
+  topicFrozen: false,
   uncleanLeaderElectionEnable: false,
   valueSchemaValidation: 'off',
 };
@@ -261,6 +267,7 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['schema.id.required', oneOf('schemaIdRequired', 'true', 'false')],
   ['segment.bytes', integer('segmentBytes', 64 * KIB, INT32_MAX)],
   ['segment.ms', integer('segmentMs', 1, SAFE_MAX, { least: 1000 })],
+  ['topic.frozen', oneOf('topicFrozen', 'true', 'false')],
   ['unclean.leader.election.enable', oneOf('uncleanLeaderElectionEnable', 'true', 'false')],
   ['value.schema.validation', oneOf('valueSchemaValidation', 'off', 'count', 'refuse')],
 ]);

@@ -5,6 +5,7 @@
  */
 import type { Uuid } from '@relevo/base/ids';
 import type { PartitionImage } from './parts/partitions.ts';
+import type { Timeline } from '@relevo/base/timeline';
 
 /** A topic that has replicas on brokers, whether or not clients can see it. */
 export type StoredTopic = LiveTopic | HiddenTopic;
@@ -27,6 +28,13 @@ export interface TopicDeletion {
   readonly deletedMs: number;
 }
 
+/** No replica may keep a record from its partition's offset on whose leader epoch is this or older. */
+export interface Rewind {
+  /** The offsets by partition; -1 for a partition that was not rewound. */
+  readonly offsets: readonly number[];
+  readonly afterEpochs: readonly number[];
+}
+
 interface TopicFields {
   readonly id: Uuid;
   /**
@@ -36,6 +44,10 @@ interface TopicFields {
   readonly storageName: string;
   /** The leader epoch of each partition just before the topic was last restored; absent if it never was. */
   readonly restoredAfterEpochs?: readonly number[] | undefined;
+  /** Absent while the topic is on its first timeline. Read it with `timelineOf`. */
+  readonly timeline?: Timeline | undefined;
+  /** The rewinds of the topic's logs, the oldest first. */
+  readonly rewinds?: readonly Rewind[] | undefined;
   /** Only services of the brokers write to an internal topic. Clients can only read it. */
   readonly internal: boolean;
   /** Settings of the topic itself, without defaults; see `topic-config.ts`. */

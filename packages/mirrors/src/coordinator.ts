@@ -23,6 +23,8 @@ import type { SchemaRounds } from './schema-rounds.ts';
 import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
 import type { SourceTopic } from './source/source.ts';
 import type { ClusterProgress } from './status.ts';
+import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
+import { NO_CUT } from '@relevo/controller/mirror-moments';
 
 const REFRESH_MS = 5_000;
 const PROMOTION_POLL_MS = 300;
@@ -151,6 +153,7 @@ export class Coordinator {
           ...ids,
           partitions,
           config,
+          timeline: { id: sourceTopicId, ancestors: [] },
           replicationFactor: options.replicationFactor,
         };
         await this.#alter(mirror, { case: 'follow', value });
@@ -268,7 +271,12 @@ export class Coordinator {
     entries: readonly MirroredTopic[],
     problem = '',
   ): Promise<void> {
-    const topics = entries.map(({ topicId }) => ({ topicId, ends: [] }));
+    const topics = entries.map(({ topicId }) =>
+      topicEnds({
+        topicId,
+        cut: event === 'drain' ? { ...NO_CUT, isConsistent: true } : undefined,
+      }),
+    );
     return this.#alter(mirror, {
       case: 'transition',
       value: { event, topics, problem, closes: false },

@@ -27,6 +27,7 @@ import { SourceError } from './source/source.ts';
 import { statusOf } from './status.ts';
 import { verifyTopics } from './verify.ts';
 import type { VerifyDeps } from './verify.ts';
+import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
@@ -210,7 +211,9 @@ export class Mirrors {
     });
     if (request.execute) {
       checkNoBlockers(plan);
-      const topics = entries.map(({ topicId, name }) => ({ topicId, ends: ends.get(name) ?? [] }));
+      const topics = entries.map(({ topicId, name }) =>
+        topicEnds({ topicId, ends: ends.get(name) ?? [] }),
+      );
       const value = { event: 'promote', topics, problem: '', closes: isAll };
       await this.#change(caller, mirror, { case: 'transition', value }, ['promoteMirror', request]);
     }
@@ -230,7 +233,7 @@ export class Mirrors {
         `the source of mirror "${mirror.name}" still answers: "relevo mirror promote" loses nothing, and --force fails over anyway`,
       );
     }
-    const topics = entries.map(({ topicId }) => ({ topicId, ends: [] }));
+    const topics = entries.map(({ topicId }) => topicEnds({ topicId }));
     const value = { event: 'failOver', topics, problem: '', closes: request.topics.length === 0 };
     await this.#change(caller, mirror, { case: 'transition', value }, ['failOverMirror', request]);
     return { topics: all.map(({ name }) => name) };

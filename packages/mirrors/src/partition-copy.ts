@@ -26,6 +26,7 @@ import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MetadataChanges } from './metadata-changes.ts';
 import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
 import type { SourcePosition, SourceRead } from './source/source.ts';
+import { uuidFromBytes } from '@relevo/base/ids';
 
 /**
  * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the
@@ -45,7 +46,7 @@ const OLD_EPOCHS_KEPT = 4;
  */
 const SAVE_INTERVAL_MIN_MS = 2_000;
 
-export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'logger'> {
+export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'logger' | 'random'> {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly changes: MetadataChanges;
@@ -338,7 +339,14 @@ export class PartitionCopy {
       const version = this.checkpoint.version + 1;
       const checkpoint = { ...this.checkpoint, ...this.#observed, ...change, version };
       const leaderEpoch = this.#leaderEpoch;
-      await this.#deps.changes.propose({ ...this.#at, leaderEpoch, checkpoint, lastProducerId });
+      const timelineId = checkpoint.isSealed ? uuidFromBytes(this.#deps.random.bytes(16)) : '';
+      await this.#deps.changes.propose({
+        ...this.#at,
+        leaderEpoch,
+        checkpoint,
+        lastProducerId,
+        timelineId,
+      });
       // Compare the content to see if the controller has accepted the new checkpoint. Its version
       // number does not tell, because an earlier, unanswered request may have used the same number.
       if (JSON.stringify({ ...this.checkpoint, ...change }) === JSON.stringify(this.checkpoint))

@@ -6,13 +6,18 @@
  *     promoting              cancel: the source has grown mirroring
  *     promoting              drain: all is copied         sealing
  *     mirroring, promoting   failOver                     sealing
+ *     mirroring, promoting   failOverToMoment             rewinding
+ *     rewinding              rewound                      sealing
  *     sealing                all partitions are sealed    promoted
+ *     promoted, or none      rejoin                       rejoining
+ *     rejoining              rewound                      mirroring
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Fork, Timeline } from '@relevo/base/timeline';
 
 export interface MirrorsState {
   readonly mirrors: ReadonlyMap<string, MirrorEntry>;
@@ -22,6 +27,7 @@ export interface MirrorsState {
    */
   readonly mirroredTopics: ReadonlyMap<Uuid, MirroredTopic>;
   readonly mirrorCheckpoints: ReadonlyMap<Uuid, ReadonlyMap<number, MirrorCheckpoint>>;
+  readonly mirrorMoments: ReadonlyMap<string, MirrorMoment>;
 }
 
 export interface MirrorEntry {
@@ -44,7 +50,7 @@ export interface MirrorEntry {
   readonly removed: boolean;
 }
 
-const PHASES = ['mirroring', 'promoting', 'sealing', 'promoted'] as const;
+const PHASES = ['mirroring', 'promoting', 'rewinding', 'sealing', 'promoted', 'rejoining'] as const;
 export type MirrorPhase = (typeof PHASES)[number];
 
 export interface MirroredTopic {
@@ -66,7 +72,53 @@ export interface MirroredTopic {
   readonly ends: readonly number[];
   /** Why the topic's last promotion was cancelled. */
   readonly problem: string;
+  /** Undefined if the topic is not part of its mirror's moment, or that is not exact. */
+  readonly moment: TopicMoment | undefined;
+  /** The topic's last promotion, failover to a moment, or rejoin. */
+  readonly cut: Cut | undefined;
   readonly removed: boolean;
+}
+
+/** The latest state of a mirror's source whose records have all been copied. */
+export interface MirrorMoment {
+  readonly kind: 'mirrorMoment';
+  readonly mirror: string;
+  /** It rises by one with each moment. */
+  readonly version: number;
+  /** The wall time of the moment; -1 until the copy has reached the first one. */
+  readonly timeMs: number;
+  /** The producers whose commit was decided, but not yet marked in all partitions. */
+  readonly committed: readonly number[];
+  /** The groups, queues and sessions at the moment are stored under this id, in this many chunks. */
+  readonly stateId: string;
+  readonly stateChunks: number;
+  /** Whether a topic that the mirror adds was created after the moment, and so was empty then. */
+  readonly hasAllTopics: boolean;
+}
+
+/**
+ * A topic's log starts, last stable offsets and high watermarks at its mirror's moment. A partition
+ * that is not listed was empty. Deletions, compaction and uploads wait at these offsets.
+ */
+export interface TopicMoment {
+  readonly starts: readonly number[];
+  readonly stables: readonly number[];
+  readonly ends: readonly number[];
+  /** If false, the offsets only hold that work back, so that a later moment can be reached. */
+  readonly isReached: boolean;
+}
+
+/** Where a topic changes its timeline. Its logs are rewound to `ends`, unless that list is empty. */
+export interface Cut extends Fork {
+  /** The wall time of the moment that a failover has chosen, or -1. */
+  readonly timeMs: number;
+  /** A rejoining topic changes to this timeline. */
+  readonly timeline: Timeline | undefined;
+  /** The topic for the records beyond the cut. It is created only if there are any. */
+  readonly savedTopic: string;
+  readonly savedRecords: number;
+  /** What the operator should know, such as the groups that may repeat records. */
+  readonly notes: readonly string[];
 }
 
 export interface MirroredPartition {
@@ -112,6 +164,11 @@ export interface MirrorCheckpoint {
    */
   readonly isAtGap: boolean;
   /**
+   * The source may have compacted records away for their successors below this offset. So the copy
+   * cannot go back to an earlier end.
+   */
+  readonly compactedTo: number;
+  /**
    * The offset at which the records from the source end for good; -1 until a promotion or failover
    * fixes it.
    */
@@ -125,7 +182,7 @@ export interface MirrorCheckpoint {
   readonly isSealed: boolean;
 }
 
-export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition;
+export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition | MirrorMoment;
 
 const NO_CHECKPOINT: MirrorCheckpoint = {
   version: 0,
@@ -138,6 +195,7 @@ const NO_CHECKPOINT: MirrorCheckpoint = {
   sourceSeenMs: -1,
   stopReason: '',
   isAtGap: false,
+  compactedTo: 0,
   finalOffset: -1,
   aborted: [],
   isSealed: false,
@@ -162,6 +220,20 @@ export function readOnlyTopic(state: MirrorsState, id: Uuid): MirroredTopic | un
   return topic?.phase === 'promoted' ? undefined : topic;
 }
 
+/** Whether the topic's logs are about to be rewound. Nothing is appended to them until then. */
+export const awaitsRewind = ({ phase }: MirroredTopic): boolean =>
+  phase === 'rewinding' || phase === 'rejoining';
+
+/**
+ * Returns the offset that neither compaction nor uploads may pass, because the records from there
+ * on may yet be removed or aborted. Infinity if there is none.
+ */
+export function rewindFloorOf(state: MirrorsState, id: Uuid, partition: number): number {
+  const topic = readOnlyTopic(state, id);
+  if (topic !== undefined && awaitsRewind(topic)) return 0;
+  return topic?.moment ? (topic.moment.stables[partition] ?? 0) : Infinity;
+}
+
 export const MIRROR_FIELDS: FieldDefinitions<MirrorsState, MirrorRecord> = {
   mirrors: {
     empty: new Map(),
@@ -170,6 +242,10 @@ export const MIRROR_FIELDS: FieldDefinitions<MirrorsState, MirrorRecord> = {
   mirroredTopics: {
     empty: new Map(),
     snapshot: (state) => sortedByKey(state.mirroredTopics).map(([, one]) => one),
+  },
+  mirrorMoments: {
+    empty: new Map(),
+    snapshot: (state) => sortedByKey(state.mirrorMoments).map(([, one]) => one),
   },
   mirrorCheckpoints: {
     empty: new Map(),
@@ -198,6 +274,17 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
       if (record.removed) mirrors.delete(record.name);
       else mirrors.set(record.name, record);
       state.mirrors = mirrors;
+      if (!record.removed) return;
+      const moments = writable(state.mirrorMoments);
+      moments.delete(record.name);
+      state.mirrorMoments = moments;
+    },
+  },
+  mirrorMoment: {
+    parse: (fields) => ({ ...fields, kind: 'mirrorMoment' }),
+    validate: ({ mirror }) => validateText('the name of the mirror', mirror, 1),
+    replay(record, { state, writable }) {
+      state.mirrorMoments = writable(state.mirrorMoments).set(record.mirror, record);
     },
   },
 

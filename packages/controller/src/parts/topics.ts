@@ -14,7 +14,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
 import { isHiddenTopic, isLiveTopic, lastNameOf } from '../topic-image.ts';
-import type { HiddenTopic, LiveTopic, StoredTopic } from '../topic-image.ts';
+import type { HiddenTopic, LiveTopic, Rewind, StoredTopic } from '../topic-image.ts';
 import { checkTopicName } from '../topic-names.ts';
 import { dropPointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
@@ -25,6 +25,7 @@ import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 import { partitionRecords } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
+import type { Timeline } from '@relevo/base/timeline';
 
 export interface TopicsState {
   /** The live topics, which are all that clients may see. */
@@ -44,6 +45,8 @@ export interface TopicsState {
 export type TopicRecord =
   | TopicHidingRecord
   | TopicRestorationRecord
+  | TopicTimelineRecord
+  | TopicRewindRecord
   | TopicCreationRecord
   | TopicRemovalRecord
   | DeletedTopicsRecord
@@ -75,6 +78,17 @@ export interface TopicRestorationRecord {
   readonly name: string;
   /** The leader epoch of each partition just before the restore. */
   readonly afterEpochs: readonly number[];
+}
+
+interface TopicTimelineRecord {
+  readonly kind: 'topicTimeline';
+  readonly topicId: Uuid;
+  readonly timeline: Timeline | undefined;
+}
+
+interface TopicRewindRecord extends Rewind {
+  readonly kind: 'topicRewind';
+  readonly topicId: Uuid;
 }
 
 /** Removes a topic with all its partitions and settings. */
@@ -151,6 +165,22 @@ export const TOPIC_RECORDS: RecordDefinitions<
     replay: (record, { topics }) => topics.restore(record),
   },
 
+  topicTimeline: {
+    parse: (fields) => ({ kind: 'topicTimeline', ...fields, topicId: uuid(fields.topicId) }),
+    validate: ({ timeline }) => validateText('the id of the timeline', timeline?.id ?? '', 1),
+    replay({ topicId, timeline }, { topics }) {
+      topics.edit(topicId).timeline = timeline;
+    },
+  },
+  topicRewind: {
+    parse: (fields) => ({ kind: 'topicRewind', ...fields, topicId: uuid(fields.topicId) }),
+    validate: ({ offsets, afterEpochs }) =>
+      offsets.length > afterEpochs.length ? 'an offset has no leader epoch' : undefined,
+    replay({ topicId, offsets, afterEpochs }, { topics }) {
+      const topic = topics.edit(topicId);
+      topic.rewinds = [...(topic.rewinds ?? []), { offsets, afterEpochs }];
+    },
+  },
   topicRemoval: {
     parse: ({ topicId }) => ({ kind: 'topicRemoval', topicId: uuid(topicId) }),
     validate: () => undefined,
@@ -224,6 +254,8 @@ interface TopicDraft extends EditedPartitions {
   /** The wall time of the topic's deletion; undefined while it is live. */
   deletedMs?: number | undefined;
   restoredAfterEpochs?: readonly number[] | undefined;
+  timeline?: Timeline | undefined;
+  rewinds?: readonly Rewind[] | undefined;
   readonly internal: boolean;
   /** The topic before the records were applied; undefined if it is new. */
   readonly before: StoredTopic | undefined;
@@ -450,6 +482,9 @@ function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
   ];
   const afterEpochs = topic.restoredAfterEpochs;
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  if (topic.timeline) records.push({ kind: 'topicTimeline', topicId, timeline: topic.timeline });
+  for (const rewind of topic.rewinds ?? [])
+    records.push({ kind: 'topicRewind', topicId, ...rewind });
   if (deletion) records.push({ kind: 'topicHiding', topicId, deletedMs: deletion.deletedMs });
   return records;
 }

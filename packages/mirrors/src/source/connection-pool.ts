@@ -10,7 +10,7 @@ import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { Connection, Disconnected, Oversized } from './connection.ts';
 import type { CallOptions, SourcePorts } from './connection.ts';
 import { logIn } from './login.ts';
-import { SourceError } from './source.ts';
+import { SourceError, UnsupportedApi } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
 
@@ -107,7 +107,9 @@ export class ConnectionPool {
       this.#connections.set(connection, 'idle');
       return result;
     } catch (error) {
-      this.#drop(connection);
+      if (idle !== undefined && error instanceof UnsupportedApi)
+        this.#connections.set(idle, 'idle');
+      else this.#drop(connection);
       // Retry on a new connection: the broker may have closed the idle one while the request was on
       // its way.
       if (idle !== undefined && error instanceof Disconnected) return this.#run(address, work);

@@ -11,7 +11,7 @@ import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import { Decoder } from '@relevo/kafka/wire';
-import { SourceError } from './source.ts';
+import { SourceError, UnsupportedApi } from './source.ts';
 
 const SETUP_TIMEOUT_MS = 5_000;
 const SILENCE_MS = 15_000;
@@ -110,7 +110,10 @@ export class Connection {
     const [oldest, newest] = api.request.versions;
     const version = Math.min(newest, theirs?.maxVersion ?? -1, options.versionMax ?? newest);
     if (version < Math.max(oldest, theirs?.minVersion ?? 0))
-      throw this.error(`has no version of Kafka's API ${api.key} that a mirror can use`);
+      throw this.error(
+        `has no version of Kafka's API ${api.key} that a mirror can use`,
+        UnsupportedApi,
+      );
     const header = { apiKey: api.key, version, correlationId: ++this.#correlationId };
     const frame = requestFrame(api.request, request(version), { ...header, clientId: CLIENT_ID });
     const body = await new Promise<Uint8Array>((resolve, reject) => {

@@ -17,6 +17,9 @@ export class SourceError extends ApiError {
   }
 }
 
+/** The source has no version of an API that a mirror can use. */
+export class UnsupportedApi extends SourceError {}
+
 export interface Source {
   /**
    * Reads the metadata of `topics`, by default of all that the user may describe. Creates no topic.

@@ -88,9 +88,16 @@ import {
   ActorCodec,
   type MirrorCheckpoint,
   MirrorCheckpointCodec,
+  type MirrorCut,
+  MirrorCutCodec,
+  type MirrorMoment,
+  MirrorMomentCodec,
   type SchemaEntry,
   SchemaEntryCodec,
+  type TopicMoment,
+  TopicMomentCodec,
 } from '../cluster/metadata-records.ts';
+import { type Timeline, TimelineCodec } from '../common/timelines.ts';
 import type { Method } from '@relevo/base/ports';
 
 export interface OrderedChange {
@@ -1176,6 +1183,7 @@ export type MirrorChangeChange =
   | { readonly case: 'follow'; readonly value: FollowedTopic }
   | { readonly case: 'transition'; readonly value: MirrorTransition }
   | { readonly case: 'removal'; readonly value: MirrorRemoval }
+  | { readonly case: 'moment'; readonly value: MomentCommit }
   | { readonly case: undefined };
 
 /** Creates a MirrorChange. Missing fields get proto3's default. */
@@ -1210,6 +1218,9 @@ function sizeMirrorChange(message: MirrorChange, encoder: Encoder): number {
       break;
     case 'removal':
       size += 1 + encoder.close(encoder.open(), sizeMirrorRemoval(message.change.value, encoder));
+      break;
+    case 'moment':
+      size += 1 + encoder.close(encoder.open(), sizeMomentCommit(message.change.value, encoder));
       break;
     case undefined:
       break;
@@ -1251,6 +1262,11 @@ function writeMirrorChange(message: MirrorChange, encoder: Encoder): void {
       encoder.nested();
       writeMirrorRemoval(message.change.value, encoder);
       break;
+    case 'moment':
+      encoder.byte(66);
+      encoder.nested();
+      writeMomentCommit(message.change.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -1284,6 +1300,9 @@ function readMirrorChange(decoder: Decoder, end: number): MirrorChange {
         break;
       case 58:
         change = { case: 'removal', value: readMirrorRemoval(decoder, decoder.end()) };
+        break;
+      case 66:
+        change = { case: 'moment', value: readMomentCommit(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -1366,6 +1385,7 @@ export interface FollowedTopic {
   readonly partitions: number;
   readonly replicationFactor: number;
   readonly config: ReadonlyMap<string, string>;
+  readonly timeline: Timeline | undefined;
 }
 
 /** Creates a FollowedTopic. Missing fields get proto3's default. */
@@ -1376,6 +1396,7 @@ export const followedTopic = (init: Partial<FollowedTopic> = {}): FollowedTopic 
   partitions: init.partitions ?? 0,
   replicationFactor: init.replicationFactor ?? 0,
   config: init.config ?? new Map(),
+  timeline: init.timeline,
 });
 
 export const FollowedTopicCodec: MessageCodec<FollowedTopic> = messageCodec(
@@ -1392,6 +1413,8 @@ function sizeFollowedTopic(message: FollowedTopic, encoder: Encoder): number {
   if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
   if (message.replicationFactor !== 0) size += 1 + int32Size(message.replicationFactor);
   for (const [key, value] of message.config) size += 1 + mapEntrySize(key, value, encoder);
+  if (message.timeline !== undefined)
+    size += 1 + encoder.close(encoder.open(), TimelineCodec.size(message.timeline, encoder));
   return size;
 }
 
@@ -1420,6 +1443,11 @@ function writeFollowedTopic(message: FollowedTopic, encoder: Encoder): void {
     encoder.byte(50);
     writeMapEntry(key, value, encoder);
   }
+  if (message.timeline !== undefined) {
+    encoder.byte(58);
+    encoder.nested();
+    TimelineCodec.write(message.timeline, encoder);
+  }
 }
 
 function readFollowedTopic(decoder: Decoder, end: number): FollowedTopic {
@@ -1429,6 +1457,7 @@ function readFollowedTopic(decoder: Decoder, end: number): FollowedTopic {
   let partitions: number = 0;
   let replicationFactor: number = 0;
   const config = new Map<string, string>();
+  let timeline: Timeline | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1450,12 +1479,131 @@ function readFollowedTopic(decoder: Decoder, end: number): FollowedTopic {
       case 50:
         readMapEntry(decoder, config);
         break;
+      case 58:
+        timeline = TimelineCodec.read(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, topicId, sourceTopicId, partitions, replicationFactor, config };
+  return { name, topicId, sourceTopicId, partitions, replicationFactor, config, timeline };
+}
+
+export interface MomentCommit {
+  readonly moment: MirrorMoment | undefined;
+  readonly topics: readonly MomentOfTopic[];
+}
+
+/** Creates a MomentCommit. Missing fields get proto3's default. */
+export const momentCommit = (init: Partial<MomentCommit> = {}): MomentCommit => ({
+  moment: init.moment,
+  topics: init.topics ?? [],
+});
+
+export const MomentCommitCodec: MessageCodec<MomentCommit> = messageCodec(
+  sizeMomentCommit,
+  writeMomentCommit,
+  readMomentCommit,
+);
+
+function sizeMomentCommit(message: MomentCommit, encoder: Encoder): number {
+  let size = 0;
+  if (message.moment !== undefined)
+    size += 1 + encoder.close(encoder.open(), MirrorMomentCodec.size(message.moment, encoder));
+  for (const item of message.topics)
+    size += 1 + encoder.close(encoder.open(), sizeMomentOfTopic(item, encoder));
+  return size;
+}
+
+function writeMomentCommit(message: MomentCommit, encoder: Encoder): void {
+  if (message.moment !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    MirrorMomentCodec.write(message.moment, encoder);
+  }
+  for (const item of message.topics) {
+    encoder.byte(18);
+    encoder.nested();
+    writeMomentOfTopic(item, encoder);
+  }
+}
+
+function readMomentCommit(decoder: Decoder, end: number): MomentCommit {
+  let moment: MirrorMoment | undefined = undefined;
+  const topics: MomentOfTopic[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        moment = MirrorMomentCodec.read(decoder, decoder.end());
+        break;
+      case 18:
+        topics.push(readMomentOfTopic(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { moment, topics };
+}
+
+export interface MomentOfTopic {
+  readonly topicId: string;
+  readonly moment: TopicMoment | undefined;
+}
+
+/** Creates a MomentOfTopic. Missing fields get proto3's default. */
+export const momentOfTopic = (init: Partial<MomentOfTopic> = {}): MomentOfTopic => ({
+  topicId: init.topicId ?? '',
+  moment: init.moment,
+});
+
+export const MomentOfTopicCodec: MessageCodec<MomentOfTopic> = messageCodec(
+  sizeMomentOfTopic,
+  writeMomentOfTopic,
+  readMomentOfTopic,
+);
+
+function sizeMomentOfTopic(message: MomentOfTopic, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.moment !== undefined)
+    size += 1 + encoder.close(encoder.open(), TopicMomentCodec.size(message.moment, encoder));
+  return size;
+}
+
+function writeMomentOfTopic(message: MomentOfTopic, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.moment !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    TopicMomentCodec.write(message.moment, encoder);
+  }
+}
+
+function readMomentOfTopic(decoder: Decoder, end: number): MomentOfTopic {
+  let topicId: string = '';
+  let moment: TopicMoment | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 18:
+        moment = TopicMomentCodec.read(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, moment };
 }
 
 export interface MirrorTransition {
@@ -1540,12 +1688,16 @@ function readMirrorTransition(decoder: Decoder, end: number): MirrorTransition {
 export interface TopicEnds {
   readonly topicId: string;
   readonly ends: readonly number[];
+  readonly cut: MirrorCut | undefined;
+  readonly sourceTopicId: string;
 }
 
 /** Creates a TopicEnds. Missing fields get proto3's default. */
 export const topicEnds = (init: Partial<TopicEnds> = {}): TopicEnds => ({
   topicId: init.topicId ?? '',
   ends: init.ends ?? [],
+  cut: init.cut,
+  sourceTopicId: init.sourceTopicId ?? '',
 });
 
 export const TopicEndsCodec: MessageCodec<TopicEnds> = messageCodec(
@@ -1563,6 +1715,9 @@ function sizeTopicEnds(message: TopicEnds, encoder: Encoder): number {
     for (const item of message.ends) packed += int64Size(item);
     size += 1 + encoder.close(place, packed);
   }
+  if (message.cut !== undefined)
+    size += 1 + encoder.close(encoder.open(), MirrorCutCodec.size(message.cut, encoder));
+  if (message.sourceTopicId !== '') size += 1 + encoder.stringSize(message.sourceTopicId);
   return size;
 }
 
@@ -1576,11 +1731,22 @@ function writeTopicEnds(message: TopicEnds, encoder: Encoder): void {
     encoder.nested();
     for (const item of message.ends) encoder.int64(item);
   }
+  if (message.cut !== undefined) {
+    encoder.byte(26);
+    encoder.nested();
+    MirrorCutCodec.write(message.cut, encoder);
+  }
+  if (message.sourceTopicId !== '') {
+    encoder.byte(34);
+    encoder.string(message.sourceTopicId);
+  }
 }
 
 function readTopicEnds(decoder: Decoder, end: number): TopicEnds {
   let topicId: string = '';
   const ends: number[] = [];
+  let cut: MirrorCut | undefined = undefined;
+  let sourceTopicId: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1593,12 +1759,18 @@ function readTopicEnds(decoder: Decoder, end: number): TopicEnds {
       case 18:
         for (const packed = decoder.end(); decoder.at < packed;) ends.push(decoder.int64());
         break;
+      case 26:
+        cut = MirrorCutCodec.read(decoder, decoder.end());
+        break;
+      case 34:
+        sourceTopicId = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, ends };
+  return { topicId, ends, cut, sourceTopicId };
 }
 
 export interface MirrorRemoval {
@@ -1710,6 +1882,7 @@ export interface CheckpointProposal {
   readonly leaderEpoch: number;
   readonly checkpoint: MirrorCheckpoint | undefined;
   readonly lastProducerId: number;
+  readonly timelineId: string;
 }
 
 /** Creates a CheckpointProposal. Missing fields get proto3's default. */
@@ -1719,6 +1892,7 @@ export const checkpointProposal = (init: Partial<CheckpointProposal> = {}): Chec
   leaderEpoch: init.leaderEpoch ?? 0,
   checkpoint: init.checkpoint,
   lastProducerId: init.lastProducerId ?? 0,
+  timelineId: init.timelineId ?? '',
 });
 
 export const CheckpointProposalCodec: MessageCodec<CheckpointProposal> = messageCodec(
@@ -1736,6 +1910,7 @@ function sizeCheckpointProposal(message: CheckpointProposal, encoder: Encoder): 
     size +=
       1 + encoder.close(encoder.open(), MirrorCheckpointCodec.size(message.checkpoint, encoder));
   if (message.lastProducerId !== 0) size += 1 + int64Size(message.lastProducerId);
+  if (message.timelineId !== '') size += 1 + encoder.stringSize(message.timelineId);
   return size;
 }
 
@@ -1761,6 +1936,10 @@ function writeCheckpointProposal(message: CheckpointProposal, encoder: Encoder):
     encoder.byte(40);
     encoder.int64(message.lastProducerId);
   }
+  if (message.timelineId !== '') {
+    encoder.byte(50);
+    encoder.string(message.timelineId);
+  }
 }
 
 function readCheckpointProposal(decoder: Decoder, end: number): CheckpointProposal {
@@ -1769,6 +1948,7 @@ function readCheckpointProposal(decoder: Decoder, end: number): CheckpointPropos
   let leaderEpoch: number = 0;
   let checkpoint: MirrorCheckpoint | undefined = undefined;
   let lastProducerId: number = 0;
+  let timelineId: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1787,12 +1967,15 @@ function readCheckpointProposal(decoder: Decoder, end: number): CheckpointPropos
       case 40:
         lastProducerId = decoder.int64();
         break;
+      case 50:
+        timelineId = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, partition, leaderEpoch, checkpoint, lastProducerId };
+  return { topicId, partition, leaderEpoch, checkpoint, lastProducerId, timelineId };
 }
 
 export interface ControllerAdminService {

@@ -20,6 +20,7 @@ import {
 } from '../../wire.ts';
 import { type Extent, ExtentCodec } from '../cluster/archive-objects.ts';
 import { type ListenerAddress, ListenerAddressCodec } from '../common/listeners.ts';
+import { type Timeline, TimelineCodec } from '../common/timelines.ts';
 
 export interface MetadataBatch {
   readonly records: readonly MetadataRecord[];
@@ -193,6 +194,9 @@ export type MetadataRecordRecord =
   | { readonly case: 'mirrorEntry'; readonly value: MirrorEntry }
   | { readonly case: 'mirroredTopic'; readonly value: MirroredTopic }
   | { readonly case: 'mirroredPartition'; readonly value: MirroredPartition }
+  | { readonly case: 'topicTimeline'; readonly value: TopicTimeline }
+  | { readonly case: 'topicRewind'; readonly value: TopicRewind }
+  | { readonly case: 'mirrorMoment'; readonly value: MirrorMoment }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -332,6 +336,15 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
     case 'mirroredPartition':
       size +=
         2 + encoder.close(encoder.open(), sizeMirroredPartition(message.record.value, encoder));
+      break;
+    case 'topicTimeline':
+      size += 2 + encoder.close(encoder.open(), sizeTopicTimeline(message.record.value, encoder));
+      break;
+    case 'topicRewind':
+      size += 2 + encoder.close(encoder.open(), sizeTopicRewind(message.record.value, encoder));
+      break;
+    case 'mirrorMoment':
+      size += 2 + encoder.close(encoder.open(), sizeMirrorMoment(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -536,6 +549,21 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeMirroredPartition(message.record.value, encoder);
       break;
+    case 'topicTimeline':
+      encoder.varint(362);
+      encoder.nested();
+      writeTopicTimeline(message.record.value, encoder);
+      break;
+    case 'topicRewind':
+      encoder.varint(370);
+      encoder.nested();
+      writeTopicRewind(message.record.value, encoder);
+      break;
+    case 'mirrorMoment':
+      encoder.varint(378);
+      encoder.nested();
+      writeMirrorMoment(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -680,6 +708,15 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
           case: 'mirroredPartition',
           value: readMirroredPartition(decoder, decoder.end()),
         };
+        break;
+      case 362:
+        record = { case: 'topicTimeline', value: readTopicTimeline(decoder, decoder.end()) };
+        break;
+      case 370:
+        record = { case: 'topicRewind', value: readTopicRewind(decoder, decoder.end()) };
+        break;
+      case 378:
+        record = { case: 'mirrorMoment', value: readMirrorMoment(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -1637,6 +1674,151 @@ function readTopicRestoration(decoder: Decoder, end: number): TopicRestoration {
   }
   decoder.close(end);
   return { topicId, name, afterEpochs };
+}
+
+/** Puts a topic on another timeline. Needs metadata.version 17. */
+export interface TopicTimeline {
+  readonly topicId: string;
+  readonly timeline: Timeline | undefined;
+}
+
+/** Creates a TopicTimeline. Missing fields get proto3's default. */
+export const topicTimeline = (init: Partial<TopicTimeline> = {}): TopicTimeline => ({
+  topicId: init.topicId ?? '',
+  timeline: init.timeline,
+});
+
+export const TopicTimelineCodec: MessageCodec<TopicTimeline> = messageCodec(
+  sizeTopicTimeline,
+  writeTopicTimeline,
+  readTopicTimeline,
+);
+
+function sizeTopicTimeline(message: TopicTimeline, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.timeline !== undefined)
+    size += 1 + encoder.close(encoder.open(), TimelineCodec.size(message.timeline, encoder));
+  return size;
+}
+
+function writeTopicTimeline(message: TopicTimeline, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.timeline !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    TimelineCodec.write(message.timeline, encoder);
+  }
+}
+
+function readTopicTimeline(decoder: Decoder, end: number): TopicTimeline {
+  let topicId: string = '';
+  let timeline: Timeline | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 18:
+        timeline = TimelineCodec.read(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, timeline };
+}
+
+/**
+ * Removes the records from each partition's offset on, up to its leader epoch. -1: none. Needs metadata.version 17.
+ */
+export interface TopicRewind {
+  readonly topicId: string;
+  readonly offsets: readonly number[];
+  readonly afterEpochs: readonly number[];
+}
+
+/** Creates a TopicRewind. Missing fields get proto3's default. */
+export const topicRewind = (init: Partial<TopicRewind> = {}): TopicRewind => ({
+  topicId: init.topicId ?? '',
+  offsets: init.offsets ?? [],
+  afterEpochs: init.afterEpochs ?? [],
+});
+
+export const TopicRewindCodec: MessageCodec<TopicRewind> = messageCodec(
+  sizeTopicRewind,
+  writeTopicRewind,
+  readTopicRewind,
+);
+
+function sizeTopicRewind(message: TopicRewind, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.offsets.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.offsets) packed += sint64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.afterEpochs.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.afterEpochs) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeTopicRewind(message: TopicRewind, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.offsets.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.offsets) encoder.sint64(item);
+  }
+  if (message.afterEpochs.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.afterEpochs) encoder.int32(item);
+  }
+}
+
+function readTopicRewind(decoder: Decoder, end: number): TopicRewind {
+  let topicId: string = '';
+  const offsets: number[] = [];
+  const afterEpochs: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        offsets.push(decoder.sint64());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) offsets.push(decoder.sint64());
+        break;
+      case 24:
+        afterEpochs.push(decoder.int32());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) afterEpochs.push(decoder.int32());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, offsets, afterEpochs };
 }
 
 /**
@@ -4219,6 +4401,9 @@ export interface MirroredTopic {
   readonly ends: readonly number[];
   readonly problem: string;
   readonly removed: boolean;
+  /** These two need metadata.version 17. */
+  readonly moment: TopicMoment | undefined;
+  readonly cut: MirrorCut | undefined;
 }
 
 /** Creates a MirroredTopic. Missing fields get proto3's default. */
@@ -4231,6 +4416,8 @@ export const mirroredTopic = (init: Partial<MirroredTopic> = {}): MirroredTopic 
   ends: init.ends ?? [],
   problem: init.problem ?? '',
   removed: init.removed ?? false,
+  moment: init.moment,
+  cut: init.cut,
 });
 
 export const MirroredTopicCodec: MessageCodec<MirroredTopic> = messageCodec(
@@ -4254,6 +4441,10 @@ function sizeMirroredTopic(message: MirroredTopic, encoder: Encoder): number {
   }
   if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
   if (message.removed) size += 1 + 1;
+  if (message.moment !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeTopicMoment(message.moment, encoder));
+  if (message.cut !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeMirrorCut(message.cut, encoder));
   return size;
 }
 
@@ -4291,6 +4482,16 @@ function writeMirroredTopic(message: MirroredTopic, encoder: Encoder): void {
     encoder.byte(64);
     encoder.bool(message.removed);
   }
+  if (message.moment !== undefined) {
+    encoder.byte(74);
+    encoder.nested();
+    writeTopicMoment(message.moment, encoder);
+  }
+  if (message.cut !== undefined) {
+    encoder.byte(82);
+    encoder.nested();
+    writeMirrorCut(message.cut, encoder);
+  }
 }
 
 function readMirroredTopic(decoder: Decoder, end: number): MirroredTopic {
@@ -4302,6 +4503,8 @@ function readMirroredTopic(decoder: Decoder, end: number): MirroredTopic {
   const ends: number[] = [];
   let problem: string = '';
   let removed: boolean = false;
+  let moment: TopicMoment | undefined = undefined;
+  let cut: MirrorCut | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -4332,12 +4535,413 @@ function readMirroredTopic(decoder: Decoder, end: number): MirroredTopic {
       case 64:
         removed = decoder.bool();
         break;
+      case 74:
+        moment = readTopicMoment(decoder, decoder.end());
+        break;
+      case 82:
+        cut = readMirrorCut(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, mirror, name, sourceTopicId, phase, ends, problem, removed };
+  return { topicId, mirror, name, sourceTopicId, phase, ends, problem, removed, moment, cut };
+}
+
+export interface TopicMoment {
+  readonly starts: readonly number[];
+  readonly stables: readonly number[];
+  readonly ends: readonly number[];
+  readonly isReached: boolean;
+}
+
+/** Creates a TopicMoment. Missing fields get proto3's default. */
+export const topicMoment = (init: Partial<TopicMoment> = {}): TopicMoment => ({
+  starts: init.starts ?? [],
+  stables: init.stables ?? [],
+  ends: init.ends ?? [],
+  isReached: init.isReached ?? false,
+});
+
+export const TopicMomentCodec: MessageCodec<TopicMoment> = messageCodec(
+  sizeTopicMoment,
+  writeTopicMoment,
+  readTopicMoment,
+);
+
+function sizeTopicMoment(message: TopicMoment, encoder: Encoder): number {
+  let size = 0;
+  if (message.starts.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.starts) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.stables.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.stables) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.ends.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.ends) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.isReached) size += 1 + 1;
+  return size;
+}
+
+function writeTopicMoment(message: TopicMoment, encoder: Encoder): void {
+  if (message.starts.length > 0) {
+    encoder.byte(10);
+    encoder.nested();
+    for (const item of message.starts) encoder.int64(item);
+  }
+  if (message.stables.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.stables) encoder.int64(item);
+  }
+  if (message.ends.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.ends) encoder.int64(item);
+  }
+  if (message.isReached) {
+    encoder.byte(32);
+    encoder.bool(message.isReached);
+  }
+}
+
+function readTopicMoment(decoder: Decoder, end: number): TopicMoment {
+  const starts: number[] = [];
+  const stables: number[] = [];
+  const ends: number[] = [];
+  let isReached: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        starts.push(decoder.int64());
+        break;
+      case 10:
+        for (const packed = decoder.end(); decoder.at < packed;) starts.push(decoder.int64());
+        break;
+      case 16:
+        stables.push(decoder.int64());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) stables.push(decoder.int64());
+        break;
+      case 24:
+        ends.push(decoder.int64());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) ends.push(decoder.int64());
+        break;
+      case 32:
+        isReached = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { starts, stables, ends, isReached };
+}
+
+export interface MirrorCut {
+  readonly timeMs: number;
+  readonly isConsistent: boolean;
+  readonly ends: readonly number[];
+  readonly stables: readonly number[];
+  readonly committed: readonly number[];
+  readonly timeline: Timeline | undefined;
+  readonly savedTopic: string;
+  readonly savedRecords: number;
+  readonly notes: readonly string[];
+}
+
+/** Creates a MirrorCut. Missing fields get proto3's default. */
+export const mirrorCut = (init: Partial<MirrorCut> = {}): MirrorCut => ({
+  timeMs: init.timeMs ?? 0,
+  isConsistent: init.isConsistent ?? false,
+  ends: init.ends ?? [],
+  stables: init.stables ?? [],
+  committed: init.committed ?? [],
+  timeline: init.timeline,
+  savedTopic: init.savedTopic ?? '',
+  savedRecords: init.savedRecords ?? 0,
+  notes: init.notes ?? [],
+});
+
+export const MirrorCutCodec: MessageCodec<MirrorCut> = messageCodec(
+  sizeMirrorCut,
+  writeMirrorCut,
+  readMirrorCut,
+);
+
+function sizeMirrorCut(message: MirrorCut, encoder: Encoder): number {
+  let size = 0;
+  if (message.timeMs !== 0) size += 1 + sint64Size(message.timeMs);
+  if (message.isConsistent) size += 1 + 1;
+  if (message.ends.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.ends) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.stables.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.stables) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.committed.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.committed) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.timeline !== undefined)
+    size += 1 + encoder.close(encoder.open(), TimelineCodec.size(message.timeline, encoder));
+  if (message.savedTopic !== '') size += 1 + encoder.stringSize(message.savedTopic);
+  if (message.savedRecords !== 0) size += 1 + int64Size(message.savedRecords);
+  for (const item of message.notes) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeMirrorCut(message: MirrorCut, encoder: Encoder): void {
+  if (message.timeMs !== 0) {
+    encoder.byte(8);
+    encoder.sint64(message.timeMs);
+  }
+  if (message.isConsistent) {
+    encoder.byte(16);
+    encoder.bool(message.isConsistent);
+  }
+  if (message.ends.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.ends) encoder.int64(item);
+  }
+  if (message.stables.length > 0) {
+    encoder.byte(34);
+    encoder.nested();
+    for (const item of message.stables) encoder.int64(item);
+  }
+  if (message.committed.length > 0) {
+    encoder.byte(42);
+    encoder.nested();
+    for (const item of message.committed) encoder.int64(item);
+  }
+  if (message.timeline !== undefined) {
+    encoder.byte(50);
+    encoder.nested();
+    TimelineCodec.write(message.timeline, encoder);
+  }
+  if (message.savedTopic !== '') {
+    encoder.byte(58);
+    encoder.string(message.savedTopic);
+  }
+  if (message.savedRecords !== 0) {
+    encoder.byte(64);
+    encoder.int64(message.savedRecords);
+  }
+  for (const item of message.notes) {
+    encoder.byte(74);
+    encoder.string(item);
+  }
+}
+
+function readMirrorCut(decoder: Decoder, end: number): MirrorCut {
+  let timeMs: number = 0;
+  let isConsistent: boolean = false;
+  const ends: number[] = [];
+  const stables: number[] = [];
+  const committed: number[] = [];
+  let timeline: Timeline | undefined = undefined;
+  let savedTopic: string = '';
+  let savedRecords: number = 0;
+  const notes: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        timeMs = decoder.sint64();
+        break;
+      case 16:
+        isConsistent = decoder.bool();
+        break;
+      case 24:
+        ends.push(decoder.int64());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) ends.push(decoder.int64());
+        break;
+      case 32:
+        stables.push(decoder.int64());
+        break;
+      case 34:
+        for (const packed = decoder.end(); decoder.at < packed;) stables.push(decoder.int64());
+        break;
+      case 40:
+        committed.push(decoder.int64());
+        break;
+      case 42:
+        for (const packed = decoder.end(); decoder.at < packed;) committed.push(decoder.int64());
+        break;
+      case 50:
+        timeline = TimelineCodec.read(decoder, decoder.end());
+        break;
+      case 58:
+        savedTopic = decoder.string();
+        break;
+      case 64:
+        savedRecords = decoder.int64();
+        break;
+      case 74:
+        notes.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {
+    timeMs,
+    isConsistent,
+    ends,
+    stables,
+    committed,
+    timeline,
+    savedTopic,
+    savedRecords,
+    notes,
+  };
+}
+
+/** Needs metadata.version 17. */
+export interface MirrorMoment {
+  readonly mirror: string;
+  readonly version: number;
+  readonly timeMs: number;
+  readonly committed: readonly number[];
+  readonly stateId: string;
+  readonly stateChunks: number;
+  readonly hasAllTopics: boolean;
+}
+
+/** Creates a MirrorMoment. Missing fields get proto3's default. */
+export const mirrorMoment = (init: Partial<MirrorMoment> = {}): MirrorMoment => ({
+  mirror: init.mirror ?? '',
+  version: init.version ?? 0,
+  timeMs: init.timeMs ?? 0,
+  committed: init.committed ?? [],
+  stateId: init.stateId ?? '',
+  stateChunks: init.stateChunks ?? 0,
+  hasAllTopics: init.hasAllTopics ?? false,
+});
+
+export const MirrorMomentCodec: MessageCodec<MirrorMoment> = messageCodec(
+  sizeMirrorMoment,
+  writeMirrorMoment,
+  readMirrorMoment,
+);
+
+function sizeMirrorMoment(message: MirrorMoment, encoder: Encoder): number {
+  let size = 0;
+  if (message.mirror !== '') size += 1 + encoder.stringSize(message.mirror);
+  if (message.version !== 0) size += 1 + int64Size(message.version);
+  if (message.timeMs !== 0) size += 1 + sint64Size(message.timeMs);
+  if (message.committed.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.committed) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.stateId !== '') size += 1 + encoder.stringSize(message.stateId);
+  if (message.stateChunks !== 0) size += 1 + int32Size(message.stateChunks);
+  if (message.hasAllTopics) size += 1 + 1;
+  return size;
+}
+
+function writeMirrorMoment(message: MirrorMoment, encoder: Encoder): void {
+  if (message.mirror !== '') {
+    encoder.byte(10);
+    encoder.string(message.mirror);
+  }
+  if (message.version !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.version);
+  }
+  if (message.timeMs !== 0) {
+    encoder.byte(24);
+    encoder.sint64(message.timeMs);
+  }
+  if (message.committed.length > 0) {
+    encoder.byte(34);
+    encoder.nested();
+    for (const item of message.committed) encoder.int64(item);
+  }
+  if (message.stateId !== '') {
+    encoder.byte(42);
+    encoder.string(message.stateId);
+  }
+  if (message.stateChunks !== 0) {
+    encoder.byte(48);
+    encoder.int32(message.stateChunks);
+  }
+  if (message.hasAllTopics) {
+    encoder.byte(56);
+    encoder.bool(message.hasAllTopics);
+  }
+}
+
+function readMirrorMoment(decoder: Decoder, end: number): MirrorMoment {
+  let mirror: string = '';
+  let version: number = 0;
+  let timeMs: number = 0;
+  const committed: number[] = [];
+  let stateId: string = '';
+  let stateChunks: number = 0;
+  let hasAllTopics: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        mirror = decoder.string();
+        break;
+      case 16:
+        version = decoder.int64();
+        break;
+      case 24:
+        timeMs = decoder.sint64();
+        break;
+      case 32:
+        committed.push(decoder.int64());
+        break;
+      case 34:
+        for (const packed = decoder.end(); decoder.at < packed;) committed.push(decoder.int64());
+        break;
+      case 42:
+        stateId = decoder.string();
+        break;
+      case 48:
+        stateChunks = decoder.int32();
+        break;
+      case 56:
+        hasAllTopics = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { mirror, version, timeMs, committed, stateId, stateChunks, hasAllTopics };
 }
 
 export interface MirroredPartition {
@@ -4422,6 +5026,7 @@ export interface MirrorCheckpoint {
   readonly aborted: readonly AbortedAtFailover[];
   readonly isSealed: boolean;
   readonly isAtGap: boolean;
+  readonly compactedTo: number;
 }
 
 /** Creates a MirrorCheckpoint. Missing fields get proto3's default. */
@@ -4439,6 +5044,7 @@ export const mirrorCheckpoint = (init: Partial<MirrorCheckpoint> = {}): MirrorCh
   aborted: init.aborted ?? [],
   isSealed: init.isSealed ?? false,
   isAtGap: init.isAtGap ?? false,
+  compactedTo: init.compactedTo ?? 0,
 });
 
 export const MirrorCheckpointCodec: MessageCodec<MirrorCheckpoint> = messageCodec(
@@ -4464,6 +5070,7 @@ function sizeMirrorCheckpoint(message: MirrorCheckpoint, encoder: Encoder): numb
     size += 1 + encoder.close(encoder.open(), sizeAbortedAtFailover(item, encoder));
   if (message.isSealed) size += 1 + 1;
   if (message.isAtGap) size += 1 + 1;
+  if (message.compactedTo !== 0) size += 1 + int64Size(message.compactedTo);
   return size;
 }
 
@@ -4522,6 +5129,10 @@ function writeMirrorCheckpoint(message: MirrorCheckpoint, encoder: Encoder): voi
     encoder.byte(104);
     encoder.bool(message.isAtGap);
   }
+  if (message.compactedTo !== 0) {
+    encoder.byte(112);
+    encoder.int64(message.compactedTo);
+  }
 }
 
 function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
@@ -4538,6 +5149,7 @@ function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
   const aborted: AbortedAtFailover[] = [];
   let isSealed: boolean = false;
   let isAtGap: boolean = false;
+  let compactedTo: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -4580,6 +5192,9 @@ function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
       case 104:
         isAtGap = decoder.bool();
         break;
+      case 112:
+        compactedTo = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -4599,6 +5214,7 @@ function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
     aborted,
     isSealed,
     isAtGap,
+    compactedTo,
   };
 }
 

@@ -1,0 +1,78 @@
+/**
+ * A timeline is one history of a topic: on it, a partition and an offset always mean the same record.
+ * A mirror's copy is on the timeline of its source. A promotion, a failover or a restore starts a
+ * new timeline, because the offsets after it may also have been used for other records:
+ *
+ *     timeline A   0 ───────── 70 ── 75        the old site took five more records
+ *     timeline B                └─────── 90    ancestor A, which ends at 70
+ *
+ * PostgreSQL has the same notion. Whoever keeps an offset outside of the cluster keeps the
+ * timeline's id with it, and can then tell whether the offset still holds.
+ */
+
+/** A topic keeps its first ancestor and the latest ones, this many in all. */
+const ANCESTORS_MAX = 32;
+
+export interface Timeline {
+  /** A UUID. A topic's first timeline has the id of the topic. */
+  readonly id: string;
+  /** The earlier timelines of the topic, the oldest first. */
+  readonly ancestors: readonly Ancestor[];
+}
+
+/** Where a timeline leaves another. The offsets are by partition; a partition without one has 0. */
+export interface Fork {
+  /** Both timelines have the same batches below these offsets. */
+  readonly ends: readonly number[];
+  /** The transactions that begin below these offsets have the same outcome on both. */
+  readonly stables: readonly number[];
+  /** These producers' open transactions were committed at the fork. All others were aborted. */
+  readonly committed: readonly number[];
+  /**
+   * Whether the fork is one moment of the whole cluster, so that transactions are whole, and the
+   * offsets of groups fit the records. A failover from Kafka is not.
+   */
+  readonly isConsistent: boolean;
+}
+
+export interface Ancestor extends Fork {
+  readonly id: string;
+}
+
+/** Returns the timeline of a topic in the cluster's metadata, which stores none for a first one. */
+export const timelineOf = (topic: {
+  readonly id: string;
+  readonly timeline?: Timeline | undefined;
+}): Timeline => topic.timeline ?? { id: topic.id, ancestors: [] };
+
+/** Returns a new timeline with this id, which leaves `parent` at `fork`. */
+export function branch(parent: Timeline, id: string, fork: Fork): Timeline {
+  const { ends, stables, committed, isConsistent } = fork;
+  const ancestors = [
+    ...parent.ancestors.map((one) => ({ ...one, ...earlierOf(one, fork) })),
+    { id: parent.id, ends, stables, committed, isConsistent },
+  ];
+  ancestors.splice(1, Math.max(ancestors.length - ANCESTORS_MAX, 0));
+  return { id, ancestors };
+}
+
+/** Finds where two different timelines part. Returns undefined if they share no history. */
+export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
+  const inOther = (id: string): Ancestor | undefined =>
+    other.ancestors.find((one) => one.id === id);
+  const direct = inOther(own.id) ?? own.ancestors.find(({ id }) => id === other.id);
+  if (direct !== undefined) return direct;
+  const shared = own.ancestors.findLast(({ id }) => inOther(id));
+  const theirs = shared && inOther(shared.id);
+  return shared && theirs && earlierOf(theirs, shared);
+}
+
+/** Limits `fork` to the offsets of `limit`, as when a copy that lags has not reached it. */
+function earlierOf(fork: Fork, limit: Fork): Fork {
+  const lowest = (which: 'ends' | 'stables'): number[] =>
+    fork[which].map((offset, partition) => Math.min(offset, limit[which][partition] ?? 0));
+  const [ends, stables] = [lowest('ends'), lowest('stables')];
+  const isCut = ends.some((end, partition) => end !== fork.ends[partition]);
+  const committed = fork.committed.filter((id) => !isCut || limit.committed.includes(id));
+  return { ends, stables, committed, isConsistent: fork.isConsistent };
+}
