@@ -13,6 +13,7 @@ import type {
   Uuid,
 } from '@relevo/base/ids';
 import type { Actor } from '@relevo/base/rights';
+import type { Timeline } from '@relevo/base/timeline';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
@@ -556,6 +557,8 @@ export interface TopicFromPoint {
   readonly topicId: Uuid;
   readonly name: string;
   readonly pointers: readonly ArchivePointer[];
+  /** The timeline that leaves the topic's history at the point. */
+  readonly timeline: Timeline;
 }
 
 export interface RestoreFromPoint {

@@ -22,8 +22,9 @@ import type {
   RestoreFromPoint,
   TopicFromPoint,
 } from './commands.ts';
-import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from './features.ts';
+import { METADATA_VERSION, SCHEMAS_LEVEL, hasTimelines, levelOf } from './features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
+import { FROZEN_SETTING } from './mirror-rules.ts';
 import { pointerOf } from './parts/archive.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
 import { MIRROR_FIELDS } from './parts/mirrors.ts';
@@ -73,6 +74,7 @@ export function decideRestoreFromPoint(
   const topics = stored.map((topic) => {
     const config = new Map(topic.source.config);
     if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
+    if (cluster === undefined) config.delete(FROZEN_SETTING);
     const isMirrored = cluster !== undefined && isStillMirrored(cluster.source, topic.source);
     return { ...topic, isMirrored, source: { ...topic.source, config } };
   });
@@ -121,6 +123,7 @@ function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Not
 }
 
 function bytesOf(record: MetadataRecord): number {
+  if (record.kind === 'topicTimeline') return JSON.stringify(record).length;
   if (record.kind === 'mirrorEntry') return RECORD_BYTES + record.definition.length;
   return record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
 }
@@ -337,5 +340,9 @@ function topicRecords(
     ? partitions.map((one) => one.leaderEpoch)
     : source.restoredAfterEpochs;
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  // A topic that is still mirrored gets the records after the point again, at the same offsets.
+  const timeline = isMirrored ? source.timeline : topic.timeline;
+  if (timeline && !internal && hasTimelines(image))
+    records.push({ kind: 'topicTimeline', topicId, timeline });
   return records;
 }

@@ -254,3 +254,29 @@ test('a deadline for erasure that comes with the restore shortens the pause of r
     await fresh.world.sleep(10_000);
     expect(await fresh.offset('t', 'earliest')).toBe(5);
   }));
+
+test('a restore starts a timeline that leaves the old one at the point', () =>
+  staged({}, async (old) => {
+    const topicOf = ({ cluster }: Stage, name: string) =>
+      cluster.parts(0)?.image().topicsByName.get(name);
+    await old.create('t', {}, 2);
+    await old.create('frozen', { 'topic.frozen': true });
+    await old.write('t', 0, 5);
+    await teller(old).transaction(async (tx) => {
+      await tx.send(entry(5));
+      await old.backups.create();
+    });
+    const fresh = await old.another('second', 1);
+    await fresh.backups.restoreCluster('latest');
+    for (const topic of ['t', 'frozen'])
+      await old.backups.restoreTopic('latest', { topic, as: `${topic}-copy` });
+
+    const fork = { id: topicOf(old, 't')?.id, ends: [6, 0], stables: [5, 0], committed: [] };
+    const [restored, copy] = [topicOf(fresh, 't')?.timeline, topicOf(old, 't-copy')?.timeline];
+    expect(restored?.ancestors).toEqual([{ ...fork, isConsistent: true }]);
+    expect(copy?.ancestors).toEqual([{ ...fork, isConsistent: false }]);
+    expect(new Set([fork.id, restored?.id, copy?.id]).size).toBe(3);
+    expect(topicOf(fresh, '__transaction_state')?.timeline).toBeUndefined();
+    expect(configOf(fresh, 'frozen')).toEqual({ 'topic.frozen': 'true' });
+    expect(configOf(old, 'frozen-copy')).toEqual({});
+  }));

@@ -275,6 +275,7 @@ export class PointUploads {
       leaderEpoch,
       startOffset,
       endOffset: end,
+      stableOffset: stable,
       tail,
 
       manifest,

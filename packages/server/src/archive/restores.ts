@@ -9,10 +9,11 @@ import { defined } from '@relevo/base/assert';
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
-import { uuid } from '@relevo/base/ids';
+import { uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { racksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
+import { branch, timelineOf } from '@relevo/base/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
 import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/features';
@@ -208,6 +209,8 @@ class Restore {
   readonly #pointId: string;
   readonly #backups: ReadonlyMap<string, PartitionBackup>;
   readonly #fences: Fences | undefined;
+  /** Whether the groups and transactions come back too, and all are of one moment. */
+  readonly #isConsistent: boolean;
   readonly #seeds: ObjectBuilder;
   readonly #topics: TopicFromPoint[] = [];
   readonly #pausedUntilMs: number;
@@ -225,6 +228,7 @@ class Restore {
     this.#pointId = head.point.id;
     this.#backups = new Map(backups.map((one) => [`${one.topicId}-${one.partition}`, one]));
     this.#fences = fences;
+    this.#isConsistent = fences?.committed !== undefined && isWhole(head);
     this.#seeds = new ObjectBuilder(
       uniqueKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
       crc32c,
@@ -237,11 +241,14 @@ class Restore {
     { topicId, name }: { readonly topicId: Uuid; readonly name: string },
     outcomes?: TransactionOutcomes,
   ): RestoredTopic {
-    let bytes = 0;
-    const pointers = source.partitions.map((_, number): ArchivePointer => {
+    const backups = source.partitions.map((_, number): PartitionBackup => {
       const backup = this.#backups.get(`${source.id}-${number}`);
       if (backup === undefined)
         throw unavailable(`the point ${this.#pointId} lacks ${source.name}-${number}`);
+      return backup;
+    });
+    let bytes = 0;
+    const pointers = backups.map((backup): ArchivePointer => {
       const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
       bytes += manifestBytes + bytesOf(backup.tail);
       const fences = this.#fences?.records.get(backup);
@@ -259,7 +266,14 @@ class Restore {
         seed: backup.endOffset === 0 ? undefined : this.#seeds.add(seed),
       };
     });
-    this.#topics.push({ source, topicId, name, pointers });
+    const timeline = branch(timelineOf(source), uuidFromBytes(this.#deps.random.bytes(16)), {
+      ends: backups.map(({ endOffset }) => endOffset),
+      // An old point lacks the last stable offset, but regular uploads never pass that.
+      stables: backups.map(({ stableOffset, manifestEnd }) => Math.max(stableOffset, manifestEnd)),
+      committed: outcomes?.committed ?? [],
+      isConsistent: this.#isConsistent,
+    });
+    this.#topics.push({ source, topicId, name, pointers, timeline });
     return {
       topic: name,
       topicId,

@@ -514,6 +514,8 @@ export interface PartitionBackup {
   readonly tail: readonly ManifestEntry[];
   readonly gapsBelow: number;
   readonly isCompacted: boolean;
+  /** The last stable offset. 0 in points of earlier versions. */
+  readonly stableOffset: number;
 }
 
 /** Creates a PartitionBackup. Missing fields get proto3's default. */
@@ -530,6 +532,7 @@ export const partitionBackup = (init: Partial<PartitionBackup> = {}): PartitionB
   tail: init.tail ?? [],
   gapsBelow: init.gapsBelow ?? 0,
   isCompacted: init.isCompacted ?? false,
+  stableOffset: init.stableOffset ?? 0,
 });
 
 export const PartitionBackupCodec: MessageCodec<PartitionBackup> = messageCodec(
@@ -554,6 +557,7 @@ function sizePartitionBackup(message: PartitionBackup, encoder: Encoder): number
     size += 1 + encoder.close(encoder.open(), sizeManifestEntry(item, encoder));
   if (message.gapsBelow !== 0) size += 1 + int64Size(message.gapsBelow);
   if (message.isCompacted) size += 1 + 1;
+  if (message.stableOffset !== 0) size += 1 + int64Size(message.stableOffset);
   return size;
 }
 
@@ -608,6 +612,10 @@ function writePartitionBackup(message: PartitionBackup, encoder: Encoder): void 
     encoder.byte(96);
     encoder.bool(message.isCompacted);
   }
+  if (message.stableOffset !== 0) {
+    encoder.byte(104);
+    encoder.int64(message.stableOffset);
+  }
 }
 
 function readPartitionBackup(decoder: Decoder, end: number): PartitionBackup {
@@ -623,6 +631,7 @@ function readPartitionBackup(decoder: Decoder, end: number): PartitionBackup {
   const tail: ManifestEntry[] = [];
   let gapsBelow: number = 0;
   let isCompacted: boolean = false;
+  let stableOffset: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -662,6 +671,9 @@ function readPartitionBackup(decoder: Decoder, end: number): PartitionBackup {
       case 96:
         isCompacted = decoder.bool();
         break;
+      case 104:
+        stableOffset = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -680,6 +692,7 @@ function readPartitionBackup(decoder: Decoder, end: number): PartitionBackup {
     tail,
     gapsBelow,
     isCompacted,
+    stableOffset,
   };
 }
 
