@@ -16,6 +16,9 @@ export interface CoordinatorRecord {
   readonly value: Uint8Array | null;
 }
 
+/** A change that may be too large for one decision. The records of each step are written together. */
+export type Steps = Generator<readonly CoordinatorRecord[], void>;
+
 export interface Now {
   /** For sessions and deadlines. Stands still while callers cannot reach the coordinator. */
   readonly monotonicMs: number;

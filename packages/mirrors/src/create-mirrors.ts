@@ -10,8 +10,9 @@ import { SchemaCopy } from './schema-copy.ts';
 import type { SchemaCopyDeps } from './schema-copy.ts';
 import { Mirrors } from './mirrors.ts';
 import type { MirrorsDeps } from './mirrors.ts';
+import { StateImport } from './state/state-import.ts';
 
-type Parts = 'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy';
+type Parts = 'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy' | 'stateImport';
 
 export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
   GroupOffsetsDeps &
@@ -34,6 +35,7 @@ export function createMirrors(given: CreateMirrorsDeps): MirrorServices {
     changes: new MetadataChanges(given),
     groupOffsets: new GroupOffsets(given),
     schemaCopy: new SchemaCopy(given),
+    stateImport: new StateImport(given),
     aclCopy: new AclCopy(given),
   };
   const host = new MirrorHost(deps);

@@ -7,28 +7,29 @@
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
-import type { Random, Route } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
-import { checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
+import type { Route } from '@relevo/base/ports';
+import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { actionNumber } from '@relevo/kafka/acl-bindings';
 import { DescribeClusterApi } from '@relevo/kafka/gen/apis';
 import { describeClusterRequest } from '@relevo/kafka/gen/describe-cluster-request';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type {
-  BrokerCalls,
-  LocalGroups,
-  LocatedCoordinator,
-  LogOffsets,
-  MetadataFreshness,
-} from './broker-services.ts';
+import type { LocalGroups, LocatedCoordinator } from './broker-services.ts';
 import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
 import { isPlainName, unmatched } from './link.ts';
 import type { Findings, Link } from './link.ts';
 import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
 import { SourceError } from './source/source.ts';
+import { hasTimelines } from '@relevo/controller/features';
+import type { Entry } from '@relevo/coordination/carried/entries';
+import { adoptionRoute } from './state/adoptions.ts';
+import { offsetEntries, readQueues, sourceKeyOf } from './state/inexact-state.ts';
+import { OffsetDeletions } from './state/offset-deletions.ts';
+import { StateImport } from './state/state-import.ts';
+import type { StateImportDeps } from './state/state-import.ts';
+import { ApiError } from '@relevo/base/errors';
 
 export type { SourceGroup };
 
@@ -42,30 +43,36 @@ const CALL_CHARACTERS = 200_000;
 /** A made-up group name, to test whether the mirror's user has a right on all groups. */
 const ANY_GROUP = 'relevo-mirror-any-group';
 
-export interface GroupOffsetsDeps {
-  readonly random: Random;
-  readonly image: () => ClusterImage;
-  readonly freshness: MetadataFreshness;
-  readonly brokerCalls: BrokerCalls;
+export interface GroupOffsetsDeps extends StateImportDeps {
   readonly groups: LocalGroups;
-  readonly offsets: LogOffsets;
 }
 
 export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
-  /**
-   * For each mirror name, the consumer groups of the source cluster that had committed offsets at
-   * the last successful read of all groups.
-   */
-  readonly #known = new Map<string, readonly string[]>();
+  readonly #import: StateImport;
+  /** What each mirror has seen of its source's offsets, by the mirror's name. */
+  readonly #deletions = new Map<string, OffsetDeletions>();
 
   constructor(deps: GroupOffsetsDeps) {
     this.#deps = deps;
+    this.#import = new StateImport(deps);
+  }
+
+  deletionsOf({ name }: Link): OffsetDeletions {
+    const deletions = this.#deletions.get(name) ?? new OffsetDeletions();
+    this.#deletions.set(name, deletions);
+    return deletions;
+  }
+
+  /** Returns the selected groups that had offsets at the source lately. */
+  knownGroups(link: Link): string[] {
+    return this.deletionsOf(link).groups.filter(link.selectsGroup);
   }
 
   routes(): Route[] {
     const { groups, freshness } = this.#deps;
     return [
+      adoptionRoute(this.#deps),
       route(methods.beginOffsetRound, async ({ partitions, ...round }) => {
         await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
         return { name: round.mirror };
@@ -125,6 +132,15 @@ export class GroupOffsets {
         found.flatMap(({ group }) => (here.has(group) ? group : [])),
       ),
     ];
+    const copies = topicsOfMirror(this.#deps.image(), link.name).filter(
+      (one) => topics.has(one.name) && this.#deps.image().topicsById.has(one.topicId),
+    );
+    if (failures.length === 0)
+      warnings.push(
+        ...(await this.#import
+          .compareOffsets(link, copies, entriesOf(found, copies))
+          .catch(asWarning)),
+      );
     const { clusterAuthorizedOperations: rights } = await link.source.call(
       'any',
       DescribeClusterApi,
@@ -154,11 +170,7 @@ export class GroupOffsets {
     if (followed.length === 0) return [];
     const [warnings, failures]: [string[], string[]] = [[], []];
     const round = { mirror: link.name, round: uuidFromBytes(random.bytes(16)) };
-    const listed = await listGroups(
-      link,
-      failures,
-      this.#known.get(link.name)?.filter(link.selectsGroup),
-    );
+    const listed = await listGroups(link, failures, this.knownGroups(link));
     const places = new Map<string, LocatedCoordinator>();
     await tryEach(listed, failures, async ({ group }) =>
       places.set(group, await groups.locate(group)),
@@ -178,13 +190,11 @@ export class GroupOffsets {
     );
 
     const final = namesOf(followed.filter(({ phase }) => phase === 'promoting'));
+    const fromMs = this.#deps.clock.wallMs();
     const found = await fetchOffsets(link, listed, failures, namesOf(followed), final);
-    if (failures.length === 0)
-      this.#known.set(
-        link.name,
-        found.map(({ group }) => group),
-      );
-    const all = await this.#copiesOf(link, followed, found, failures);
+    const isComplete = failures.length === 0;
+    const deleted = isComplete ? await this.#deleted(link, followed, found, fromMs) : [];
+    const all = await this.#copiesOf(link, followed, [...found, ...deleted], failures);
     await tryEach(
       groupBy(all, ({ group }) => places.get(group)?.brokerId),
       failures,
@@ -208,7 +218,52 @@ export class GroupOffsets {
     );
     if (failures.length > 0)
       throw new SourceError(`not all group offsets were copied: ${abridged(failures).join('; ')}`);
+    if (final.size === 0) {
+      const problems: string[] = [];
+      const { queues } = await readQueues(link, listed, problems, namesOf(followed));
+      if (problems.length === 0)
+        warnings.push(
+          ...(await this.#import.followQueues(link, followed, queues).catch(asWarning)),
+        );
+      warnings.push(...problems);
+    }
     return abridged(warnings);
+  }
+
+  /** Returns the offsets that were certainly deleted at the source, each as -1. */
+  async #deleted(
+    link: Link,
+    followed: readonly MirroredTopic[],
+    found: readonly SourceGroup[],
+    fromMs: number,
+  ): Promise<SourceGroup[]> {
+    const { clock, image } = this.#deps;
+    // During a promotion, the source leaves out the other topics' offsets in open transactions.
+    const final = followed.filter(({ phase }) => phase === 'promoting');
+    const names = new Map(
+      (final.length > 0 ? final : followed).map(({ name, sourceTopicId }) => [
+        sourceKeyOf(name, sourceTopicId),
+        name,
+      ]),
+    );
+    const read = { fromMs, toMs: clock.wallMs(), covers: (id: string) => names.has(id) };
+    const deleted = await this.deletionsOf(link).deletedSince(
+      link.source,
+      entriesOf(found, followed),
+      read,
+    );
+    return groupBy(hasTimelines(image()) ? deleted : [], ({ group }) => group).map(
+      ([group, all]) => ({
+        group,
+        hasMembers: false,
+        offsets: all.map(({ topicId, partition }) => ({
+          topic: names.get(topicId) ?? '',
+          partition,
+          offset: -1,
+          metadata: '',
+        })),
+      }),
+    );
   }
 
   /**
@@ -272,3 +327,16 @@ async function missingRights(link: Link, seen: number): Promise<string[]> {
 
 const namesOf = (topics: readonly MirroredTopic[]): Set<string> =>
   new Set(topics.map(({ name }) => name));
+
+function entriesOf(
+  groups: readonly SourceGroup[],
+  topics: readonly MirroredTopic[],
+): Entry<'offset'>[] {
+  const ids = new Map(topics.map(({ name, sourceTopicId }) => [name, sourceTopicId]));
+  return offsetEntries(groups, (name) => sourceKeyOf(name, ids.get(name)));
+}
+
+function asWarning(error: unknown): string[] {
+  if (!(error instanceof ApiError)) throw error;
+  return [`the groups and queues here could not be compared with the source's: ${error.message}`];
+}

@@ -171,5 +171,5 @@ const ADVICE: Readonly<Record<string, string>> = {
   UNSTABLE_OFFSET_COMMIT: ': a transaction with its offsets is open',
 };
 
-const refusal = (what: string, code: number): string =>
+export const refusal = (what: string, code: number): string =>
   `the source answers ${errorCodeOf(code)} for ${what}${ADVICE[errorCodeOf(code)] ?? ''}`;

@@ -64,6 +64,7 @@ import { GroupConsumers } from './services/groups/relayed/group-consumers.ts';
 import { Routing } from './services/core/routing.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
+import { localState } from './services/mirrors/local-state.ts';
 
 /**
  * The parts of a node that its client services are built from. `transport` authenticates as a
@@ -192,7 +193,7 @@ function buildServices(wiring: Wiring): Services {
   const shares = buildShares(wiring, { records });
   const queues = buildQueues(wiring, { relay, coordinators, shares });
   const groups = buildGroups(wiring, { relay, coordinators, transactions, queues });
-  const mirrors = buildMirrors(wiring, { schemas, relay, coordinators });
+  const mirrors = buildMirrors(wiring, { schemas, records, relay, coordinators });
   const stateless = buildStateless(wiring, { schemas, records, relay, queues });
   const mqtt = buildMqtt(wiring, { records, relay });
   const inspection = buildInspection(wiring, {
@@ -384,7 +385,7 @@ function buildGroups(
 
 function buildMirrors(
   { node, nodeId, env }: Wiring,
-  built: Built<'schemas' | 'relay' | 'coordinators'>,
+  built: Built<'schemas' | 'records' | 'relay' | 'coordinators'>,
 ) {
   const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
@@ -403,6 +404,7 @@ function buildMirrors(
     groups,
     securityAdmin,
     slices: built.schemas.registry.slices,
+    localState: localState({ ...built.records.coordinatorDeps, controller }),
     registryGet: node.registryGet,
   });
 }

@@ -100,6 +100,7 @@ export interface OffsetRound {
 export interface CopyOffsets extends OffsetRound {
   readonly group: string;
   readonly topicId: string;
+  /** The offset -1 says that the source has deleted it. That needs metadata.version 17. */
   readonly offsets: readonly Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'>[];
 }
 

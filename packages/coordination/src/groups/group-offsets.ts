@@ -1,6 +1,6 @@
 /** Commits, fetches, deletes and expires the offsets of groups. Records and state have the storage names of topics. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
@@ -15,7 +15,7 @@ import {
 import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
-import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker } from '../shard.ts';
+import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import { recordOf } from '../record-of.ts';
@@ -37,6 +37,8 @@ import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
 import { liveNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
+import type { Adoption } from '../carried/entries.ts';
+import { adoptOffsets } from './adopted-offsets.ts';
 
 /** Records of one commit: they go into one batch. */
 const COMMIT_BYTES_MAX = 1_000_000;
@@ -98,12 +100,15 @@ export class GroupOffsets {
     let bytes = 0;
     for (const offset of request.offsets) {
       const { topic, partition } = offset;
-      const refusal = this.#refusalOf(offset, check);
+      const found = this.#topics.find(topic);
+      const hold = found && this.#topics.holdOn?.(found.topicId, 'commit offsets');
+      // Clients repeat a commit only if it is refused as a whole.
+      if (hold && ERRORS[hold.code].retriable) throw new ApiError(hold.code, hold.message);
+      const refusal = hold ?? this.#refusalOf(offset, check);
       if (refusal !== undefined) {
         refusals.push({ topic, partition, ...refusal });
         continue;
       }
-      const found = this.#topics.find(topic);
       const value = {
         offset: offset.offset,
         leaderEpoch: offset.leaderEpoch,
@@ -163,6 +168,10 @@ export class GroupOffsets {
     }
     const stale = check(found.topicId, partition);
     return stale === undefined ? undefined : { code: 'STALE_MEMBER_EPOCH', message: stale };
+  }
+
+  adopt(adoption: Adoption): Steps {
+    return adoptOffsets(adoption, this.committed, this.#pending);
   }
 
   fetch(request: FetchOffsets): readonly FetchedOffset[] {

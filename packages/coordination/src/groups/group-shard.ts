@@ -19,6 +19,7 @@ import type {
   ReplayedAt,
   RequestOf,
   Shard,
+  Steps,
   ShardMarker,
 } from '../shard.ts';
 import { NOTHING } from '../shard.ts';
@@ -53,6 +54,7 @@ import { ShareGroups } from './share-groups.ts';
 import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 import type { MayDescribe } from './topic-visibility.ts';
+import type { Adoption } from '../carried/entries.ts';
 
 export type GroupCallKind = keyof GroupCalls;
 export type GroupRequest = RequestOf<GroupCalls>;
@@ -219,6 +221,19 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         return { response: lowestOffsets(committed, this.#topics, request.topics, this.#live()) };
       }
     }
+  }
+
+  *adopt(adoption: Adoption): Steps {
+    const entries = adoption.entries.filter((entry) => {
+      if (entry.type !== 'offset' || !this.#shares.has(entry.group)) return true;
+      adoption.note(
+        'these groups get no offsets, because queues have their names here',
+        entry.group,
+      );
+      return false;
+    });
+    yield* this.#offsets.adopt({ ...adoption, entries });
+    yield* this.#shares.adopt(adoption);
   }
 
   forget(_call: CallId): void {

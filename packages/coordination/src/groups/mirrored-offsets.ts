@@ -59,7 +59,9 @@ export class MirroredOffsets {
       const key = { group, topic, partition };
       const known = stored?.isOf(topicId) === true ? stored.get(partition) : undefined;
       const isOwn = known !== undefined && stored?.originOf(partition) !== 'mirror';
-      if (pending.has(key) || (isOwn && known.offset > offset)) isAhead = true;
+      if (offset < 0) {
+        if (known && !isOwn && !pending.has(key)) records.push(recordOf(offsetCommitRecord, key));
+      } else if (pending.has(key) || (isOwn && known.offset > offset)) isAhead = true;
       else if (known?.offset !== offset || (!isOwn && known.metadata !== metadata)) {
         const refusal = refusalOf({ ...copied, topic: name, leaderEpoch: -1 });
         if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
@@ -110,7 +112,7 @@ export class MirroredOffsets {
   }
 }
 
-function commitRecord(
+export function commitRecord(
   key: OffsetCommitKey,
   topicId: string,
   offset: Pick<StoredOffset, 'offset' | 'metadata' | 'origin'>,

@@ -18,8 +18,12 @@ export class PendingOffsets {
   readonly #groups = new Map<string, Map<string, PendingOffset[]>>();
   readonly #producers = new Map<number, Set<PendingOffset>>();
 
+  get all(): PendingOffset[] {
+    return [...this.#producers.values()].flatMap((own) => [...own]);
+  }
+
   has(key: OffsetCommitKey): boolean {
-    return this.#at(key) !== undefined;
+    return this.at(key) !== undefined;
   }
 
   /** The partitions for which the group has pending offsets. */
@@ -31,7 +35,7 @@ export class PendingOffsets {
     const { key, producerId } = offset;
     this.drop(key, (earlier) => earlier.producerId === producerId);
     const partitions = this.#groups.get(key.group) ?? new Map<string, PendingOffset[]>();
-    this.#groups.set(key.group, partitions.set(nameOf(key), [...(this.#at(key) ?? []), offset]));
+    this.#groups.set(key.group, partitions.set(nameOf(key), [...(this.at(key) ?? []), offset]));
     const own = this.#producers.get(producerId) ?? new Set();
     this.#producers.set(producerId, own.add(offset));
   }
@@ -40,7 +44,7 @@ export class PendingOffsets {
   end(producerId: number, result: 'commit' | 'abort'): readonly PendingOffset[] {
     const own = [...(this.#producers.get(producerId) ?? [])];
     for (const offset of own) {
-      const index = this.#at(offset.key)?.indexOf(offset) ?? -1;
+      const index = this.at(offset.key)?.indexOf(offset) ?? -1;
       this.drop(offset.key, (_, at) => at === index || (result === 'commit' && at < index));
     }
     return result === 'commit' || isMutated('aborted-offsets-count') ? own : [];
@@ -51,7 +55,7 @@ export class PendingOffsets {
     const partitions = this.#groups.get(key.group);
     if (partitions === undefined) return;
     const kept: PendingOffset[] = [];
-    for (const [index, offset] of (this.#at(key) ?? []).entries()) {
+    for (const [index, offset] of (this.at(key) ?? []).entries()) {
       const own = this.#producers.get(offset.producerId);
       if (isDropped?.(offset, index) === false) kept.push(offset);
       else own?.delete(offset);
@@ -62,7 +66,7 @@ export class PendingOffsets {
     if (partitions.size === 0) this.#groups.delete(key.group);
   }
 
-  #at(key: OffsetCommitKey): readonly PendingOffset[] | undefined {
+  at(key: OffsetCommitKey): readonly PendingOffset[] | undefined {
     return this.#groups.get(key.group)?.get(nameOf(key));
   }
 }

@@ -13,7 +13,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { DeadlineQueue } from '../deadline-queue.ts';
-import type { CoordinatorRecord, Now, ReplayedAt } from '../shard.ts';
+import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
 import { checkEmpty } from './group-deletions.ts';
 import type { GroupSettings } from './group-settings.ts';
@@ -42,6 +42,8 @@ import {
 } from './share-group.ts';
 import type { ShareAssignment, ShareGroup, ShareMemberFacts } from './share-group.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
+import { ofType, targetOf } from '../carried/entries.ts';
+import type { Adoption } from '../carried/entries.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
@@ -90,6 +92,29 @@ export class ShareGroups {
       code,
       `group "${id}" is a share group (a queue), not a consumer group: ${hint}`,
     );
+  }
+
+  has(id: string): boolean {
+    return this.#groups.has(id);
+  }
+
+  /** Creates the groups of carried queues, so that operators find them before a worker joins. */
+  *adopt(adoption: Adoption): Steps {
+    const read = new Map<string, Set<string>>();
+    for (const { group, topicId } of ofType(adoption.entries, 'queue')) {
+      const topic = targetOf(adoption, topicId);
+      if (topic) read.set(group, (read.get(group) ?? new Set<string>()).add(topic.topicId));
+    }
+    for (const [id, topicIds] of read) {
+      const group = this.#groups.get(id) ?? newShareGroup(id);
+      const added = this.#addTopics(group, [...topicIds]);
+      if (this.#deps.isTaken(id))
+        adoption.note(
+          'these queues cannot start until you delete the consumer groups of the same names here',
+          id,
+        );
+      else if (added.length > 0) yield [shareEpochRecord(id, group.epoch + 1), ...added];
+    }
   }
 
   heartbeat(request: ShareHeartbeat, now: Now): Decided<ShareHeartbeatAnswer> {

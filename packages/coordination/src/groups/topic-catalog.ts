@@ -1,3 +1,5 @@
+import type { CallRefusal } from '../shard.ts';
+
 /** The topics of the cluster, as far as a coordinator needs to know them. Without internal topics. */
 export interface CatalogTopic {
   readonly topicId: string;
@@ -19,6 +21,10 @@ export interface TopicCatalog {
   isHidden(topicId: string): boolean;
   /** Whether a mirror still copies the topic's group offsets, or would if it were not paused. Default: false. */
   isMirrored?(topicId: string): boolean;
+  /** Whether the topic is a mirror's copy, and not yet promoted. Default: false. */
+  isReadOnly?(topicId: string): boolean;
+  /** Says why groups and queues must stand still in the topic, if they must. */
+  holdOn?(topicId: string, action: string): CallRefusal | undefined;
 }
 
 /** The name under which the offsets of a topic are stored. Empty, which no offset has, if it does not exist. */

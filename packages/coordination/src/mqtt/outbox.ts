@@ -8,11 +8,14 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { NOTHING } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, Now, Reply, Steps } from '../shard.ts';
 import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
+import { ofType } from '../carried/entries.ts';
+import type { Adoption } from '../carried/entries.ts';
+import { namesOf } from './adopted-sessions.ts';
 
 interface Batch extends BatchProducer {
   /** It has the first entries of its lane. */
@@ -50,6 +53,24 @@ export class Outbox {
     return this.#entries.write(String(++this.#lastId), entry);
   }
 
+  /** Replaces the lanes of mirrored topics. A batch keeps its producer, so the copied log recognizes a repeat. */
+  *adopt({ topics, entries }: Adoption): Steps {
+    const names = namesOf(topics);
+    const carried = ofType(entries, 'outbox').sort((a, b) => Number(a.rowId) - Number(b.rowId));
+    const batches = new Map(ofType(entries, 'batch').map((one) => [one.rowId, one]));
+    const nameOf = ({ topic, partition }: Lane): string => partitionName(topic, partition);
+    for (const name of new Set(
+      [...this.lanes, ...carried].filter(({ topic }) => names.has(topic)).map(nameOf),
+    ))
+      yield [
+        ...[...(this.#lanes.get(name)?.entries.keys() ?? [])].flatMap((id) =>
+          this.#entries.write(id, undefined),
+        ),
+        ...carried.flatMap((entry) => (nameOf(entry) === name ? this.add(entry) : [])),
+        ...this.#batches.write(name, batches.get(name)),
+      ];
+  }
+
   flush(clientId: string, to: CallId, now: Now): Decision<null, never> {
     if (!this.has(clientId)) return { ...NOTHING, replies: reply(to, null) };
     this.#flushes.add(to, clientId, now);
@@ -57,7 +78,7 @@ export class Outbox {
   }
 
   nextBatch(
-    { lane, written, producer, bytesMax }: SessionCalls['nextBatch'][0],
+    { lane, written, isRefused, producer, bytesMax }: SessionCalls['nextBatch'][0],
     to: CallId,
   ): Decision<SessionCalls['nextBatch'][1], never> {
     const name = partitionName(lane.topic, lane.partition);
@@ -68,6 +89,7 @@ export class Outbox {
       const entries = finished.map(([, entry]) => entry);
       return { ...NOTHING, replies: reply(to, { producer: present, entries }) };
     }
+    if (isRefused === true) waiting.unshift(...finished.splice(0));
     const entries: OutboxEntry[] = [];
     let room = bytesMax;
     for (const [, entry] of waiting) {

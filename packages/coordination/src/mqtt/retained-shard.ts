@@ -16,10 +16,13 @@ import type {
   RequestOf,
   ResponseOf,
   Shard,
+  Steps,
 } from '../shard.ts';
-import type { Offsets, RetainedQuery } from './session-calls.ts';
+import type { Offsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
+import type { Adoption } from '../carried/entries.ts';
+import { adoptRetained } from './adopted-retained.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
@@ -29,13 +32,7 @@ const DELETIONS_MAX = 250;
 /** With the rest of its decision, it must fit into a batch. */
 const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
 
-export interface RetainedMessage {
-  readonly partition: string;
-  readonly offset: number;
-  readonly timestampMs: number;
-  readonly expiresMs: number | undefined;
-  readonly bytes: Uint8Array;
-}
+export type { RetainedMessage };
 
 export interface RetainedCalls {
   /** Comes before the first use of a topic. Returns the first `ends` that it got: earlier records are not MQTT's. */
@@ -116,6 +113,14 @@ export class RetainedShard implements Shard<
         this.#finds.add(to, request, now);
         return NOTHING;
     }
+  }
+
+  adopt(adoption: Adoption): Steps {
+    return adoptRetained(adoption, {
+      messages: this.#messages,
+      topics: this.#topics,
+      positions: this.#stored,
+    });
   }
 
   tick(now: Now): RetainedDecision {

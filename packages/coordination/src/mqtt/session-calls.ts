@@ -39,6 +39,14 @@ export interface StoredSubscription {
   readonly from: Offsets;
 }
 
+export interface RetainedMessage {
+  readonly partition: string;
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly expiresMs: number | undefined;
+  readonly bytes: Uint8Array;
+}
+
 /** The retained messages that a new subscription is still to get. */
 export interface RetainedQuery {
   readonly filter: string;
@@ -164,6 +172,8 @@ export interface SessionCalls {
       readonly lane: Lane;
       readonly written: BatchProducer | undefined;
       readonly producer: BatchProducer;
+      /** The log has refused the producer of `written`, so its entries need a new batch. */
+      readonly isRefused?: boolean;
       readonly bytesMax: number;
     },
     { readonly producer: BatchProducer; readonly entries: readonly OutboxEntry[] } | null,

@@ -18,8 +18,12 @@ export class SessionOwners {
     this.#users = users;
   }
 
+  epochOf(user: string): number {
+    return this.#users?.deleted().get(user) ?? 0;
+  }
+
   isDeleted({ user, userEpoch = 0 }: SessionOwner): boolean {
-    return (this.#users?.deleted().get(user) ?? 0) > userEpoch;
+    return this.epochOf(user) > userEpoch;
   }
 
   /** Whether `user` may connect with the client id of this session. */

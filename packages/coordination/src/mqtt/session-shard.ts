@@ -19,6 +19,7 @@ import type {
   RequestOf,
   ResponseOf,
   Shard,
+  Steps,
 } from '../shard.ts';
 import { Hosts } from './hosts.ts';
 import { Outbox } from './outbox.ts';
@@ -38,6 +39,8 @@ import type { UserCatalog } from './session-owners.ts';
 import { Table } from './table.ts';
 import { reply } from './waiters.ts';
 import { WillIndex } from './will-index.ts';
+import type { Adoption } from '../carried/entries.ts';
+import { adoptSessions, namesOf } from './adopted-sessions.ts';
 
 const TICK_MS = 200;
 /** Per decision; the others follow with the next one. */
@@ -66,6 +69,9 @@ interface Change {
 
 /** The partition for a will that is due; undefined: its user may not publish it any more. */
 export type PlaceWill = (will: Will, client: StoredClient) => number | undefined;
+
+/** Says why sessions must stand still in a topic, if they must. */
+type HoldOn = (topic: string) => CallRefusal | undefined;
 
 /** A notice names a lane of the outbox that has work. */
 export class SessionShard implements Shard<
@@ -100,9 +106,11 @@ export class SessionShard implements Shard<
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: PlaceWill;
   readonly #owners: SessionOwners;
+  readonly #holdOn: HoldOn | undefined;
   #tickMs = 0;
 
-  constructor(placeWill: PlaceWill, users?: UserCatalog) {
+  constructor(placeWill: PlaceWill, users?: UserCatalog, holdOn?: HoldOn) {
+    this.#holdOn = holdOn;
     this.#owners = new SessionOwners(users);
     this.#placeWill = placeWill;
   }
@@ -173,6 +181,35 @@ export class SessionShard implements Shard<
     }
   }
 
+  *adopt(adoption: Adoption): Steps {
+    // The devices have moved on, so their wills would be false after a switch back.
+    const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;
+    for (const [id, { topic }] of this.#wills.rows)
+      if (left?.has(topic)) yield this.#wills.write(id, undefined);
+    yield* this.#outbox.adopt(adoption);
+    yield* adoptSessions(adoption, {
+      ids: [...this.#clients.rows.keys()],
+      userEpoch: (user) => this.#owners.epochOf(user),
+      find: (id) => {
+        const client = this.#clients.rows.get(id);
+        return client && { client, ...this.#stateOf(client) };
+      },
+      write: (id, session) => [
+        ...this.#clients.write(id, session?.client),
+        ...this.#wills.write(id, undefined),
+        ...this.#subscriptions.write(id, session && { subscriptions: session.subscriptions }),
+        ...this.#progress.write(
+          id,
+          session?.progress && {
+            progress: session.progress,
+            connection: session.client.connection,
+            number: 0,
+          },
+        ),
+      ],
+    });
+  }
+
   needsLatest({ kind }: RequestOf<SessionCalls>): boolean {
     return kind !== 'leave' && kind !== 'nextBatch';
   }
@@ -227,6 +264,8 @@ export class SessionShard implements Shard<
       left?.state === 'offline' &&
       !isExpired(left, now) &&
       this.#owners.mayResume(request.client, left);
+    const held = isResumed && this.#ifHeld(this.#stateOf(left).progress?.topics ?? [], to);
+    if (held) return held;
     const client: StoredClient = {
       ...request.client,
       state: 'connected',
@@ -242,6 +281,11 @@ export class SessionShard implements Shard<
       ],
       outbox: left && (!isResumed || this.#isWillDue(left, now)) ? this.#will(left) : [],
     });
+  }
+
+  #ifHeld(topics: readonly string[], to: CallId): SessionDecision | undefined {
+    const [refusal] = topics.flatMap((topic) => this.#holdOn?.(topic) ?? []);
+    return refusal && this.#decision([{ to, outcome: { refusal } }]);
   }
 
   #refusal(user: string, previous: StoredClient | undefined): CallRefusal | undefined {
@@ -272,6 +316,8 @@ export class SessionShard implements Shard<
       last.number >= number
     )
       return this.#decision(reply(to, true));
+    const held = this.#ifHeld([...progress.topics, ...outbox.map(({ topic }) => topic)], to);
+    if (held) return held;
     const records = this.#progress.write(clientId, { progress, connection, number });
     if (subscriptions) records.push(...this.#subscriptions.write(clientId, { subscriptions }));
     return this.#decision(reply(to, true), [{ records, outbox }]);

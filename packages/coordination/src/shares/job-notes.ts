@@ -92,6 +92,11 @@ export class JobNotes {
     return records;
   }
 
+  *keys(): Generator<ShareJobNoteKey> {
+    for (const { notes } of [this.#ofUnfinished, this.#ofFinished])
+      for (const { key } of notes.values()) yield key;
+  }
+
   /** Tombstones for notes that have expired or belong to another store. */
   *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
     for (const { notes } of [this.#ofUnfinished, this.#ofFinished]) {

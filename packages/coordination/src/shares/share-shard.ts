@@ -19,6 +19,7 @@ import type {
   RequestOf,
   ResponseOf,
   Shard,
+  Steps,
 } from '../shard.ts';
 import { JobNotes } from './job-notes.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
@@ -42,6 +43,8 @@ import {
   windowRecord,
 } from './share-states.ts';
 import type { ShareState } from './share-states.ts';
+import type { Adoption } from '../carried/entries.ts';
+import { CARRIED, adoptQueues } from './adopted-queues.ts';
 
 const SHARE_PARTITIONS_MAX = 100_000;
 const PAGES_PER_CALL_MAX = 2_000;
@@ -88,6 +91,10 @@ export class ShareShard implements Shard<
       const refusal = { code: error.code, message: error.message };
       return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
     }
+  }
+
+  adopt(adoption: Adoption): Steps {
+    return adoptQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
   }
 
   /** Every call is answered at once. */
@@ -167,6 +174,12 @@ export class ShareShard implements Shard<
     const topic = this.#topicOf(request).name;
     const known = this.#states.find(request);
     if (known !== undefined) checkLeaderEpoch(known, leaderEpoch);
+    if (this.#worksAtSource(request)) {
+      if (request.startOffset === undefined) return { response: {} };
+      const message = `queue "${group}" also works at the source of topic "${topic}", so it gets no jobs here until the topic is promoted`;
+      throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', message);
+    }
+    if (request.startOffset !== undefined) this.#checkNotHeld(request, 'take jobs');
     const window = known ? storedWindow(known) : this.#firstWindow(request);
     if (window === undefined) return { response: {} };
     const state = known ?? this.#newState(request, now);
@@ -186,6 +199,18 @@ export class ShareShard implements Shard<
     };
   }
 
+  #worksAtSource({ group, topicId }: SharePartitionId): boolean {
+    if (this.#deps.topics.isReadOnly?.(topicId) !== true) return false;
+    return this.#states
+      .ofGroup(group)
+      .some(({ key, writer }) => key.topicId === topicId && writer.writerId === CARRIED);
+  }
+
+  #checkNotHeld({ topicId }: SharePartitionId, action: string): void {
+    const hold = this.#deps.topics.holdOn?.(topicId, action);
+    if (hold !== undefined) throw new ApiError(hold.code, hold.message);
+  }
+
   /** A partition that was added to a topic of the group starts at 0: all its jobs are newer than the group. */
   #firstWindow({ group, topicId, partition, startOffset }: OpenRequest): StoredWindow | undefined {
     if (startOffset === undefined) return undefined;
@@ -200,6 +225,7 @@ export class ShareShard implements Shard<
     const { key, writer } = state;
     const { sequence, events, resultRetentionMs } = request;
     if (sequence <= writer.sequence) return { response: null };
+    this.#checkNotHeld(request, 'finish jobs');
     if (sequence > writer.sequence + 1 && !isMutated('share-stale-writer-accepted')) {
       const message = `the state of share group "${request.group}" lacks earlier writes: load it again`;
       throw new ApiError('FENCED_STATE_EPOCH', message);
@@ -220,6 +246,7 @@ export class ShareShard implements Shard<
     const notices: LowestOffset[] = [];
     for (const { topicId, partition, startOffset } of starts) {
       const id = { group, topicId, partition };
+      this.#checkNotHeld(id, 'reset a queue');
       const fresh = this.#newState(id, now);
       const { key, snapshot } = this.#states.find(id) ?? fresh;
       const next = { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 };

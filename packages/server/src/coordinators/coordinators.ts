@@ -93,6 +93,10 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     this.#deps = deps;
     this.#options = options;
     this.#host = new ShardHost(deps, { ...options, topic: options.call.name });
+    deps.internalTopics.coordinators.set(options.call.name, {
+      host: this.#host,
+      create: async () => this.topic ?? this.#create(),
+    });
     this.#passOn = deps.brokerCalls.define(options.call, (call) =>
       this.callShard(call.partition, call.kind, call.request),
     );

@@ -1,9 +1,11 @@
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { followsSource } from '@relevo/controller/parts/mirrors';
+import { followsSource, readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { labelOf } from '@relevo/controller/topic-image';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
+import type { CallRefusal } from '@relevo/coordination/shard';
+import { holdOn } from './held-topics.ts';
 
 /** The topics that groups can read: all in the current cluster image, except internal ones. */
 export class ImageCatalog implements TopicCatalog {
@@ -35,6 +37,14 @@ export class ImageCatalog implements TopicCatalog {
   isMirrored(topicId: string): boolean {
     const entry = this.#image().mirroredTopics.get(topicId as Uuid);
     return entry !== undefined && followsSource(entry);
+  }
+
+  isReadOnly(topicId: string): boolean {
+    return readOnlyTopic(this.#image(), topicId as Uuid) !== undefined;
+  }
+
+  holdOn(topicId: string, action: string): CallRefusal | undefined {
+    return holdOn(this.#image(), topicId, action);
   }
 
   *names(): Iterable<string> {

@@ -5,6 +5,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import type { ShardHost } from './shard-host.ts';
 
 export interface InternalTopicsDeps {
   readonly random: Random;
@@ -24,7 +25,15 @@ export interface InternalTopic {
   readonly config: ReadonlyMap<string, string>;
 }
 
+/** What the coordinators of all internal topics have in common. */
+export interface TopicCoordinators {
+  readonly host: Pick<ShardHost<never, unknown, unknown>, 'flush' | 'adopt'>;
+  readonly create: () => Promise<LiveTopic>;
+}
+
 export class InternalTopics {
+  /** This broker's coordinators, by the name of their topic. */
+  readonly coordinators: Map<string, TopicCoordinators> = new Map();
   readonly #deps: InternalTopicsDeps;
 
   constructor(deps: InternalTopicsDeps) {

@@ -11,12 +11,20 @@
  * committed. If an append fails, the state is ahead of the log: the shard closes, and its host
  * loads a new one.
  */
-import { messageOf } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
-import type { CallId, CallRefusal, Decision, Now, Reply, Shard } from '@relevo/coordination/shard';
+import type {
+  CallId,
+  CallRefusal,
+  CoordinatorRecord,
+  Decision,
+  Now,
+  Reply,
+  Shard,
+} from '@relevo/coordination/shard';
 import { NOTHING } from '@relevo/coordination/shard';
 import type { AppendOutcome, HeldPartition, LedPartition } from '@relevo/replicas/partition-io';
 import type { AppendRounds } from './append-rounds.ts';
@@ -25,6 +33,8 @@ import { DecisionBatches } from './decision-batch.ts';
 import type { SessionClock } from './session-clock.ts';
 import { replayLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
+import type { Adopter, Adoption } from '@relevo/coordination/carried/entries';
+import { nextTurn } from '@relevo/base/sleep';
 
 /** How long a coordinator's reply may wait for the replicas to commit its records. */
 const COMMIT_TIMEOUT_MS = 5_000;
@@ -49,6 +59,8 @@ const UNWRITTEN_TICK_MS = 1_000;
  * retention may still free space. After that they get DISK_FULL, on which new clients give up.
  */
 const SHORTAGE_GRACE_MS = 10_000;
+/** One decision of an adoption ends after this many bytes or steps. */
+const [ADOPTION_BYTES, ADOPTION_STEPS] = [256 * 1024, 2_000];
 
 export type Outcome<Response> = Reply<Response>['outcome'];
 export type Answer<Response> = (outcome: Outcome<Response>) => void;
@@ -76,7 +88,7 @@ export interface ShardEvents<Notice> {
 }
 
 export class RunningShard<Request, Response, Notice> {
-  readonly #shard: Shard<Request, Response, Notice>;
+  readonly #shard: Shard<Request, Response, Notice> & Partial<Adopter>;
   readonly #partition: HeldPartition;
   readonly #epoch: LeaderEpoch;
   readonly #deps: RunningShardDeps;
@@ -116,6 +128,8 @@ export class RunningShard<Request, Response, Notice> {
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
   #nextTickMs = 0;
+  /** The ids of `commit` count down, so that they differ from those of the host's calls. */
+  #lastCommit = 0;
 
   constructor(
     shard: Shard<Request, Response, Notice>,
@@ -226,6 +240,47 @@ export class RunningShard<Request, Response, Notice> {
     }
     this.#callers.set(id, answer);
     this.#decide((now) => this.#shard.handle(request, id, now));
+  }
+
+  /** Writes the records, and resolves when they and all earlier ones are committed. */
+  commit(records: readonly CoordinatorRecord[]): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#checkLatest();
+      const to = --this.#lastCommit as CallId;
+      this.#callers.set(to, (outcome) => {
+        if ('response' in outcome) resolve();
+        else reject(new ApiError(outcome.refusal.code, outcome.refusal.message));
+      });
+      // The cast is safe, because nobody reads this response.
+      this.#decide(() => ({
+        records,
+        replies: [{ to, outcome: { response: undefined as Response } }],
+        notices: [],
+      }));
+    });
+  }
+
+  async adopt(adoption: Adoption, check: () => void): Promise<void> {
+    this.#checkLatest();
+    check();
+    let [batch, bytes]: [(readonly CoordinatorRecord[])[], number] = [[], 0];
+    for (const records of this.#shard.adopt?.(adoption) ?? []) {
+      for (const { key, value } of records) bytes += key.length + (value?.length ?? 0);
+      if (batch.push(records) < ADOPTION_STEPS && bytes < ADOPTION_BYTES) continue;
+      await this.commit(batch.flat());
+      await nextTurn(this.#deps.timers);
+      [batch, bytes] = [[], 0];
+      check();
+    }
+    await this.commit(batch.flat());
+  }
+
+  #checkLatest(): void {
+    if (this.isServing && this.#knowsLatest) return;
+    const { code, message } = (this.isServing ? unconfirmedRefusal : loadingRefusal)(
+      this.#partition,
+    );
+    throw new ApiError(code, message);
   }
 
   #holdBack(request: Request, id: CallId, answer: Answer<Response>): void {

@@ -14,6 +14,8 @@ import { LoadSlices } from './load-slices.ts';
 import { RunningShard, loadingRefusal } from './running-shard.ts';
 import type { Answer, RunningShardDeps } from './running-shard.ts';
 import { LOOK_EVERY_MS, SessionClock } from './session-clock.ts';
+import { ApiError } from '@relevo/base/errors';
+import type { Adoption } from '@relevo/coordination/carried/entries';
 
 /** Limit for the unanswered calls to this broker's coordinators of one internal topic. */
 const CALLS_MAX = 100_000;
@@ -47,6 +49,8 @@ export interface ShardHostOptions<Request, Response, Notice> {
    */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
+  /** Called when a mirror has replaced some of a shard's state. */
+  readonly adopted?: () => void;
   /** Called when this broker no longer leads the partition. */
   readonly lost?: (partition: number) => void;
 }
@@ -133,6 +137,25 @@ export class ShardHost<Request, Response, Notice> {
     return () => {
       if (running.forget(id)) release();
     };
+  }
+
+  /** Resolves when all that the shards have accepted so far is committed. */
+  async flush(): Promise<void> {
+    await Promise.all(
+      [...this.#slots.keys()].map(async (partition) => this.#running(partition).commit([])),
+    );
+  }
+
+  /** Writes a mirror's state into a shard. `check` runs before each write, and may throw. */
+  async adopt(partition: number, adoption: Adoption, check: () => void): Promise<void> {
+    await this.#running(partition).adopt(adoption, check);
+    this.#options.adopted?.();
+  }
+
+  #running(partition: number): RunningShard<Request, Response, Notice> {
+    const running = this.#serving(partition, 0);
+    if ('code' in running) throw new ApiError(running.code, running.message);
+    return running;
   }
 
   /** Tells all shards that these topics were created or deleted, or got more partitions. */

@@ -17,7 +17,14 @@ import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-i
 import { APPEND_DEAD_LETTERS } from '../peers/calls/queues.ts';
 import { leaderOf } from './partition-leaders.ts';
 
-const APPEND = { origin: 'client', acks: -1, leaderEpoch: -1, timeoutMs: 5_000 } as const;
+/** Like a relay, a queue never reuses a sequence. So a repeat is recognized after a promotion or a restore too. */
+const APPEND = {
+  origin: 'client',
+  producerKind: 'relay',
+  acks: -1,
+  leaderEpoch: -1,
+  timeoutMs: 5_000,
+} as const;
 
 export interface DeadLetterTopicsDeps {
   readonly image: () => ClusterImage;

@@ -8,8 +8,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { producerEpoch, producerId } from '@relevo/base/ids';
+import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import { checkNotMirrored } from '@relevo/controller/mirror-rules';
+import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
 import type { DeadLetterBatch, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { SharePartition } from '@relevo/coordination/shares/share-partition';
@@ -95,6 +97,7 @@ export class DeadLetters {
     const target = deadLetterTopics.targetOf(name, id);
     const pending =
       core.jobs.deadLetters?.topicId === target.topicId ? core.jobs.deadLetters : undefined;
+    if (pending !== undefined && (await this.#isOfSource(pending))) return this.#finish([]);
     const wanted = pending?.offsets ?? this.#nextOffsets();
     await this.#store();
     const { builder, offsets } = await this.#build(
@@ -121,6 +124,18 @@ export class DeadLetters {
     this.#last = batch;
     shareMetrics.deadLettered(offsets.length);
     this.#finish(offsets);
+  }
+
+  /**
+   * Whether a mirror's source has planned the batch, but not written it. A promotion makes the
+   * producer ids in the copied log valid here, so an unknown one has written nothing.
+   */
+  async #isOfSource(batch: DeadLetterBatch): Promise<boolean> {
+    const { image, freshness } = this.#deps;
+    if (isProducerIdIssued(image(), batch.producerId)) return false;
+    await freshness.untilCurrent();
+    checkNotMirrored(image(), uuid(batch.topicId), 'write dead letters');
+    return !isProducerIdIssued(image(), batch.producerId);
   }
 
   #nextOffsets(): number[] {

@@ -14,6 +14,7 @@ import type { Source, Sources } from './acquisition.ts';
 import { topicAt } from './partition-leaders.ts';
 import { NO_LEASE, REVIEW_EVERY_MS, RunningShare } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
+import { holdOn } from '../coordinators/held-topics.ts';
 
 const SHARES_MAX = 20_000;
 const ACQUISITIONS_MAX = 100_000;
@@ -98,6 +99,8 @@ export class LedShares {
   /** Applies a member's acknowledgements, all or none. See `ShareIo.acknowledge`. */
   acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
     const { group, at, acknowledgements } = request;
+    const hold = this.#holdOn(at, 'finish jobs');
+    if (hold !== undefined && acknowledgements.length > 0) return done(hold);
     const share = this.find(group, at);
     if (share?.jobs !== undefined) return share.acknowledge(request, done);
     const ending = this.#ending.get(keyOf(group, at));
@@ -170,6 +173,10 @@ export class LedShares {
     return partitions.hasLease() ? notLeaderRefusal(image(), at, undefined) : NO_LEASE;
   }
 
+  #holdOn({ topicId }: PartitionAddress, action: string): Refusal | undefined {
+    return holdOn(this.#deps.image(), topicId, action);
+  }
+
   #sourcesOf({ group, partitions }: AcquireRequest): Sources {
     const refusals: AcquireRefusal[] = [];
     const seen = new Set<RunningShare>();
@@ -177,7 +184,9 @@ export class LedShares {
       const sources: Source[] = [];
       for (const at of level) {
         const share =
-          this.#acquisitions.size < ACQUISITIONS_MAX ? this.open(group, at) : OVERLOADED;
+          this.#acquisitions.size < ACQUISITIONS_MAX
+            ? (this.#holdOn(at, 'take jobs') ?? this.open(group, at))
+            : OVERLOADED;
         if (!(share instanceof RunningShare)) refusals.push({ ...share, kind: 'refused', at });
         else if (!seen.has(share)) {
           seen.add(share);

@@ -26,6 +26,7 @@ import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
 import { StateStore } from './state-store.ts';
+import { holdOn } from '../coordinators/held-topics.ts';
 
 /** How often `review` must be called. */
 export const REVIEW_EVERY_MS = 250;
@@ -303,6 +304,7 @@ export class RunningShare {
     if (!isUsed && this.#deps.clock.monotonicMs() - this.#usedMs > IDLE_MS) return this.close();
     if (this.#reading === 'failed') this.#reading = 'idle';
     if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE);
+    if (this.waiters.size > 0 && this.#hold !== undefined) this.#abortWaiters(this.#hold);
     this.#store.review();
     this.#readAhead();
     this.advance();
@@ -358,7 +360,12 @@ export class RunningShare {
     return undefined;
   }
 
+  get #hold(): Refusal | undefined {
+    return holdOn(this.#deps.image(), this.#id.topicId, 'take jobs');
+  }
+
   get #isOpenToMembers(): boolean {
+    if (this.#hold !== undefined) return false;
     return !this.#settings.paused && !this.#store.isBehind && this.#deps.partitions.hasLease();
   }
 
@@ -381,6 +388,7 @@ export class RunningShare {
   }
 
   #startWork(): void {
+    if (this.#hold !== undefined) return;
     if (this.#reading === 'idle' && this.#nextRead() !== undefined) void this.#read();
     if (this.#deadLetters.isDue) this.#deadLetters.writeSome().then(this.advance, this.#failed);
     this.#store.flush();

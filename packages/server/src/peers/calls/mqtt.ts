@@ -23,6 +23,7 @@ import {
 import type { Call, Stream } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
+import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 
 export interface LoggedMessage extends Message, Source {
   /**
@@ -137,7 +138,7 @@ const will = object({
   host: optional(string),
 });
 
-export const SESSION_SHARDS: ShardCall<SessionCalls> = shardCall('__relevo_mqtt_sessions', {
+export const SESSION_SHARDS: ShardCall<SessionCalls> = shardCall(SESSIONS_TOPIC, {
   admit: [
     object({ ...ofClient, user: string }),
     optional(object({ ...stored, ageMs: optional(number) })),
@@ -197,7 +198,7 @@ const page = {
   after: optional(string),
 };
 
-export const RETAINED_SHARDS: ShardCall<RetainedCalls> = shardCall('__relevo_mqtt_retained', {
+export const RETAINED_SHARDS: ShardCall<RetainedCalls> = shardCall(RETAINED_TOPIC, {
   follow: [object({ topicId: string, ends: optional(offsets) }), optional(offsets)],
   unfollow: 'local',
   index: 'local',

@@ -4,6 +4,7 @@ import { array, boolean, nothing, number, object, optional, string } from './sch
 import type { Call } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
+import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 
 export interface InGroup {
   readonly group: string;
@@ -66,7 +67,7 @@ export const UNTIL_METADATA: Call<number, void> = {
   response: nothing,
 };
 
-export const KEY_SHARDS: ShardCall<KeyCalls> = shardCall('__relevo_idempotency', {
+export const KEY_SHARDS: ShardCall<KeyCalls> = shardCall(KEYS_TOPIC, {
   swap: [object({ key: string, expected: optional(string), value: string }), string],
   get: [object({ key: string }), string],
 });

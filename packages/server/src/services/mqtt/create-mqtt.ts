@@ -36,6 +36,7 @@ import { MqttRights } from './rights.ts';
 import { Shares } from './shares.ts';
 import { userCatalog } from './users.ts';
 import { Stalls } from './stalls.ts';
+import { holdOn } from '../../coordinators/held-topics.ts';
 
 export interface MqttServices {
   readonly mqtt: Pick<Connections, 'connect'>;
@@ -72,7 +73,12 @@ export function createMqtt(
     partitions: 6,
     names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
     newShard: () =>
-      new SessionShard((will, client) => placeWill(deps, will, client), userCatalog(node.image)),
+      new SessionShard(
+        (will, client) => placeWill(deps, will, client),
+        userCatalog(node.image),
+        (topic) =>
+          holdOn(node.image(), node.image().topicsByName.get(topic)?.id, 'use its MQTT sessions'),
+      ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
   const retained = new Coordinators<RetainedCalls, Followed>(node, {
@@ -85,6 +91,7 @@ export function createMqtt(
       return new RetainedShard(config['mqtt.retained.max.bytes']);
     },
     notify: (followed): void => retainedMessages.follow(followed),
+    adopted: (): void => retainedMessages.stop(),
     lost: (): void => retainedMessages.stop(),
   });
   const mapping = new Mapping(mqttRules(config));

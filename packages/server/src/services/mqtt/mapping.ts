@@ -54,6 +54,10 @@ export class Mapping {
     return [...new Set([...rules.map(({ topic }) => topic), DEFAULT_TOPIC])];
   }
 
+  get topics(): string[] {
+    return [DEFAULT_TOPIC, ...this.#rules.map(({ topic }) => topic)];
+  }
+
   isMapped(topic: string): boolean {
     return topic === DEFAULT_TOPIC || this.#rules.some((rule) => rule.topic === topic);
   }

@@ -2,7 +2,7 @@
  * Writes wills and QoS 2 messages to their topics, exactly once. Until then they wait in the
  * outboxes of this broker's session coordinators: see `coordination/src/mqtt/outbox.ts`.
  */
-import { messageOf } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
@@ -16,6 +16,8 @@ import { portionsOf } from '../relay/portions.ts';
 import { unpackRecord } from './messages.ts';
 import type { PublisherDeps } from './publisher.ts';
 import { hasEpochs } from './session-store.ts';
+import { isFrozen } from '@relevo/controller/mirror-rules';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 
 const BATCH_BYTES = 1024 * 1024;
 
@@ -49,6 +51,10 @@ export class OutboxWriter {
    * long as messages are waiting.
    */
   wake({ topic, partition }: Lane, shard: number): void {
+    const image = this.#deps.image();
+    const id = image.topicsByName.get(topic)?.id;
+    // A mirror may still replace the lane, so none of its batches may be on their way.
+    if (id !== undefined && (readOnlyTopic(image, id) || isFrozen(image, id))) return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
     const writer = this.#writers.get(key) ?? { isBusy: false, hasMore: true };
@@ -67,6 +73,7 @@ export class OutboxWriter {
 
   async #run(writer: Writer, lane: Lane, shard: number): Promise<void> {
     const { coordinators, producerIds, logs, relay } = this.#deps;
+    let isRefused = false;
     for (let written: BatchProducer | undefined; writer.hasMore || written !== undefined;) {
       const last = writer.producer;
       const producer =
@@ -81,16 +88,26 @@ export class OutboxWriter {
       const batch = await coordinators.callShard(shard, 'nextBatch', {
         lane,
         written,
+        isRefused,
         producer,
         bytesMax,
       });
+      isRefused = false;
       if (batch !== null)
         await this.#write(
           await relay.producer.topic(lane.topic, [lane]),
           lane,
           isMutated('mqtt-outbox-renumbered') ? producer : batch.producer,
           batch.entries,
-        );
+        ).catch((error: unknown) => {
+          // A promotion makes the producer ids in the copied log valid. So a batch from a mirror's
+          // source whose id is unknown was never written.
+          isRefused =
+            'rowId' in batch.producer &&
+            error instanceof ApiError &&
+            error.code === 'UNKNOWN_PRODUCER_ID';
+          if (!isRefused) throw error;
+        });
       written = batch?.producer;
     }
     writer.isBusy = false;

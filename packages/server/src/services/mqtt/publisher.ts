@@ -23,6 +23,7 @@ import type { KeyedRecord } from './messages.ts';
 import type { MqttRights } from './rights.ts';
 import { callCoordinator } from './session-store.ts';
 import type { SessionStore, SessionStoreDeps } from './session-store.ts';
+import { checkNotFrozen, checkNotMirrored } from '@relevo/controller/mirror-rules';
 
 const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
 
@@ -51,6 +52,8 @@ export interface Release {
 export class Publisher {
   /** The packet ids of QoS 2 that wait for PUBREL. */
   readonly received: Set<number>;
+  /** The topics of the messages in `received`, as far as this connection has sent them. */
+  readonly #topics = new Map<number, string>();
   readonly #author: Author;
   readonly #caller: Caller;
   readonly #clientId: Uint8Array;
@@ -88,7 +91,7 @@ export class Publisher {
     const direct: PlacedRecord[] = [];
     for (const request of group) {
       if (request.kind === 'release') {
-        this.received.delete(request.packetId);
+        this.#release(request);
         continue;
       }
       const { message, packetId } = request;
@@ -106,7 +109,13 @@ export class Publisher {
         request.refusal = await payloadRefusal(this.#deps, this.#caller, message, placed.topic);
         if (request.refusal !== undefined) continue;
       }
-      if (message.qos === 2) this.received.add(packetId);
+      if (message.qos === 2) {
+        // An error ends the connection, so the device keeps the message for the other cluster.
+        checkNotFrozen(this.#deps.image(), placed.topic.id, 'publish');
+        checkNotMirrored(this.#deps.image(), placed.topic.id, 'publish');
+        this.received.add(packetId);
+        this.#topics.set(packetId, topic);
+      }
       if (this.usesOutbox(request))
         this.#store?.outbox.push(outboxEntry(placed, record, this.#author));
       else direct.push(placed);
@@ -117,6 +126,19 @@ export class Publisher {
       if (request.kind === 'release') request.done();
       else request.done(request.refusal);
     }
+  }
+
+  /** A packet id of a frozen topic stays in use, because the other cluster would drop its next message. */
+  #release({ packetId }: Release): void {
+    const { image, mapping } = this.#deps;
+    const known = this.#topics.get(packetId);
+    for (const name of known === undefined ? mapping.topics : [known]) {
+      const topic = image().topicsByName.get(name);
+      if (topic && this.#store && this.received.has(packetId))
+        checkNotFrozen(image(), topic.id, 'publish');
+    }
+    this.received.delete(packetId);
+    this.#topics.delete(packetId);
   }
 
   async #flush(group: readonly (Publish | Release)[]): Promise<void> {

@@ -22,6 +22,7 @@ import { partitionAt, partitionsOf } from './mapped-logs.ts';
 import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
 import type { Mapping } from './mapping.ts';
 import { expiresMsOf, isRetained, messageIn, packRecord, unpackRecord } from './messages.ts';
+import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 
 const RETRY_MS = 200;
 /**
@@ -97,6 +98,7 @@ export class RetainedMessages {
       const topic = image().topicsById.get(topicId as Uuid);
       if (!image().storedTopics.has(topicId as Uuid)) this.#unfollow(topicId as Uuid).catch(failed);
       for (const partition of partitionsOf(topic)) {
+        if (this.#awaitsImport(partition)) continue;
         if (this.#readers.get(partition.key)?.signal.aborted === false) continue;
         const reader = new AbortController();
         this.#readers.set(partition.key, reader);
@@ -113,6 +115,14 @@ export class RetainedMessages {
     this.#readers.clear();
   }
 
+  /** Whether a mirror is replacing the retained messages of the topic, whose log may yet lose its end. */
+  #awaitsImport({ topic }: Partition): boolean {
+    const { topicsByName, mirroredTopics } = this.#deps.image();
+    const id = topicsByName.get(topic)?.id;
+    const entry = id && mirroredTopics.get(id);
+    return entry !== undefined && (awaitsRewind(entry) || entry.phase === 'promoting');
+  }
+
   #unpack(page: RetainedPage): Page {
     const messages = page.messages.flatMap((stored) => {
       const topic = partitionAt(this.#deps.image(), stored.partition)?.topic;
@@ -126,6 +136,7 @@ export class RetainedMessages {
     const { logs, logger, retained } = this.#deps;
     const facts = { partition: partitionName(partition.topic, partition.number) };
     for (let from = start, chunk; (chunk = await logs.read(partition, from, signal));) {
+      if (this.#awaitsImport(partition)) return;
       if (chunk.isGap)
         logger.warn('records were deleted before their retained MQTT messages were stored', facts);
       const step = { partition: partition.key, from, ...this.#changesIn(chunk, partition) };

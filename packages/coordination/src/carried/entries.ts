@@ -1,0 +1,115 @@
+/**
+ * The state of a source cluster's coordinators, as a mirror carries it. Mirrors store these entries
+ * as packed rows, so a field can be added but not changed. Topic ids are those of the source.
+ */
+import type {
+  BatchProducer,
+  Offsets,
+  OutboxEntry,
+  Progress,
+  RetainedMessage,
+  StoredClient,
+  StoredSubscription,
+} from '../mqtt/session-calls.ts';
+import { unpackRow } from '../mqtt/table.ts';
+import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
+import type { Steps } from '../shard.ts';
+
+export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
+export const RETAINED_TOPIC = '__relevo_mqtt_retained';
+export const KEYS_TOPIC = '__relevo_idempotency';
+
+interface Fields {
+  /** Something that the operator should be told, because it is not carried. */
+  gap: { text: string };
+  offset: { group: string; topicId: string; partition: number; offset: number; metadata: string };
+  queue: {
+    group: string;
+    topicId: string;
+    partition: number;
+    window: StoredWindow;
+    /** Missing if the source has told only the start offset. */
+    store?: { storeId: string; topicPartitions: number; lastDelayPage: number };
+    deadLetters?: DeadLetterBatch | undefined;
+  };
+  /** Pages of delayed jobs and notes have the value of their record as `bytes`. */
+  page: { storeId: string; page: number; bytes: Uint8Array };
+  note: { storeId: string; offset: number; kind: number; bytes: Uint8Array };
+  settings: { group: string; settings: [string, string][]; owner: string };
+  client: MqttRow & StoredClient;
+  subscriptions: MqttRow & { subscriptions: readonly StoredSubscription[] };
+  progress: MqttRow & { progress: Progress };
+  outbox: MqttRow & OutboxEntry;
+  batch: MqttRow & BatchProducer & { count: number };
+  message: MqttRow & RetainedMessage;
+  topic: MqttRow & { ends: Offsets };
+  position: MqttRow & { offset: number };
+}
+
+/** A row of one of MQTT's tables has its id there, and the partition of its coordinator. */
+interface MqttRow {
+  rowId: string;
+  shard: number;
+}
+
+export type Entry<Type extends keyof Fields = keyof Fields> = {
+  [One in Type]: { readonly type: One } & Readonly<Fields[One]>;
+}[Type];
+
+/** The cast is safe, because only packed entries are stored and sent. */
+export const unpackEntry = (bytes: Uint8Array): Entry => unpackRow(bytes) as Entry;
+
+export const ofType = <Type extends Entry['type']>(
+  entries: readonly Entry[],
+  ...types: Type[]
+): Extract<Entry, { type: Type }>[] =>
+  entries.filter((entry): entry is Extract<Entry, { type: Type }> =>
+    types.some((type) => entry.type === type),
+  );
+
+/** Splits MQTT's key of a partition, `TOPIC_ID/PARTITION`. */
+export function splitKey(key: string): [topicId: string, partition: number] {
+  const slash = key.lastIndexOf('/');
+  return [key.slice(0, slash), Number(key.slice(slash + 1))];
+}
+
+export interface AdoptedTopic {
+  readonly topicId: string;
+  readonly name: string;
+  readonly storageName: string;
+  readonly partitionCount: number;
+  startOf(partition: number): number;
+  /** Nothing may point beyond this offset. It can be Infinity. */
+  endOf(partition: number): number;
+}
+
+/**
+ * Tells a coordinator all that the source has of its keys. A repeat leads to the same state, also
+ * if it runs beside the first attempt, or stops halfway.
+ */
+export interface Adoption {
+  readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
+  /** The topics that are in this phase, by their ids here. */
+  readonly topics: ReadonlyMap<string, AdoptedTopic>;
+  /** All topics of the mirror, by their ids at the source. */
+  readonly copies: ReadonlyMap<string, AdoptedTopic>;
+  readonly entries: readonly Entry[];
+  readonly wallMs: number;
+  readonly selectsGroup: (group: string) => boolean;
+  /** Tells the operator something. Subjects with the same text are listed together. */
+  readonly note: (text: string, subject: string) => void;
+}
+
+/** Returns the copy of a source's topic, if the adoption is about it. */
+export const targetOf = (
+  { topics, copies }: Adoption,
+  sourceId: string,
+): AdoptedTopic | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');
+
+export const cutsLogs = ({ phase }: Adoption): boolean =>
+  phase === 'rewinding' || phase === 'rejoining';
+
+/** A coordinator whose state a mirror carries. */
+export interface Adopter {
+  adopt(adoption: Adoption): Steps;
+}

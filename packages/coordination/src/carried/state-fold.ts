@@ -1,0 +1,206 @@
+/** Folds the logs of another cluster's coordinators into the entries that a mirror carries. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
+import { ZERO_UUID } from '@relevo/base/ids';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import { decodeRecordKey, recordType } from '@relevo/kafka/coordinator-record';
+import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
+import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
+import {
+  offsetCommitRecord,
+  shareDelayPageRecord,
+  shareJobNoteRecord,
+  shareSnapshotRecord,
+  shareUpdateRecord,
+  shareWriterRecord,
+} from '@relevo/kafka/gen/record-kinds';
+import { PendingOffsets } from '../groups/pending-offsets.ts';
+import { unpackRow } from '../mqtt/table.ts';
+import type { CoordinatorRecord, ReplayedAt, Shard } from '../shard.ts';
+import type { SharePartitionId } from '../shares/share-calls.ts';
+import { ShareStates, storedWindow, valueIn } from '../shares/share-states.ts';
+import { TransactionTable } from '../transactions/transaction-table.ts';
+import { RETAINED_TOPIC, SESSIONS_TOPIC } from './entries.ts';
+import type { Entry } from './entries.ts';
+import { SelectedRows } from './selected-rows.ts';
+
+const WINDOW_TYPES = [shareSnapshotRecord, shareUpdateRecord, shareWriterRecord].map(
+  ({ type }) => type,
+);
+const REMOVALS_MAX = 100_000;
+
+export type LogReader = Pick<Shard<never, unknown, unknown>, 'replay' | 'replayMarker'>;
+
+interface SelectedTopic {
+  readonly id: string;
+  readonly storageName: string;
+}
+
+export const offsetKey = (topicId: string, partition: number, group: string): string =>
+  `${topicId} ${partition} ${group}`;
+
+export class StateFold {
+  /** For how long each offset that the source has removed had been unchanged, by `offsetKey`. */
+  readonly idleMs: Map<string, number> = new Map();
+  readonly #selectsGroup: (group: string) => boolean;
+  readonly #rows = new SelectedRows();
+  readonly #transactions = new TransactionTable();
+  readonly #pending: PendingOffsets[] = [];
+  /** The committed offsets by the storage name of their topic, and then by partition and group. */
+  readonly #offsets = new Map<string, Map<string, OffsetCommitKey & OffsetCommitValue>>();
+  readonly #shares = new ShareStates();
+  readonly #changedShares = new Map<string, SharePartitionId>();
+  readonly #mqttTopics = new Set<string>();
+  /** The ids of the selected topics, by storage name. */
+  #ids = new Map<string, string>();
+
+  constructor(selectsGroup: (group: string) => boolean) {
+    this.#selectsGroup = selectsGroup;
+  }
+
+  /** The producers whose commit is decided, but may lack markers. */
+  get committing(): number[] {
+    return [...this.#transactions.open.values()].flatMap(({ state, producerId }) =>
+      state === 'PrepareCommit' ? producerId : [],
+    );
+  }
+
+  get hasPendingOffsets(): boolean {
+    return this.#pending.some(({ all }) => all.some(({ key }) => this.#ids.has(key.topic)));
+  }
+
+  /** Returns undefined for a topic whose state is not carried. Call it once for each partition. */
+  readerOf(topic: string, shard: number): LogReader | undefined {
+    if (topic === TRANSACTIONS_TOPIC) return this.#transactions;
+    if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
+    if (topic === SESSIONS_TOPIC || topic === RETAINED_TOPIC)
+      return { replay: (record) => this.#replayMqtt(record, shard) };
+    if (topic !== GROUPS_TOPIC) return undefined;
+    const pending = new PendingOffsets();
+    this.#pending.push(pending);
+    return {
+      replay: (record, at) => this.#replayOffset(pending, record, at),
+      replayMarker: ({ producerId, result }) => this.#end(pending, producerId, result),
+    };
+  }
+
+  /** Counts the offsets of decided commits before their markers. All logs must be read to one moment. */
+  finishCommits(): void {
+    for (const producerId of this.committing)
+      for (const pending of this.#pending) this.#end(pending, producerId, 'commit');
+  }
+
+  /** Yields the changes since the last call. `facts` are the entries that come from no log. */
+  *changes(
+    topics: readonly SelectedTopic[],
+    facts: ReadonlyMap<string, Entry>,
+  ): Generator<[string, Uint8Array | null]> {
+    const before = this.#ids;
+    this.#ids = new Map(topics.map(({ storageName, id }) => [storageName, id]));
+    for (const [topic, id] of this.#ids)
+      if (before.get(topic) !== id)
+        for (const one of this.#offsets.get(topic)?.values() ?? []) this.#setOffset(one, one);
+    for (const id of this.#changedShares.values()) this.#setQueue(id);
+    this.#changedShares.clear();
+    this.#rows.replace('facts', facts);
+    const owners = new Set(['facts']);
+    for (const { id, storageName } of topics) {
+      owners.add(id).add(`offsets/${storageName}`);
+      if (this.#mqttTopics.has(id)) owners.add('mqtt');
+    }
+    for (const { key, writer } of this.#shares.all())
+      if (owners.has(key.topicId)) owners.add(`store/${writer.storeId}`);
+    yield* this.#rows.changes(owners);
+  }
+
+  #replayOffset(pending: PendingOffsets, record: CoordinatorRecord, at: ReplayedAt): void {
+    if (recordType(record.key) !== offsetCommitRecord.type) return;
+    const key = decodeRecordKey(offsetCommitRecord, record.key);
+    if (!this.#selectsGroup(key.group)) return;
+    const value = valueIn(offsetCommitRecord, record);
+    if (at.producerId >= 0 && value) return pending.add({ producerId: at.producerId, key, value });
+    pending.drop(key);
+    const last = value ? undefined : this.#offsets.get(key.topic)?.get(nameOf(key));
+    this.#setOffset(key, value);
+    if (last === undefined || last.expireTimestamp >= 0) return;
+    if (this.idleMs.size >= REMOVALS_MAX) this.idleMs.clear();
+    this.idleMs.set(
+      offsetKey(last.topicId, key.partition, key.group),
+      at.timestampMs - last.commitTimestamp,
+    );
+  }
+
+  #end(pending: PendingOffsets, producerId: number, result: 'commit' | 'abort'): void {
+    for (const { key, value } of pending.end(producerId, result)) this.#setOffset(key, value);
+  }
+
+  #setOffset(key: OffsetCommitKey, value: OffsetCommitValue | undefined): void {
+    const { group, topic, partition } = key;
+    const known =
+      this.#offsets.get(topic) ?? new Map<string, OffsetCommitKey & OffsetCommitValue>();
+    this.#offsets.set(topic, known);
+    if (value !== undefined) known.set(nameOf(key), { ...key, ...value });
+    else known.delete(nameOf(key));
+    if (known.size === 0) this.#offsets.delete(topic);
+    const topicId = this.#ids.get(topic) ?? '';
+    const { offset = -1, metadata = '', topicId: committedId = '' } = value ?? {};
+    this.idleMs.delete(offsetKey(committedId, partition, group));
+    // An earlier topic can have had the same storage name. Commits of old clients have no topic id.
+    const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
+    const entry: Entry = { type: 'offset', group, topicId, partition, offset, metadata };
+    this.#rows.set(`offsets/${topic}`, nameOf(key), counts ? entry : null);
+  }
+
+  #replayShare(record: CoordinatorRecord): void {
+    const [type, bytes] = [recordType(record.key), record.value];
+    if (type === shareDelayPageRecord.type) {
+      const key = decodeRecordKey(shareDelayPageRecord, record.key);
+      const entry: Entry | null = bytes && { type: 'page', ...key, bytes };
+      this.#rows.set(`store/${key.storeId}`, `${key.page}`, entry);
+    } else if (type === shareJobNoteRecord.type) {
+      const key = decodeRecordKey(shareJobNoteRecord, record.key);
+      const entry: Entry | null = bytes && { type: 'note', ...key, bytes };
+      this.#rows.set(`store/${key.storeId}`, `${key.offset} ${key.kind}`, entry);
+    } else if (WINDOW_TYPES.includes(type)) {
+      const {
+        groupId: group,
+        topicId,
+        partition,
+      } = decodeRecordKey(shareSnapshotRecord, record.key);
+      if (!this.#selectsGroup(group)) return;
+      this.#shares.replay(record);
+      this.#changedShares.set(offsetKey(topicId, partition, group), { group, topicId, partition });
+    }
+  }
+
+  #setQueue(id: SharePartitionId): void {
+    const state = this.#shares.find(id);
+    if (state === undefined) return this.#rows.set(id.topicId, nameOf(id), null);
+    const { storeId, topicPartitions, lastDelayPage, deadLetters } = state.writer;
+    const entry: Entry = {
+      type: 'queue',
+      ...id,
+      window: storedWindow(state),
+      store: { storeId, topicPartitions, lastDelayPage },
+      deadLetters: deadLetters[0],
+    };
+    this.#rows.set(id.topicId, nameOf(id), entry);
+  }
+
+  #replayMqtt({ key, value }: CoordinatorRecord, shard: number): void {
+    const name = utf8Decode(key);
+    const type = name.slice(0, name.indexOf('/'));
+    const rowId = name.slice(type.length + 1);
+    // A will belongs to a connection, and no connection moves to another cluster.
+    if (type === 'will') return;
+    if (type === 'topic') this.#mqttTopics.add(rowId);
+    // The cast is safe, because the entries of these types are defined as the tables' rows.
+    const entry = value && ({ ...unpackRow(value), type, rowId, shard } as Entry);
+    const hasNoSession =
+      entry?.type === 'client' && (entry.state === 'ended' || entry.expirySeconds === 0);
+    this.#rows.set('mqtt', `${shard} ${name}`, hasNoSession ? null : entry);
+  }
+}
+
+const nameOf = ({ partition, group }: Omit<OffsetCommitKey, 'topic'>): string =>
+  `${partition} ${group}`;

@@ -1,0 +1,61 @@
+/** Makes the retained messages of mirrored topics what the source's are, or cuts them with the log. */
+import { cutsLogs, ofType, splitKey, targetOf } from '../carried/entries.ts';
+import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
+import type { Steps } from '../shard.ts';
+import { movedOffsets, placeOf } from './adopted-sessions.ts';
+import type { Offsets, RetainedMessage } from './session-calls.ts';
+import type { Table } from './table.ts';
+
+interface Tables {
+  readonly messages: Table<RetainedMessage>;
+  readonly topics: Table<{ ends: Offsets }>;
+  readonly positions: Table<{ offset: number }>;
+}
+
+export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
+  const { messages, topics, positions } = tables;
+  const { entries } = adoption;
+  const placement = (sourceId: string): AdoptedTopic | undefined => targetOf(adoption, sourceId);
+  const read = ofType(entries, 'position').map(({ rowId, offset }) => [rowId, offset] as const);
+  const reached = movedOffsets(Object.fromEntries(read), placement);
+  const others = new Map(adoption.topics);
+  for (const { rowId, ends } of ofType(entries, 'topic')) {
+    const topic = placement(rowId);
+    if (topic === undefined) continue;
+    others.delete(topic.topicId);
+    yield [
+      ...topics.write(topic.topicId, { ends: movedOffsets(ends, placement) }),
+      ...keysOf(topic).flatMap((key) => positions.write(key, { offset: reached[key] ?? 0 })),
+    ];
+  }
+  const carried = new Set<string>();
+  for (const { rowId: name, ...message } of ofType(entries, 'message')) {
+    const place = placeOf(message.partition, placement);
+    if (place === undefined || message.offset >= place.end) continue;
+    carried.add(name);
+    yield messages.write(name, { ...message, partition: place.key });
+  }
+  for (const [name, message] of messages.rows) {
+    const [topicId, partition] = splitKey(message.partition);
+    const topic = adoption.topics.get(topicId);
+    if (
+      topic &&
+      !carried.has(name) &&
+      (!others.has(topicId) || message.offset >= topic.endOf(partition))
+    )
+      yield messages.write(name, undefined);
+  }
+  // Records beyond the cut may have replaced earlier messages, so the log is read again.
+  for (const topic of cutsLogs(adoption) ? others.values() : []) {
+    const origins = topics.rows.get(topic.topicId)?.ends;
+    if (origins === undefined) continue;
+    const ends = movedOffsets(origins, () => topic);
+    yield [
+      ...topics.write(topic.topicId, { ends }),
+      ...keysOf(topic).flatMap((key) => positions.write(key, { offset: ends[key] ?? 0 })),
+    ];
+  }
+}
+
+const keysOf = ({ topicId, partitionCount }: AdoptedTopic): string[] =>
+  Array.from({ length: partitionCount }, (_, partition) => `${topicId}/${partition}`);

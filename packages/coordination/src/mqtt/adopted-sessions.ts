@@ -1,0 +1,125 @@
+/**
+ * Makes the sessions that read mirrored topics what the source's are. A session moves as a whole,
+ * with the first of its topics. If both clusters have one, that of the later connection counts.
+ */
+import { cutsLogs, ofType, splitKey } from '../carried/entries.ts';
+import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
+import type { CoordinatorRecord, Steps } from '../shard.ts';
+import type { Offsets, SessionState, StoredClient } from './session-calls.ts';
+
+/** No broker has this connection, so only a new one can change the session. */
+const NO_CONNECTION = { host: '', serial: 0 };
+
+export interface WholeSession extends SessionState {
+  readonly client: StoredClient;
+}
+
+interface Sessions {
+  readonly ids: readonly string[];
+  readonly find: (clientId: string) => WholeSession | undefined;
+  /** Returns the records that replace or delete a session, and drop its will. */
+  readonly write: (clientId: string, session?: WholeSession) => CoordinatorRecord[];
+  readonly userEpoch: (user: string) => number;
+}
+
+/** Says where a topic's offsets go; undefined drops them. */
+type Placement = (topicId: string) => Pick<AdoptedTopic, 'topicId' | 'endOf'> | undefined;
+
+export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
+  const { phase, entries, topics, copies, note, wallMs } = adoption;
+  const [names, copied] = [namesOf(topics), namesOf(copies)];
+  const reads = ({ progress }: SessionState): boolean =>
+    progress?.topics.some((name) => names.has(name)) === true;
+  const progresses = new Map(ofType(entries, 'progress').map((one) => [one.rowId, one.progress]));
+  const filters = new Map(
+    ofType(entries, 'subscriptions').map((one) => [one.rowId, one.subscriptions]),
+  );
+  const others = new Set(sessions.ids);
+  for (const { rowId: id, ...client } of ofType(entries, 'client')) {
+    const source = { client, progress: progresses.get(id), subscriptions: filters.get(id) ?? [] };
+    const read = source.progress?.topics ?? [];
+    if (read.length > 0 && !reads(source)) continue;
+    if ((sessions.find(id)?.client.connectedMs ?? 0) > client.connectedMs) {
+      note('these MQTT clients have connected here since, and keep their session here', id);
+      continue;
+    }
+    others.delete(id);
+    if (client.state === 'connected')
+      note('these MQTT clients were connected to the source; their wills are not sent here', id);
+    if (phase === 'rewinding') note('these MQTT sessions may repeat messages, also with QoS 2', id);
+    for (const name of read)
+      if (!copied.has(name))
+        note('MQTT sessions lose their messages in these topics, which are not mirrored', name);
+    const { progress, ...rest } = moved(source, (topicId) => copies.get(topicId), wallMs);
+    yield sessions.write(id, {
+      ...rest,
+      client: { ...rest.client, userEpoch: sessions.userEpoch(client.user), hadPassword: false },
+      progress: progress && {
+        ...progress,
+        topics: read.filter((name) => copied.has(name)),
+        // The device may have released a packet id since the moment. Its next message with that id would be dropped.
+        received: phase === 'rewinding' ? [] : progress.received,
+      },
+    });
+  }
+  const inPlace: Placement = (topicId) => topics.get(topicId) ?? { topicId, endOf: () => Infinity };
+  for (const id of cutsLogs(adoption) ? others : []) {
+    const session = sessions.find(id);
+    if (session === undefined || !reads(session)) continue;
+    // A session that also reads a topic of this cluster must keep its place there.
+    const hasLeft =
+      phase === 'rejoining' && session.progress?.topics.every((name) => copied.has(name)) === true;
+    yield sessions.write(id, hasLeft ? undefined : moved(session, inPlace, wallMs));
+  }
+}
+
+export const namesOf = (topics: Adoption['topics']): Set<string> =>
+  new Set([...topics.values()].map(({ name }) => name));
+
+/** Returns the key and the end that a partition has here. */
+export function placeOf(
+  key: string,
+  placement: Placement,
+): { key: string; end: number } | undefined {
+  const [topicId, partition] = splitKey(key);
+  const topic = placement(topicId);
+  return topic && { key: `${topic.topicId}/${partition}`, end: topic.endOf(partition) };
+}
+
+export const movedOffsets = (offsets: Offsets, placement: Placement): Offsets =>
+  Object.fromEntries(
+    Object.entries(offsets).flatMap(([key, offset]) => {
+      const place = placeOf(key, placement);
+      return place ? [[place.key, Math.min(offset, place.end)]] : [];
+    }),
+  );
+
+/** Returns the session without a connection, and with its offsets in their new places. */
+function moved(
+  { client, subscriptions, progress }: WholeSession,
+  placement: Placement,
+  atMs: number,
+): WholeSession {
+  const lastLeft =
+    client.state === 'connected'
+      ? { atMs, reason: 'its topics changed their cluster' }
+      : client.lastLeft;
+  return {
+    client: { ...client, state: 'offline', connection: NO_CONNECTION, lastLeft },
+    subscriptions: subscriptions.map((one) => ({
+      ...one,
+      from: movedOffsets(one.from, placement),
+    })),
+    progress: progress && {
+      ...progress,
+      positions: movedOffsets(progress.positions, placement),
+      retained: progress.retained.map((one) =>
+        one.before ? { ...one, before: movedOffsets(one.before, placement) } : one,
+      ),
+      flights: progress.flights.flatMap((flight) => {
+        const place = placeOf(flight.partition, placement);
+        return place && flight.offset < place.end ? { ...flight, partition: place.key } : [];
+      }),
+    },
+  };
+}

@@ -1,0 +1,158 @@
+/** Sends a source's entries to the coordinators of this cluster, and receives them there. */
+import { ApiError } from '@relevo/base/errors';
+import { uuid, uuidFromBytes } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Ports, Route } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { unpackEntry } from '@relevo/coordination/carried/entries';
+import type { AdoptedTopic, Adoption, Entry } from '@relevo/coordination/carried/entries';
+import { packRow } from '@relevo/coordination/mqtt/table';
+import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-state';
+import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
+import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
+import { groupBy } from '../copy-support.ts';
+import { selectionOf } from '../link.ts';
+import { sourceKeyOf } from './inexact-state.ts';
+
+const CHUNK_BYTES = 512 * 1024;
+const CHUNK_DEADLINE_MS = 10_000;
+const FINDINGS_MAX = 10_000;
+const PHASES = ['mirroring', 'promoting', 'rewinding', 'rejoining'] as const;
+
+/** The coordinators of this broker. Each kind is named by its internal topic. */
+export interface LocalState {
+  /** Resolves when all that this broker's coordinators have accepted so far is committed. */
+  readonly flush: () => Promise<void>;
+  /** Creates the internal topic unless it exists. */
+  readonly create: (topic: string) => Promise<void>;
+  /** Runs an adoption at a coordinator of this broker. `check` runs before each write, and may throw. */
+  readonly adopt: (
+    topic: string,
+    partition: number,
+    adoption: Adoption,
+    check: () => void,
+  ) => Promise<void>;
+  /** Replaces the settings of a queue. */
+  readonly configure: (settings: Entry<'settings'>, check: () => void) => Promise<void>;
+  /** Repeats `call` while it fails as during a failover, for a few seconds. */
+  readonly retry: <Result>(call: () => Promise<Result>) => Promise<Result>;
+}
+
+export interface AdoptionsDeps extends Pick<Ports, 'random' | 'clock'> {
+  readonly image: () => ClusterImage;
+  readonly freshness: MetadataFreshness;
+  readonly brokerCalls: BrokerCalls;
+  readonly localState: LocalState;
+}
+
+/** Gives each coordinator of an internal topic its entries, also if there are none. */
+export async function sendEntries<One extends Entry>(
+  { image, random, brokerCalls, localState }: AdoptionsDeps,
+  scope: StateScope,
+  topic: string,
+  entries: readonly One[],
+  partitionOf: (entry: One, partitions: number) => number,
+): Promise<StateFinding[]> {
+  if (entries.length > 0) await localState.create(topic);
+  const shards = image().topicsByName.get(topic)?.partitions ?? [];
+  const parts = new Map(groupBy(entries, (entry) => partitionOf(entry, shards.length)));
+  const send = async (partition: number): Promise<readonly StateFinding[]> => {
+    const leader = image().topicsByName.get(topic)?.partitions[partition]?.leader;
+    if (leader === undefined || leader < 0)
+      throw new ApiError('COORDINATOR_NOT_AVAILABLE', `${topic}-${partition} has no leader`);
+    const head = { id: uuidFromBytes(random.bytes(16)), topic, partition, scope };
+    const rest = parts.get(partition)?.toReversed() ?? [];
+    for (let index = 0; ; index++) {
+      const packed: Uint8Array[] = [];
+      for (let size = 0, entry; size < CHUNK_BYTES && (entry = rest.pop());) {
+        const bytes = packRow(entry);
+        packed.push(bytes);
+        size += bytes.length;
+      }
+      const chunk = { ...head, index, isLast: rest.length === 0, entries: packed };
+      const deadlineMs = CHUNK_DEADLINE_MS * (chunk.isLast ? index + 1 : 1);
+      const { findings } = await brokerCalls.call(leader, methods.adoptState, chunk, deadlineMs);
+      if (chunk.isLast) return findings;
+    }
+  };
+  return (await Promise.all(shards.map((_, at) => localState.retry(() => send(at))))).flat();
+}
+
+export function adoptionRoute(deps: AdoptionsDeps): Route {
+  /** The unfinished transfers. A new one to the same coordinator replaces one that was given up. */
+  const transfers = new Map<string, { id: string; chunks: Entry[][] }>();
+  return route(methods.adoptState, async (chunk) => {
+    const { id, index, isLast, scope } = chunk;
+    const key = `${chunk.topic} ${chunk.partition} ${scope?.phase} ${scope?.mirror}`;
+    const transfer = index === 0 ? { id, chunks: [] } : transfers.get(key);
+    if (transfer?.id !== id || transfer.chunks.length !== index)
+      throw new ApiError('NOT_COORDINATOR', 'another transfer of the state has begun');
+    transfer.chunks.push(chunk.entries.map(unpackEntry));
+    if (isLast) transfers.delete(key);
+    else transfers.set(key, transfer);
+    return { findings: isLast ? await adoptHere(deps, chunk, transfer.chunks.flat()) : [] };
+  });
+}
+
+/** Throws if the mirror or the phase of a topic has changed, so that a late call does nothing. */
+export function checkScope(
+  image: ClusterImage,
+  { mirror, changeId, phase, topics }: StateScope,
+): void {
+  const isCurrent =
+    image.mirrors.get(mirror)?.changeId === changeId &&
+    topics.every(({ topicId }) => image.mirroredTopics.get(uuid(topicId))?.phase === phase);
+  if (!isCurrent)
+    throw new ApiError('POLICY_VIOLATION', `mirror "${mirror}" has changed meanwhile`);
+}
+
+async function adoptHere(
+  { image, freshness, clock, localState }: AdoptionsDeps,
+  { topic, partition, scope }: StateChunk,
+  entries: readonly Entry[],
+): Promise<StateFinding[]> {
+  const phase = PHASES.find((one) => one === scope?.phase);
+  if (!scope || !phase)
+    throw new ApiError('INVALID_REQUEST', `no state is adopted in phase "${scope?.phase}"`);
+  await freshness.untilCurrent();
+  const findings = new Map<string, StateFinding>();
+  const adoption: Adoption = {
+    ...topicsOf(image(), scope),
+    phase,
+    entries,
+    wallMs: clock.wallMs(),
+    selectsGroup: selectionOf(
+      scope.groups.length === 0 ? ['*'] : scope.groups,
+      scope.excludedGroups,
+    ),
+    note: (text, subject) => {
+      if (findings.size < FINDINGS_MAX) findings.set(`${text} ${subject}`, { text, subject });
+    },
+  };
+  await localState.adopt(topic, partition, adoption, () => checkScope(image(), scope));
+  return [...findings.values()];
+}
+
+function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topics' | 'copies'> {
+  const [topics, copies] = [new Map<string, AdoptedTopic>(), new Map<string, AdoptedTopic>()];
+  const bounds = new Map(scope.topics.map((one) => [one.topicId, one]));
+  for (const { topicId, sourceTopicId, name, phase, cut } of topicsOfMirror(image, scope.mirror)) {
+    const topic = image.topicsById.get(topicId);
+    if (topic === undefined) continue;
+    // A topic that was promoted earlier shares only the records below its cut with the source.
+    const { starts = [], ends = (phase === 'promoted' && cut?.ends) || [] } =
+      bounds.get(topicId) ?? {};
+    const adopted: AdoptedTopic = {
+      topicId,
+      name: topic.name,
+      storageName: topic.storageName,
+      partitionCount: topic.partitions.length,
+      startOf: (partition) => starts[partition] ?? 0,
+      endOf: (partition) => (ends.length === 0 ? Infinity : (ends[partition] ?? 0)),
+    };
+    copies.set(sourceKeyOf(name, sourceTopicId), adopted);
+    if (bounds.has(topicId)) topics.set(topicId, adopted);
+  }
+  return { topics, copies };
+}

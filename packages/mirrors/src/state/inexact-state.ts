@@ -1,0 +1,102 @@
+/** The state that any source tells over Kafka's protocol: the offsets of groups, and where queues start. */
+import { errorCodeOf } from '@relevo/base/errors';
+import { ZERO_UUID } from '@relevo/base/ids';
+import { SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import type { Entry } from '@relevo/coordination/carried/entries';
+import { offsetKey } from '@relevo/coordination/carried/state-fold';
+import { packRow } from '@relevo/coordination/mqtt/table';
+import { DescribeShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
+import { abridged, finding, groupBy, tryEach } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
+import type { ListedGroup, SourceGroup } from '../source-groups.ts';
+import { SourceError, UnsupportedApi } from '../source/source.ts';
+import { inexactQueues } from './gaps.ts';
+
+/** These answers would be the same at each attempt, so they must not hold up a promotion. */
+const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
+
+interface InexactStateDeps {
+  readonly groupOffsets: { knownGroups(link: Link): readonly string[] };
+}
+
+/** Rejects if the result may be incomplete. */
+export async function readInexactState(
+  link: Link,
+  deps: InexactStateDeps,
+  topics: ReadonlySet<string>,
+): Promise<ReadonlyMap<string, Uint8Array>> {
+  const failures: string[] = [];
+  const listed = await listGroups(link, failures, deps.groupOffsets.knownGroups(link));
+  const groups = await fetchOffsets(link, listed, failures, topics);
+  const { queues, gaps } = await readQueues(link, listed, failures, topics);
+  if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
+  const described = (await link.source.metadata([...topics, SESSIONS_TOPIC])).topics;
+  if (described.get(SESSIONS_TOPIC)?.error === 'NONE')
+    gaps.push('MQTT sessions and retained messages do not carry over');
+  const state = new Map<string, Entry>(
+    gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
+  );
+  for (const entry of [
+    ...offsetEntries(groups, (name) => sourceKeyOf(name, described.get(name)?.id)),
+    ...queues,
+  ])
+    state.set(offsetKey(entry.topicId, entry.partition, entry.group), entry);
+  return new Map([...state].map(([key, entry]) => [key, packRow(entry)]));
+}
+
+/** Entries name a topic by its id at the source, or by its name if the source is too old for ids. */
+export const sourceKeyOf = (name: string, id: string = ZERO_UUID): string =>
+  id === ZERO_UUID ? name : id;
+
+export const offsetEntries = (
+  groups: readonly SourceGroup[],
+  idOf: (topic: string) => string,
+): Entry<'offset'>[] =>
+  groups.flatMap(({ group, offsets }) =>
+    offsets.map(({ topic, ...rest }) => ({ type: 'offset', group, topicId: idOf(topic), ...rest })),
+  );
+
+/** Reads the start offsets of the listed share groups. `gaps` says what is lost with no more than these. */
+export async function readQueues(
+  { source }: Link,
+  listed: readonly ListedGroup[],
+  failures: string[],
+  topics: ReadonlySet<string>,
+): Promise<{ queues: Entry<'queue'>[]; gaps: string[] }> {
+  const queues: Entry<'queue'>[] = [];
+  const shares = listed.filter(({ isShare }) => isShare);
+  const unread = new Set(shares.map(({ group }) => group));
+  await tryEach(
+    groupBy(shares, ({ node }) => node),
+    failures,
+    async ([node, led]) => {
+      const groups = led.map(({ group }) => ({ groupId: group, topics: null }));
+      const answer = await source
+        .call(node, DescribeShareGroupOffsetsApi, () => ({ groups }))
+        .catch((error: unknown) => {
+          if (!(error instanceof UnsupportedApi)) throw error;
+        });
+      for (const { groupId: group, errorCode, topics: read } of answer?.groups ?? []) {
+        if (errorCode === 0) unread.delete(group);
+        else if (!LASTING.includes(errorCodeOf(errorCode)))
+          failures.push(refusal(`queue "${group}"`, errorCode));
+        for (const { topicId, partitions } of read.filter(({ topicName }) => topics.has(topicName)))
+          for (const { partitionIndex: partition, startOffset, errorCode: code } of partitions) {
+            const window = { startOffset, endOffset: startOffset, ranges: [] };
+            if (code !== 0) failures.push(refusal(`queue "${group}"`, code));
+            else if (startOffset >= 0)
+              queues.push({ type: 'queue', group, topicId, partition, window });
+          }
+      }
+    },
+  );
+  const gaps = [
+    ...inexactQueues(queues.map(({ group }) => group)),
+    ...finding(
+      "the state of these share groups (queues) is not copied, because the source does not describe them to the mirror's user",
+      [...unread],
+    ),
+  ];
+  return { queues, gaps };
+}

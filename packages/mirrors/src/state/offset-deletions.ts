@@ -1,0 +1,82 @@
+/**
+ * Tells a deletion of a source's offsets from their expiry. Both look the same, but an offset cannot
+ * expire before it has been unchanged for the source's retention time. After an expiry the copy
+ * stays, because the group may only be waiting for the move.
+ */
+import type { Entry } from '@relevo/coordination/carried/entries';
+import { offsetKey } from '@relevo/coordination/carried/state-fold';
+import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import type { Source } from '../source/source.ts';
+
+const MINUTE_MS = 60_000;
+/** A missing offset is watched for this long, so that the source's log can still explain it. */
+const WATCH_MS = MINUTE_MS;
+const RETENTION = 'offsets.retention.minutes';
+const BROKER_RESOURCE = 4;
+
+interface Sighting {
+  readonly entry: Entry<'offset'>;
+  readonly seenMs: number;
+  /** The offset was committed after this time. */
+  movedMs: number;
+  missedMs?: number;
+}
+
+/** When the source's offsets were read, and in which topics none can have been left out. */
+interface Read {
+  readonly fromMs: number;
+  readonly toMs: number;
+  readonly covers: (topicId: string) => boolean;
+}
+
+export class OffsetDeletions {
+  /** What the log of a Relevo source says about removed offsets; see `StateFold.idleMs`. */
+  loggedIdleMs: ReadonlyMap<string, number> = new Map();
+  readonly #seen = new Map<string, Sighting>();
+
+  /** The groups that have offsets at the source, or had some a moment ago. */
+  get groups(): string[] {
+    return [...new Set([...this.#seen.values()].map(({ entry }) => entry.group))];
+  }
+
+  /** Takes a complete read of the source's offsets, and returns those that were certainly deleted. */
+  async deletedSince(
+    source: Source,
+    found: readonly Entry<'offset'>[],
+    { fromMs, toMs, covers }: Read,
+  ): Promise<Entry<'offset'>[]> {
+    const missing = new Map(this.#seen);
+    for (const entry of found) {
+      const key = offsetKey(entry.topicId, entry.partition, entry.group);
+      const last = missing.get(key);
+      const movedMs =
+        (last?.entry.offset === entry.offset ? last.movedMs : last?.seenMs) ?? -Infinity;
+      this.#seen.set(key, { entry, seenMs: fromMs, movedMs });
+      missing.delete(key);
+    }
+    const retentionMs = missing.size > 0 ? await retentionOf(source) : 0;
+    return [...missing].flatMap(([key, last]) => {
+      last.missedMs ??= toMs;
+      if (!covers(last.entry.topicId)) last.movedMs = -Infinity;
+      if (toMs - last.missedMs > WATCH_MS) this.#seen.delete(key);
+      return (this.loggedIdleMs.get(key) ?? last.missedMs - last.movedMs) < retentionMs
+        ? last.entry
+        : [];
+    });
+  }
+}
+
+/** Returns the lowest retention among the source's brokers, or the lowest possible if one does not tell. */
+async function retentionOf(source: Source): Promise<number> {
+  const asked = (await source.metadata([])).nodes.map(async (node) => {
+    const resources = [
+      { resourceType: BROKER_RESOURCE, resourceName: `${node}`, configurationKeys: [RETENTION] },
+    ];
+    const { results } = await source.call(node, DescribeConfigsApi, () =>
+      describeConfigsRequest({ resources }),
+    );
+    return Number(results[0]?.configs.find(({ name }) => name === RETENTION)?.value) || 1;
+  });
+  return Math.min(...(await Promise.all(asked))) * MINUTE_MS;
+}

@@ -1,0 +1,210 @@
+/** Makes this cluster's groups, queues and MQTT sessions in mirrored topics what the source's are. */
+import { ApiError } from '@relevo/base/errors';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/base/groups-topic';
+import { nextTurn } from '@relevo/base/sleep';
+import type { Timers } from '@relevo/base/ports';
+import { hasTimelines } from '@relevo/controller/features';
+import { awaitsRewind } from '@relevo/controller/parts/mirrors';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import {
+  RETAINED_TOPIC,
+  SESSIONS_TOPIC,
+  ofType,
+  unpackEntry,
+} from '@relevo/coordination/carried/entries';
+import type { Entry } from '@relevo/coordination/carried/entries';
+import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
+import type { LogOffsets } from '../broker-services.ts';
+import { abridged, finding, groupBy } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import { checkScope, sendEntries } from './adoptions.ts';
+import type { AdoptionsDeps } from './adoptions.ts';
+import { sourceKeyOf } from './inexact-state.ts';
+import { ITEMS_PER_TURN } from './state-logs.ts';
+
+/** The notes are stored in the metadata, with each topic. */
+const NOTES_MAX = 30;
+
+export interface StateImportDeps extends AdoptionsDeps {
+  readonly timers: Timers;
+  readonly offsets: LogOffsets;
+}
+
+export class StateImport {
+  readonly #deps: StateImportDeps;
+
+  constructor(deps: StateImportDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Imports the state of topics that are `promoting` or `rewinding`, and returns notes for the
+   * operator. It can be repeated. It rejects once a topic has left its phase.
+   */
+  async apply(
+    link: Link,
+    state: ReadonlyMap<string, Uint8Array>,
+    topics: readonly MirroredTopic[],
+  ): Promise<string[]> {
+    if (!hasTimelines(this.#deps.image())) return [];
+    const parts = groupBy(topics, ({ phase }) => phase).filter(
+      ([phase]) => phase === 'promoting' || phase === 'rewinding',
+    );
+    const scoped = await Promise.all(
+      parts.map(async ([, part]) => [await this.#scopeOf(link, part), part] as const),
+    );
+    const entries: Entry[] = [];
+    for (const value of [...state.values()])
+      if (entries.push(unpackEntry(value)) % ITEMS_PER_TURN === 0)
+        await nextTurn(this.#deps.timers);
+    const findings = await Promise.all(
+      scoped.map(([scope, part]) => this.#send(scope, part, entries)),
+    );
+    return [...ofType(entries, 'gap').map(({ text }) => text), ...notesOf(findings.flat())];
+  }
+
+  /** Cuts the state of topics that are `rejoining`, and lets it follow their new source. */
+  async forget(link: Link, topics: readonly MirroredTopic[]): Promise<void> {
+    const part = topics.filter(({ phase }) => phase === 'rejoining');
+    if (part.length > 0) await this.#send(await this.#scopeOf(link, part), part, []);
+  }
+
+  /** Copies the start offsets of all the source's queues, which keeps their workers here waiting. Returns warnings. */
+  followQueues(
+    link: Link,
+    topics: readonly MirroredTopic[],
+    queues: readonly Entry<'queue'>[],
+  ): Promise<string[]> {
+    return this.#whileMirroring(link, topics, SHARE_STATE_TOPIC, queues);
+  }
+
+  /** Takes all offsets of the source, and warns of groups that have further copied ones here. */
+  compareOffsets(
+    link: Link,
+    topics: readonly MirroredTopic[],
+    offsets: readonly Entry<'offset'>[],
+  ): Promise<string[]> {
+    return this.#whileMirroring(link, topics, GROUPS_TOPIC, offsets);
+  }
+
+  async #whileMirroring(
+    link: Link,
+    topics: readonly MirroredTopic[],
+    internal: string,
+    entries: readonly Entry<'queue' | 'offset'>[],
+  ): Promise<string[]> {
+    const part = topics.filter(({ phase }) => phase === 'mirroring');
+    if (part.length === 0 || !hasTimelines(this.#deps.image())) return [];
+    const scope = await this.#scopeOf(
+      link,
+      part,
+      new Set(ofType(entries, 'queue').map(({ topicId }) => topicId)),
+    );
+    return notesOf(await sendEntries(this.#deps, scope, internal, entries, byGroup));
+  }
+
+  /** The topics must have one phase. Those whose source id is in `capped` end where their copy does. */
+  async #scopeOf(
+    { name: mirror, options }: Link,
+    topics: readonly MirroredTopic[],
+    capped?: ReadonlySet<string>,
+  ): Promise<StateScope> {
+    const { image, offsets, freshness } = this.#deps;
+    const changeId = image().mirrors.get(mirror)?.changeId ?? '';
+    // A stale image could lack an internal topic, whose coordinators would then be left out.
+    await freshness.untilCurrent();
+    const bounds = topics.map(async (entry) => {
+      const { topicId, phase } = entry;
+      const topic = image().topicsById.get(topicId);
+      const find = (which: 'earliest' | 'latest'): Promise<number[]> =>
+        Promise.all(topic?.partitions.map((_, at) => offsets.find(topic.name, at, which)) ?? []);
+      const fixed = awaitsRewind(entry)
+        ? (entry.cut?.ends ?? [])
+        : phase === 'promoting'
+          ? entry.ends
+          : [];
+      const isOpen =
+        fixed.length === 0 && (phase === 'rewinding' || capped?.has(entry.sourceTopicId) === true);
+      const starts = phase === 'rewinding' ? await find('earliest') : [];
+      return { topicId, starts, ends: isOpen ? await find('latest') : fixed };
+    });
+    const { groups, excludedGroups } = options;
+    return {
+      mirror,
+      changeId,
+      phase: topics[0]?.phase ?? '',
+      topics: await Promise.all(bounds),
+      groups,
+      excludedGroups,
+    };
+  }
+
+  async #send(
+    scope: StateScope,
+    topics: readonly MirroredTopic[],
+    all: readonly Entry[],
+  ): Promise<StateFinding[]> {
+    const deps = this.#deps;
+    const ids = new Set(topics.map(({ name, sourceTopicId }) => sourceKeyOf(name, sourceTopicId)));
+    const entries = all.filter((entry) => !('topicId' in entry) || ids.has(entry.topicId));
+    const queues = ofType(entries, 'queue');
+    const owners = new Map(queues.map(({ store, group }) => [store?.storeId, group]));
+    const jobs = ofType(entries, 'page', 'note').flatMap((entry) => {
+      const group = owners.get(entry.storeId);
+      return group === undefined ? [] : { ...entry, group };
+    });
+    const offsets = scope.phase === 'rewinding' ? ofType(entries, 'offset') : [];
+    const mqtt = ofType(entries, 'topic').some(({ rowId }) => ids.has(rowId)) ? entries : [];
+    const sessions = ofType(mqtt, 'client', 'subscriptions', 'progress', 'outbox', 'batch');
+    const settings = new Map(ofType(entries, 'settings').map((one) => [one.group, one]));
+    const exact = new Set(queues.flatMap(({ store, group }) => (store ? group : [])));
+    const sent = await Promise.all([
+      sendEntries(deps, scope, GROUPS_TOPIC, [...offsets, ...queues], byGroup),
+      sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
+      // The topic of sessions has the same number of partitions in every cluster.
+      sendEntries(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),
+      sendEntries(
+        deps,
+        scope,
+        RETAINED_TOPIC,
+        ofType(mqtt, 'topic', 'position', 'message'),
+        () => 0,
+      ),
+      ...[...exact].map((group) => this.#configure(scope, settings.get(group))),
+    ]);
+    return sent.flat();
+  }
+
+  async #configure(
+    scope: StateScope,
+    entry: Entry<'settings'> | undefined,
+  ): Promise<StateFinding[]> {
+    const { localState, image } = this.#deps;
+    try {
+      if (entry) await localState.configure(entry, () => checkScope(image(), scope));
+      return [];
+    } catch (error) {
+      if (!(error instanceof ApiError && error.code === 'INVALID_CONFIG')) throw error;
+      return [
+        {
+          text: `the settings of queue "${entry?.group}" do not carry over`,
+          subject: error.message,
+        },
+      ];
+    }
+  }
+}
+
+const byGroup = ({ group }: { readonly group: string }, partitions: number): number =>
+  groupPartition(group, partitions);
+
+const notesOf = (findings: readonly StateFinding[]): string[] =>
+  abridged(
+    groupBy(findings, ({ text }) => text).flatMap(([text, all]) =>
+      finding(
+        text,
+        all.map(({ subject }) => subject),
+      ),
+    ),
+    NOTES_MAX,
+  );
