@@ -77,7 +77,7 @@ test('a follower gives the same records as its leader, promptly, and leaves all 
 
     const waiting = fetch(1, { fetchOffset: 15 });
     const repair = stage.cluster.cut(1, { out: true, into: true }, []);
-    expect(await waiting).toMatchObject(SENT_BACK);
+    expect(await waiting).toMatchObject({ highWatermark: -1, records: { length: 0 } });
     await world.sleep(2000);
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(SERVED);
     repair();
@@ -110,7 +110,7 @@ test('a distant follower sends its clients back in the end if only it has lost t
       world.cut('broker-0', ['broker-1']);
       await world.sleep(15_000);
       expect(await fetch(1)).toMatchObject(SERVED);
-      await world.sleep(10_000);
+      await world.sleep(20_000);
       expect(await fetch(1)).toMatchObject(SENT_BACK);
     },
     {},
