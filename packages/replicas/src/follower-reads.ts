@@ -6,6 +6,8 @@
  * A follower answers only with records. In every other case it sends the client back, so only a leader says that an
  * offset is out of range, or that a log diverges. Kafka's clients obey each redirect, and would go back and forth for
  * ever if the follower kept refusing. So a leader redirects only on the follower's own, recent word.
+ *
+ * A follower that has just lost its leader or its lease lets Kafka's clients wait instead: see `keepsClient`.
  */
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId, Offset } from '@relevo/base/ids';
@@ -38,6 +40,8 @@ const STORE_PAUSE_MS = 10_000;
  * that the follower lacks.
  */
 const FAILOVER_ROUND_TRIPS = 42;
+/** A failover is given two session timeouts, and this long for the election of a controller. */
+const ELECTION_WAIT_MS = 7000;
 
 interface FollowerReadsDeps extends DistanceDeps {
   readonly clock: Clock;
@@ -47,6 +51,7 @@ interface FollowerReadsDeps extends DistanceDeps {
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
   readonly lease: Lease;
+  readonly sessionTimeoutMs: number;
   readonly watchers: Watchers;
   /** Sends the position of a follower on this broker to its leader. */
   readonly acknowledge: (partition: Partition) => void;
@@ -67,6 +72,8 @@ class FollowerState {
   /** Waiting fetches were last told this high watermark. */
   highWatermark = -1;
   storePausedUntilMs = -Infinity;
+  /** This is when the follower last could serve clients and had a stream to its leader. */
+  inTouchMs = -Infinity;
   /** These are the sizes of the batches above the high watermark. */
   readonly uncommitted = new ProducePurgatory<number>();
 }
@@ -125,12 +132,11 @@ export class FollowerReads {
    * current leader epoch.
    */
   readableFrom(partition: Partition): Offset | undefined {
-    const { clock, image, lease, localId, roundTripMs = 0 } = this.#deps;
-    const { follower: role, topicId, number } = partition;
+    const { clock, lease, roundTripMs = 0 } = this.#deps;
+    const { follower: role } = partition;
     if (role === undefined || partition.isDamagedInPart || !lease.isValid()) return undefined;
-    const { leaderEpoch, isConfirmed, hasCommitted, lostLeaderMs } = role.replica;
-    const known = image().topicsById.get(topicId)?.partitions[number];
-    const isInSync = known?.leaderEpoch === leaderEpoch && known.isr.includes(localId);
+    const { isConfirmed, hasCommitted, lostLeaderMs } = role.replica;
+    const isInSync = this.#isInSync(partition, role);
     const awaitsFailover = clock.monotonicMs() - lostLeaderMs < FAILOVER_ROUND_TRIPS * roundTripMs;
     if (!isInSync || !((isConfirmed && hasCommitted) || awaitsFailover)) return undefined;
     const { logStartOffset, localLogStartOffset, pointer } = partition;
@@ -143,11 +149,38 @@ export class FollowerReads {
     return hasGap || isPaused ? localLogStartOffset : logStartOffset;
   }
 
-  serves(partition: Partition, { zone, offset, leaderEpoch }: ReadOptions): boolean {
+  serves(partition: Partition, options: ReadOptions): boolean {
+    if (!this.#isOwnClient(partition, options)) return false;
+    return options.offset >= (this.readableFrom(partition) ?? Infinity);
+  }
+
+  /**
+   * Whether a client that this follower cannot serve should wait here, because the leader may be
+   * silent and not replaced yet. A Kafka client that went there would learn of the next leader only
+   * after its own timeout, which is a minute in librdkafka. If the controller fell silent with the
+   * leader, the lease ends before the stream does. The wait is limited, because it may be this
+   * follower that is cut off.
+   */
+  keepsClient(partition: Partition, options: ReadOptions): boolean {
+    const { clock, lease, sessionTimeoutMs } = this.#deps;
+    const { follower: role } = partition;
+    if (role === undefined || (lease.isValid() && role.replica.hasAnswer)) return false;
+    if (!this.#isOwnClient(partition, options) || !this.#isInSync(partition, role)) return false;
+    const waitedMs = clock.monotonicMs() - this.#stateOf(role).inTouchMs;
+    return waitedMs < 2 * sessionTimeoutMs + ELECTION_WAIT_MS;
+  }
+
+  /** Whether the client is in this follower's zone, and knows of no other leader epoch. */
+  #isOwnClient({ follower }: Partition, { zone, leaderEpoch }: ReadOptions): boolean {
     const { image, localId } = this.#deps;
     if (zone === undefined || image().brokers.get(localId)?.rack !== zone.rack) return false;
-    if (leaderEpoch >= 0 && leaderEpoch !== partition.follower?.replica.leaderEpoch) return false;
-    return offset >= (this.readableFrom(partition) ?? Infinity);
+    return leaderEpoch < 0 || leaderEpoch === follower?.replica.leaderEpoch;
+  }
+
+  #isInSync({ topicId, number }: Partition, { replica }: FollowerRole): boolean {
+    const { image, localId } = this.#deps;
+    const known = image().topicsById.get(topicId)?.partitions[number];
+    return known?.leaderEpoch === replica.leaderEpoch && known.isr.includes(localId);
   }
 
   /**
@@ -194,11 +227,12 @@ export class FollowerReads {
   };
 
   #review(partition: Partition): void {
-    const { watchers, acknowledge } = this.#deps;
+    const { clock, watchers, acknowledge } = this.#deps;
     const { follower: role, highWatermark } = partition;
     if (role === undefined) return watchers.followerChanged(partition);
     const state = this.#stateOf(role);
     const from = this.readableFrom(partition);
+    if (from !== undefined && role.replica.hasAnswer) state.inTouchMs = clock.monotonicMs();
     const hasNews =
       from !== state.readableFrom || partition.logStartOffset !== state.logStartOffset;
     if (hasNews && role.replica.hasAnswer) acknowledge(partition);

@@ -128,6 +128,8 @@ export interface PartitionManagerOptions {
   readonly topicDefaults: TopicSettings;
   /** `replica.lag.time.max.ms`. */
   readonly replicaLagMs: number;
+  /** `broker.session.timeout.ms`. */
+  readonly sessionTimeoutMs: number;
   /** Whether `replica.selector.class` lets clients read from followers. Default: false. */
   readonly hasFollowerReads?: boolean;
   /** `log.retention.check.interval.ms`. */
@@ -253,6 +255,7 @@ export class PartitionManager implements PartitionIo {
         table,
         localId,
         watchers: this.#watchers,
+        sessionTimeoutMs: options.sessionTimeoutMs,
         acknowledge: (followed) => this.#client.synced(followed),
         readableAt: (follower, led) => this.#server.readableAt(follower, led),
       });

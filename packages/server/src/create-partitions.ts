@@ -60,6 +60,7 @@ export function createPartitions(
         const sessionMs = config['broker.session.timeout.ms'];
         return config['replica.lag.time.max.ms'] + stretched(deps, sessionMs) - sessionMs;
       },
+      sessionTimeoutMs: config['broker.session.timeout.ms'],
       hasFollowerReads: config['replica.selector.class'] !== 'none',
       retentionCheckMs: config['log.retention.check.interval.ms'],
       producerIdExpirationMs: config['producer.id.expiration.ms'],

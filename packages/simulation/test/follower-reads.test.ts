@@ -16,6 +16,7 @@ const OUT_OF_RANGE = { errorCode: 1 };
 const SENT_BACK = { errorCode: 6 };
 const REDIRECTED = { errorCode: 0, preferredReadReplica: 1, records: { length: 0 } };
 const SERVED = { errorCode: 0, preferredReadReplica: -1 };
+const KEPT = { ...SERVED, highWatermark: -1, lastStableOffset: -1, records: { length: 0 } };
 
 async function start(world: World, config: object, settingsOf: (id: number) => object) {
   const stage = new Stage(world, new SimulatedStore(world), KAFKA_SETTINGS, 'broker');
@@ -77,13 +78,54 @@ test('a follower gives the same records as its leader, promptly, and leaves all 
 
     const waiting = fetch(1, { fetchOffset: 15 });
     const repair = stage.cluster.cut(1, { out: true, into: true }, []);
-    expect(await waiting).toMatchObject({ highWatermark: -1, records: { length: 0 } });
+    expect(await waiting).toMatchObject(KEPT);
     await world.sleep(2000);
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(SERVED);
+    expect(await fetch(1, { fetchOffset: 7 })).toMatchObject(KEPT);
+    expect(await fetch(1, { fetchOffset: 7, currentLeaderEpoch: 1 })).toMatchObject(SENT_BACK);
+    expect(await fetch(1, { fetchOffset: 7 }, { rackId: 'c' })).toMatchObject(SENT_BACK);
+    await world.sleep(8000);
+    expect(await fetch(1, { fetchOffset: 7 })).toMatchObject(SENT_BACK);
     repair();
     await world.sleep(8000);
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(REDIRECTED);
   }));
+
+test.each([
+  ['the default timeouts', {}],
+  ['a long distance', { 'cluster.round.trip.ms': '100' }],
+  ['long sessions', { 'broker.session.timeout.ms': '20000' }],
+])('no client is sent to a leader that fell silent with the controller, with %s', (_, settings) =>
+  inZones(
+    async ({ world, stage, fetch }) => {
+      const { controllerId } = await stage.admin.describeCluster();
+      const rackOf = (id: number) => 'abc'.charAt(id);
+      await stage.create('u', { 'leader.preferred.racks': rackOf(controllerId) });
+      const placed = () => stage.cluster.parts(0)?.image().topicsByName.get('u')?.partitions[0];
+      await world.until('the controller leads', () => placed()?.leader === controllerId, 40_000);
+      await stage.write('u', 0, 1);
+      await world.sleep(1000);
+      const at = fetchPartition({ fetchOffset: 1, currentLeaderEpoch: placed()?.leaderEpoch ?? 0 });
+      const topics = [fetchTopic({ topic: 'u', partitions: [at] })];
+      const followers = stage.cluster.ids.filter((id) => id !== controllerId);
+      stage.cluster.cut(controllerId, { out: true, into: true }, []);
+      // The election is delayed, so that the followers' leases do not survive it by luck.
+      void world.sleep(4000).then(world.cut(`broker-${followers[0]}`, [`broker-${followers[1]}`]));
+      const leaderNamedBy = async (id: number) => {
+        // The limit also catches a follower that puts its clients into a busy loop.
+        for (let fetches = 0; fetches < 200; fetches++) {
+          const answer = await fetch(id, {}, { topics, rackId: rackOf(id), maxWaitMs: 500 });
+          if (answer.errorCode !== 0) return answer.currentLeader?.leaderId;
+        }
+        return undefined;
+      };
+      for (const named of await Promise.all(followers.map(leaderNamedBy)))
+        expect(followers).toContain(named);
+    },
+    {},
+    () => settings,
+  ),
+);
 
 /** Broker 2 is the only voter, so that no cut here changes the controller. */
 const distant = (id: number) => ({
@@ -109,7 +151,7 @@ test('a distant follower sends its clients back in the end if only it has lost t
     async ({ world, fetch }) => {
       world.cut('broker-0', ['broker-1']);
       await world.sleep(15_000);
-      expect(await fetch(1)).toMatchObject(SERVED);
+      expect(await fetch(1)).toMatchObject({ ...SERVED, highWatermark: 10 });
       await world.sleep(20_000);
       expect(await fetch(1)).toMatchObject(SENT_BACK);
     },

@@ -26,6 +26,8 @@ export const ZONE_BARS: Bars = {
   ...bars,
   readerAnomalies: 0,
   cutProducerStallMsMax: 10_000,
+  // librdkafka would wait for a minute if it were sent to a silent leader.
+  cutReaderLagMsMax: 25_000,
   returnProducerStallMsMax: 3000,
   ...Object.fromEntries(CLIENTS.map((client) => [`${client}OwnZonePercent`, { least: 95 }])),
 };
@@ -70,7 +72,7 @@ export async function zones(
     say(`cutting off zone ${lost}`);
     const cutMs = nowMs();
     network.cut(lost);
-    await phase(context, workload, staying);
+    const cutReaderLagMsMax = await phase(context, workload, staying);
     await until(`zone ${lost} to be fenced`, async () => {
       const { brokers } = await relevo.admin.describeCluster();
       return brokers.every(({ id, fenced }) => fenced === (zoneOf(id) === lost));
@@ -94,6 +96,7 @@ export async function zones(
       ...verdict,
       ...anomalyFigures('', { readerAnomalies }, say),
       cutProducerStallMsMax: workload.longestProducerStall(cutMs, returnMs),
+      cutReaderLagMsMax,
       returnProducerStallMsMax: workload.longestProducerStall(returnMs, endMs),
       wholeAfterMs,
       // Readers in the lost zone have no bar, because they must read elsewhere while it is rebuilt.
@@ -131,11 +134,12 @@ function startReaders(
   });
 }
 
+/** Returns how many ms the slowest reader needed to catch up at the end. */
 async function phase(
   { partitions, ratePerSecond }: Context,
   { acks }: Workload,
   readers: readonly Reader[],
-): Promise<void> {
+): Promise<number> {
   const before = acks.length;
   const counts = (): number[] =>
     Array.from(
@@ -147,7 +151,9 @@ async function phase(
     () => Math.min(...counts()) >= (PHASE_SECONDS * ratePerSecond) / partitions,
     { everyMs: 250, state: counts },
   );
+  const writtenMs = nowMs();
   await untilRead(readers, acks);
+  return nowMs() - writtenMs;
 }
 
 const lineOf = ({ offset, partition, sequence }: Ack): string =>

@@ -207,12 +207,16 @@ export class PartitionReader {
   #decline(
     { at, options, partition, isAtFollower }: Omit<Attempt, 'highWatermark' | 'lastStableOffset'>,
     reason: Exclude<ReadOutcome, ReadRecords>,
-  ): ReadOutcome {
+  ): ReadOutcome & { readonly awaitsFailover?: true } {
     if (!isAtFollower) return reason;
     if (isMutated('follower-says-out-of-range') && options.offset > partition.logEndOffset)
       return refused({ code: 'OFFSET_OUT_OF_RANGE', message: reason.kind });
-    this.#deps.followerReads?.changed(partition);
-    return refused(notLeaderRefusal(this.#deps.image(), at, partition));
+    const { followerReads, image } = this.#deps;
+    followerReads?.changed(partition);
+    const refusal = refused(notLeaderRefusal(image(), at, partition));
+    return followerReads?.keepsClient(partition, options)
+      ? { ...refusal, awaitsFailover: true }
+      : refusal;
   }
 }
 

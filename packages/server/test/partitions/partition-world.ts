@@ -341,6 +341,7 @@ export class PartitionWorld {
           clusterId: CLUSTER,
           topicDefaults: TOPIC_DEFAULTS,
           replicaLagMs: LAG_MS,
+          sessionTimeoutMs: 1500,
           topicMetricsMax: 2,
           archive: {
             backsUp: false,

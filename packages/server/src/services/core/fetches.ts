@@ -54,6 +54,11 @@ export const FETCH_BYTES_MAX: number = 8 * 1024 * 1024 - 64 * 1024;
 export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
 /**
+ * The longest wait of a fetch with a partition that awaits a failover, whose end does not wake it.
+ * An immediate response would put the client into a busy loop.
+ */
+const FAILOVER_POLL_MS = 250;
+/**
  * Size limit of a read_committed response. It leaves room for the list of aborted transactions,
  * whose size is not known before the read.
  */
@@ -111,6 +116,8 @@ export interface FetchRequest {
  * and the caller may read it.
  */
 export interface FetchRefusal extends ReadRefusal {
+  /** Set by a follower whose leader may be silent. See `FollowerReads.keepsClient`. */
+  readonly awaitsFailover?: true;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
   readonly logStartOffset: number;
@@ -376,6 +383,8 @@ export class Fetches {
       (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
     const store = new StoreWaits(found, request.isPoll === true);
     fetch.deadlineMs = store.deadlineOf(fetch);
+    if (request.rack && found.parts.some(({ outcome }) => awaitsFailover(outcome)))
+      fetch.deadlineMs = Math.min(fetch.deadlineMs, fetch.sinceMs + FAILOVER_POLL_MS);
     const isLate = fetch.isStarved || this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
@@ -547,6 +556,9 @@ export function hasMore(
   return (endOffsetOf(outcome.batches) ?? target.offset) < endFor(request, outcome);
 }
 
+const awaitsFailover = (outcome: FetchOutcome): boolean =>
+  outcome.kind === 'refused' && outcome.awaitsFailover === true;
+
 const refusalWith = (refusal: ReadRefusal, led?: LedPartition): FetchRefusal => ({
   ...refusal,
   highWatermark: led?.highWatermark ?? -1,
@@ -560,5 +572,6 @@ function add(found: Gathered, target: FetchTarget, outcome: FetchOutcome): void 
     found.bytes += outcome.batches.length;
     found.abortedBytes += outcome.aborted.length * ABORTED_BYTES;
     found.mustRespond ||= outcome.readReplica !== undefined;
-  } else if (outcome.kind !== 'refused' || !outcome.isOfStore) found.mustRespond = true;
+  } else if (outcome.kind !== 'refused' || !(outcome.isOfStore || awaitsFailover(outcome)))
+    found.mustRespond = true;
 }

@@ -126,6 +126,9 @@ function dataOf(
     logStartOffset,
   };
   if (outcome.kind === 'refused') {
+    // Any error would send the client to the leader. The offsets are -1, so the client does not
+    // take this answer for the end of the log.
+    if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
     const code = codeFor(target.topic === '' ? outcome.code : codeForName(outcome.code));
     return partitionData({
       ...known,
