@@ -1,15 +1,18 @@
-/** Replaces a part of a manifest for a repair, or its first range to drop deleted records. */
+/** Replaces a part of a manifest for a repair, its first range to drop deleted records, or its end after a rewind. */
+import { concatBytes } from '@relevo/base/bytes';
+import type { Offset } from '@relevo/base/ids';
+import { fillerUpTo } from '@relevo/log/partition/log-rewind';
 import {
   ManifestCodec,
   manifest as newManifest,
   manifestEntry,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import { RANGE, walk, withRange, within } from './manifest.ts';
+import { RANGE, bytesOf, walk, withRange, within } from './manifest.ts';
 import type { ReadPage } from './manifest.ts';
 import { ObjectBuilder, unlessLost } from './objects.ts';
 import type { Objects } from './objects.ts';
-import { finishRange } from './range-writer.ts';
+import { addBlock, finishRange } from './range-writer.ts';
 import type { FinishedRange } from './range-writer.ts';
 import { problemOf } from './read-back.ts';
 import { sliceBatches } from './remote-logs.ts';
@@ -139,4 +142,46 @@ export async function trimFirstRange(
   const snapshot = root.producers && (await unlessLost(objects.read(root.producers)));
   const producers = snapshot && object.add(snapshot);
   return finishRange(object, blocks, { ...root, entries, producers, refreshedMs: nowMs });
+}
+
+export interface RewoundManifest extends FinishedRange {
+  readonly lastEpoch: number;
+  readonly bytes: number;
+  /** False if the last block is lost, or was uploaded from a log that was compacted beyond the rewind. */
+  readonly isWhole: boolean;
+}
+
+/** Builds a manifest that ends at `endOffset`. Readers get whole blocks, so the last one is copied up to there. */
+export async function rewoundManifest(
+  objects: Objects,
+  log: RemoteLog & { readonly endOffset: number },
+  keyAt: (offset: number) => string,
+  nowMs: number,
+): Promise<RewoundManifest> {
+  const read: ReadPage = (extent) => objects.decode(extent, ManifestCodec);
+  const upTo = log.endOffset as Offset;
+  const found = await unlessLost(walk(read, log.manifest, upTo - 1, undefined, upTo).next());
+  const last = found?.done === false ? found.value : undefined;
+  const stored = last && (await unlessLost(objects.read(last.extent)));
+  const startOffset = stored ? Math.max(last.startOffset, log.startOffset) : upTo;
+  const root = await truncatedRoot(objects, log, upTo, nowMs);
+  const object = new ObjectBuilder(keyAt(startOffset), objects.crc32c);
+  const blocks: ManifestEntry[] = [];
+  if (stored) {
+    const filler = fillerUpTo(sliceBatches(stored, upTo), upTo, objects.crc32c);
+    const batches = concatBytes([
+      sliceBatches(stored, startOffset, { upTo }),
+      ...(filler ? [filler] : []),
+    ]);
+    const aborted = last.aborted.filter(({ firstOffset }) => firstOffset < upTo);
+    blocks.push(addBlock(object, { startOffset, batches, aborted }, nowMs));
+  }
+  const kept = within(root.entries, log.startOffset, startOffset);
+  const entries = stored ? withRange(kept, blocks, object) : kept;
+  return {
+    ...finishRange(object, blocks, { ...root, entries }),
+    lastEpoch: root.epochs.at(-1)?.epoch ?? -1,
+    bytes: bytesOf(entries),
+    isWhole: blocks[0]?.endOffset === upTo && root.gapsBelow <= upTo,
+  };
 }

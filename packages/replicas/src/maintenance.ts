@@ -266,7 +266,10 @@ export class Maintenance {
 
   #checkpoint(): void {
     const moved = this.#working().filter(
-      (each) => this.#checkpointed.get(each) !== each.highWatermark,
+      // After a rewind, the high watermark may have returned to its old value.
+      (each) =>
+        this.#checkpointed.get(each) !== each.highWatermark ||
+        each.log.recoveryPoint < each.highWatermark,
     );
     const changed = watermarksOf(moved);
     const { directory, logger } = this.#deps;

@@ -98,6 +98,7 @@ import { TopicMetrics } from './topic-metrics.ts';
 import { LoopTurn } from './loop-turn.ts';
 import { Maintenance } from './maintenance.ts';
 import { Watchers } from './watchers.ts';
+import { compactionRoute } from './rewinds.ts';
 
 export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
   readonly objects: Objects;
@@ -364,6 +365,7 @@ export class PartitionManager implements PartitionIo {
       ...this.#minOffsets.routes(),
       ...this.#archive.routes(),
       repairRoute(this.#table),
+      compactionRoute(this.#table),
     ];
   }
 

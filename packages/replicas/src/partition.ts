@@ -32,8 +32,10 @@ import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controll
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { readOnlyTopic, rewindFloorOf } from '@relevo/controller/parts/mirrors';
 import { rackPolicyOf } from '@relevo/controller/racks';
+import { rewindsOf } from '@relevo/controller/rewinds';
+import type { PartitionRewind } from '@relevo/controller/rewinds';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { labelOf } from '@relevo/controller/topic-image';
@@ -187,6 +189,16 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get isMirrored(): boolean {
     return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
   }
+  /** The rewinds in the metadata that the open log has yet to obey. */
+  get dueRewinds(): PartitionRewind[] {
+    const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
+    return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
+  }
+  /** Compaction, uploads and local retention stop at this offset, because a rewind may follow. */
+  get rewindFloor(): number {
+    if (this.dueRewinds.length > 0) return 0;
+    return rewindFloorOf(this.#deps.image(), this.topicId, this.number);
+  }
   /** Whether the topic's settings let uploaded records leave the disk. */
   get isTiered(): boolean {
     const image = this.#deps.image();
@@ -251,8 +263,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * Moves the high watermark into the bounds of the log. Call it after the log was opened, or
-   * loaded from the object store, while the replica had no role.
+   * Moves the high watermark into the bounds of the log. Call it after the log was opened, rewound
+   * or loaded from the object store, while the replica had no role.
    */
   logLoaded(): void {
     const { localLogStartOffset, syncedEndOffset } = this.log;

@@ -5,6 +5,7 @@
  *
  *     the image says                      this broker
  *     ──────────────                      ───────────
+ *     the partition was rewound           idle, until the log is rewound too (`rewinds.ts`)
  *     led here, new leader epoch          opens the log, starts leading
  *     led here, object store has more     idle, until the log is loaded (`archive/store-loads.ts`)
  *     led here, same epoch                takes over the in-sync set
@@ -51,6 +52,7 @@ import { Recoveries } from './integrity/recoveries.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
 import type { StrayDirectories } from './cleanup/stray-directories.ts';
 import { UnplacedLogs } from './cleanup/unplaced-logs.ts';
+import { Rewinds } from './rewinds.ts';
 
 /**
  * How long the reconciler may work in one event-loop turn. Heartbeats and Raft run between the
@@ -118,6 +120,7 @@ export class Reconciler {
   readonly #ineligible = new Set<string>();
   readonly #unplaced: UnplacedLogs;
   readonly #recoveries: Recoveries;
+  readonly #rewinds: Rewinds;
   #scheduled = false;
   #registered = false;
   #closed = false;
@@ -134,6 +137,7 @@ export class Reconciler {
       settingsOf: (topic) => this.settingsOf(topic),
       review: (topicId, partition) => this.#add(topicId, partition),
     });
+    this.#rewinds = new Rewinds(deps);
     this.#recoveries = new Recoveries({
       ...deps,
       opened: (partition, log) => this.#recovered(partition, log),
@@ -323,6 +327,7 @@ export class Reconciler {
     if (replica.isOpen) configure(replica, logConfigOf(replica, settings, this.#deps));
     else this.#open(replica, wanted, settings);
     if (!replica.isOpen || replica.failure !== undefined) return;
+    if (!this.#rewinds.isReady(replica, () => this.review(replica))) return;
     const isHealthy = !wanted.offline.includes(localId) && replica.state.mayLead;
     if (isHealthy) this.#deps.directory.settled(replica.name);
     this.#assign(replica, wanted, settings);

@@ -33,6 +33,24 @@ export class GapsFile {
     this.#wanted = higherLimits(host.gaps, {});
   }
 
+  /** Compaction, here or on a leader, may have removed records for their successors below this offset. */
+  get reach(): number {
+    return Math.max(this.#wanted.below, this.gaps.statedBelow);
+  }
+
+  /** Durably lowers all limits to `offset`, after a rewind has removed the gaps above it. Rejects like `allow`. */
+  async limitTo(offset: Offset): Promise<void> {
+    if (this.reach <= offset) return;
+    await this.#commit.idle();
+    this.#host.health.assertOnline();
+    // The reach stays above `offset` until the write succeeds, so that a failed one is repeated.
+    this.gaps.statedBelow = this.reach;
+    this.gaps.limitTo(offset);
+    this.#wanted = higherLimits(this.gaps, {});
+    await this.#commit.request();
+    this.gaps.statedBelow = 0;
+  }
+
   /** Notes where the next pass of compaction begins. Rejects like `allow`. */
   async noteCompacted(to: Offset): Promise<void> {
     this.gaps.compactedTo = to;

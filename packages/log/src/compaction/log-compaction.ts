@@ -39,6 +39,8 @@ export class LogCompaction {
   #horizonMs: number | undefined;
   #firstLookMs: number | undefined;
   #isReplacing = false;
+  /** Where the last pass was to end. */
+  #plannedTo = 0;
 
   constructor(host: CompactionHost) {
     this.#host = host;
@@ -50,6 +52,11 @@ export class LogCompaction {
    */
   get markersRemovedBelow(): Offset {
     return this.#host.gapsFile.gaps.markersRemovedBelow;
+  }
+
+  /** Records below this offset may have replaced earlier ones, or may do so in the running pass. */
+  get reach(): number {
+    return Math.max(this.#host.gapsFile.reach, this.#plannedTo);
   }
 
   /** The offset from which the log has not been compacted yet. */
@@ -120,6 +127,7 @@ export class LogCompaction {
    * one pass may run at a time.
    */
   begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
+    this.#plannedTo = dirt.upTo;
     return new CompactionPass(this.#host, dirt, tools, {
       replace: (old, by) => this.replace(old, by),
       done: (horizonMs) => {
@@ -135,6 +143,7 @@ export class LogCompaction {
    */
   beforeTruncatingTo(end: Offset): void {
     const { deps, directory, durability, gapsFile } = this.#host;
+    this.#plannedTo = 0;
     gapsFile.beforeTruncatingTo(end);
     if (this.#leftover.length === 0) return;
     deps.disk.syncDirectoryNow(directory);

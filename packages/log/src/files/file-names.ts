@@ -59,6 +59,7 @@ export const METADATA_FILE = 'partition.metadata';
  * checkpoint; see `recovery-point.ts`.
  */
 export const TRUNCATION_FILE = 'truncation-checkpoint';
+export const REWIND_FILE = 'rewind-checkpoint';
 /** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */
 export const COMPACTION_FILE = 'compaction-checkpoint';
 

@@ -52,6 +52,11 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
  */
 export class Gaps implements GapLimits {
   #below: Offset;
+  /**
+   * The value of `below` in the file when it was read, or 0 if that was damaged. It exceeds the end
+   * of a log that has copied only a part of what its leader had compacted.
+   */
+  statedBelow: number;
   /** The offset up to which the last compaction has cleaned the log. */
   compactedTo: Offset;
   /**
@@ -64,6 +69,7 @@ export class Gaps implements GapLimits {
 
   constructor(state: Partial<GapLimits & { compactedTo: number }> = {}) {
     this.#below = (state.below ?? 0) as Offset;
+    this.statedBelow = this.#below === ANYWHERE ? 0 : this.#below;
     this.compactedTo = (state.compactedTo ?? 0) as Offset;
     this.markersRemovedBelow = (state.markersRemovedBelow ?? 0) as Offset;
     this.tombstonesRemovedBelow = (state.tombstonesRemovedBelow ?? 0) as Offset;

@@ -58,6 +58,7 @@ import { LogCheckpoints } from './log-checkpoints.ts';
 import { LogRetention } from './log-retention.ts';
 import { LogTruncation } from './log-truncation.ts';
 import { SegmentWriter } from './segment-writer.ts';
+import { LogRewind } from './log-rewind.ts';
 
 const ZERO = 0 as Offset;
 const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
@@ -68,6 +69,7 @@ export class PartitionLog {
   readonly compaction: LogCompaction;
   readonly erasure: LogErasure;
   readonly repair: LogRepair;
+  readonly rewind: LogRewind;
   readonly producers: LogProducers;
   readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
   /**
@@ -138,6 +140,7 @@ export class PartitionLog {
     this.compaction = new LogCompaction(rewrites);
     this.erasure = new LogErasure(rewrites, this.compaction);
     this.repair = new LogRepair(rewrites, this.compaction, this.#reads);
+    this.rewind = new LogRewind(parts, this);
     this.#truncation = new LogTruncation(parts, this.#checkpoints, this.compaction, this.repair);
   }
 
@@ -455,6 +458,12 @@ export class PartitionLog {
     upTo: Offset,
   ): Promise<TimestampedOffset | undefined> {
     return this.#reads.offsetForTimestamp(timestampMs, upTo);
+  }
+
+  /** Where the last batch ends that lies wholly below `offset`. Blocking. Throws a LogError. */
+  boundaryBelow(offset: Offset): Offset {
+    const { health, segments, deps } = this.#parts;
+    return health.reading(() => segments.endBelow(offset, deps.crc32c));
   }
 
   /** The latest timestamp in the log. */

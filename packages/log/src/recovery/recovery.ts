@@ -23,6 +23,7 @@ import {
   METADATA_FILE,
   OFFSET_INDEX_SUFFIX,
   RECOVERY_SUFFIX,
+  REWIND_FILE,
   SNAPSHOT_SUFFIX,
   SYNCED_SUFFIX,
   TEMPORARY_SUFFIX,
@@ -53,6 +54,7 @@ import { syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
 import type { Step, Steps } from '../files/steps.ts';
 import { judgeTailSteps } from './torn-tail.ts';
 import { storedIn } from '../producers/transaction-state.ts';
+import { readRewind } from '../files/rewind-file.ts';
 
 export interface RecoveryDeps {
   readonly disk: Disk;
@@ -120,6 +122,8 @@ class Recovery {
   #gaps: Gaps = new Gaps();
   /** Whether `.recovery` files were deleted, so that the directory must be synced. */
   #hasDropped = false;
+  /** Whether a rewind was emptying the log, so that it may lack any file. */
+  #isEmptied = false;
   /** The offsets in the names of `N.synced` files, ascending. */
   #syncedSegments: Offset[] = [];
 
@@ -147,6 +151,7 @@ class Recovery {
       if (this.#held) throw this.#lost('the directory is missing');
       return this.#options.makeLater === true ? this.#createLater() : this.#create();
     }
+    this.#resumeEmptying();
     const bases = this.#listFiles();
     this.#known = this.#extent();
     const found = readTopicId(disk, directory);
@@ -168,6 +173,18 @@ class Recovery {
     const { aborted } = this.#producers.transactions;
     for (const path of this.#snapshots.indexFiles.write(aborted)) yield syncFileStep(disk, path);
     return recovered;
+  }
+
+  /** Removes what is left of a log that a rewind was emptying: any mix of old and new files. */
+  #resumeEmptying(): void {
+    const { directory, topicId } = this.#options;
+    const { disk } = this.#deps;
+    if (!disk.exists(`${directory}/${REWIND_FILE}`) || !readRewind(disk, directory).isEmptying)
+      return;
+    if ((readTopicId(disk, directory) ?? topicId) !== topicId) return;
+    this.#isEmptied = true;
+    for (const { name } of disk.list(directory))
+      if (name !== REWIND_FILE && name !== METADATA_FILE) disk.remove(`${directory}/${name}`);
   }
 
   #extent(): KnownExtent {
@@ -255,7 +272,7 @@ class Recovery {
   }
 
   get #held(): boolean {
-    if (this.#options.acceptsLoss === true) return false;
+    if (this.#options.acceptsLoss === true || this.#isEmptied) return false;
     return this.#known.syncedEnd > ZERO || this.#options.heldRecords === true;
   }
 

@@ -6,6 +6,8 @@
  *     after a failover the next leader resumes the load at its own log end.
  *   - After an unclean election, the object store is authoritative: a log that lacks uploaded
  *     records restarts at the offset where the uploads end.
+ *
+ * After a rewind, the replica first removes the rewound records from the manifest.
  */
 import { readBackup } from '@relevo/archive/backups';
 import { failureOf, unavailable } from '@relevo/archive/objects';
@@ -16,6 +18,7 @@ import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
 import { storedPartition } from '@relevo/controller/partition-image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { listsRewound } from '@relevo/controller/rewinds';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { decodeSnapshot, encodeSnapshot } from '@relevo/log/producers/producer-snapshot';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
@@ -30,7 +33,8 @@ import type {
 import type { Partition } from '../partition.ts';
 import { appendFromLeader } from '../replication/leader-parts.ts';
 import { continuesUploads } from './archive-parts.ts';
-import type { ArchiveEnvironment } from './archive-parts.ts';
+import type { ArchiveParts } from './archive-parts.ts';
+import { cutUploads } from './rewound-uploads.ts';
 
 const AT_ONCE = 16;
 const RETRY_MS = 1000;
@@ -48,12 +52,12 @@ interface StoreLoad {
 type OwnLog = () => PartitionLog;
 
 export class StoreLoads {
-  readonly #deps: ArchiveEnvironment;
+  readonly #deps: ArchiveParts;
   readonly #storeLoads = new WeakMap<Partition, StoreLoad>();
   readonly #slots = new Semaphore(AT_ONCE);
   #closed = false;
 
-  constructor(deps: ArchiveEnvironment) {
+  constructor(deps: ArchiveParts) {
     this.#deps = deps;
   }
 
@@ -64,7 +68,9 @@ export class StoreLoads {
   isReady(partition: Partition, leaderEpoch: number, ready: () => void): boolean {
     const known = this.#storeLoads.get(partition);
     if (known?.leaderEpoch === leaderEpoch) return known.isDone;
-    if (partition.pointer.seed === undefined && !lacksUploads(partition)) return true;
+    const { pointer } = partition;
+    if (pointer.seed === undefined && !listsRewound(pointer) && !lacksUploads(partition))
+      return true;
     const storeLoad = { leaderEpoch, isDone: false };
     this.#storeLoads.set(partition, storeLoad);
     partition.becomeIdle();
@@ -94,6 +100,8 @@ export class StoreLoads {
     };
     while (isWanted() && !storeLoad.isDone) {
       try {
+        if (listsRewound(partition.pointer))
+          await this.#slots.run(() => cutUploads(this.#deps, partition, storeLoad.leaderEpoch));
         await this.#slots.run(() => this.#fill(partition, log));
         // Sync outside `#slots`, which limits the concurrent loads, so that many logs can share one
         // fsync.

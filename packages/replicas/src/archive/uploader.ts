@@ -24,6 +24,7 @@ import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { LogError } from '@relevo/log/files/log-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { manifest as emptyManifest } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -64,6 +65,8 @@ export class Uploader {
    */
   #isTiering = false;
   #uploadsTo = Infinity;
+  /** The last rewind floor that has limited uploads, and the batch boundary at or below it. */
+  #floor = { offset: 0, boundary: 0 };
   /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
 
@@ -117,8 +120,23 @@ export class Uploader {
     return Math.max(tombstonesRemovedBelow, markersRemovedBelow);
   }
 
-  /** About how many bytes below `upTo` are due for upload. */
-  dueBytes(upTo: number): number {
+  /** Lowers the end of an upload so that it has no batch that a rewind may yet remove or shorten. */
+  #belowRewinds(end: number): number {
+    const { rewindFloor: offset, log } = this.partition;
+    if (end <= offset) return end;
+    try {
+      if (offset !== this.#floor.offset)
+        this.#floor = { offset, boundary: log.boundaryBelow(offset as Offset) };
+    } catch (error) {
+      // The log reports its own damage, and uploads wait at the last boundary.
+      if (!(error instanceof LogError)) throw error;
+    }
+    return Math.min(offset, this.#floor.boundary);
+  }
+
+  /** About how many bytes below `end` are due for upload. */
+  dueBytes(end: number): number {
+    const upTo = this.#belowRewinds(end);
     const { partition } = this;
     const { clock, options } = this.#parts;
     const from = Math.max(this.uploaded.endOffset, partition.localLogStartOffset);
@@ -145,10 +163,11 @@ export class Uploader {
   }
 
   /**
-   * Uploads the next part of the log to the object store, at most to the offset `upTo`, which must
+   * Uploads the next part of the log to the object store, at most to the offset `end`, which must
    * not be above the last stable offset. Call it within `exclusively`.
    */
-  async upload(upTo: number): Promise<void> {
+  async upload(end: number): Promise<void> {
+    const upTo = this.#belowRewinds(end);
     const { partition } = this;
     const scope = this.#scope;
     const { manifest: replaced } = partition.pointer;
@@ -200,7 +219,7 @@ export class Uploader {
       damaged.startOffset < log.gapsBelow
         ? undefined
         : await unlessLost(restOf(objects, pointer, damaged.endOffset));
-    const limit = rest?.startOffset ?? upTo;
+    const limit = rest?.startOffset ?? Math.max(this.#belowRewinds(upTo), pointer.endOffset);
     const kept = { ...pointer, endOffset: damaged.startOffset, bytes: bytesOf(root.entries) };
     let after = await slots.run(() => this.#addRange(kept, limit, scope, root));
     while (after.endOffset < Math.min(limit, pointer.endOffset))
@@ -392,7 +411,7 @@ export class Uploader {
   }
 }
 
-const nothingAt = (offset: number): Uploaded => ({
+export const nothingAt = (offset: number): Uploaded => ({
   manifest: undefined,
   startOffset: offset,
   endOffset: offset,

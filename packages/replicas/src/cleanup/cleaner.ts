@@ -168,7 +168,11 @@ export class Cleaner {
     if (!log.config.isCompacted || log.state !== 'online') return undefined;
     try {
       log.compaction.rollIfOld(nowMs);
-      const end = Math.min(highWatermark, this.#deps.archive.readsUpTo(partition));
+      const end = Math.min(
+        highWatermark,
+        partition.rewindFloor,
+        this.#deps.archive.readsUpTo(partition),
+      );
       return log.compaction.dirt(end as Offset, nowMs, this.#demanded.get(log));
     } catch (error) {
       // Skip this log. If the error took it offline, the log has reported that itself.

@@ -84,6 +84,7 @@ export class Retention {
     // Hidden (deleted, but restorable) topics are skipped, because nobody reports what groups and
     // queues still need of them.
     if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return 0;
+    if (partition.dueRewinds.length > 0) return 0;
     try {
       const keptBytes = this.#apply(partition);
       if (partition.isTiered) this.#applyLocal(partition);
@@ -213,7 +214,8 @@ export class Retention {
     const { log, leader: role, highWatermark, pointer, localLogStartOffset: before } = partition;
     const settings = this.#settingsOf(partition);
     if (settings === undefined) return;
-    const isUploaded = role !== undefined && hasRemotePart(pointer);
+    const isUploaded =
+      role !== undefined && hasRemotePart(pointer) && pointer.endOffset <= partition.rewindFloor;
     let hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
     if (isUploaded && isMutated('local-retention-before-upload')) hold = keepFrom(highWatermark);
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };

@@ -8,6 +8,7 @@ import { unlessLost } from '@relevo/archive/objects';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
+import { listsRewound, rewindsOf } from '@relevo/controller/rewinds';
 import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import { partitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -38,12 +39,23 @@ export async function stalePartitions(
     for (const partition of topic.partitions.keys()) {
       const id = `${topic.id}-${partition}`;
       if (uploaded.has(id)) continue;
-      const standIn = earlier?.get(id) ?? uploadsOf(deps, image, topic, partition);
+      const before = earlier?.get(id);
+      const standIn =
+        before && !hasRewound(topic, before) ? before : uploadsOf(deps, image, topic, partition);
       stale.set(`${topic.name}-${partition}`, standIn);
     }
   }
   return stale;
 }
+
+/** Whether the backup has records that a later rewind has removed. */
+const hasRewound = (
+  topic: LiveTopic,
+  { partition, leaderEpoch, endOffset }: PartitionBackup,
+): boolean =>
+  rewindsOf(topic, partition).some(
+    ({ offset, afterEpoch }) => leaderEpoch <= afterEpoch && offset < endOffset,
+  );
 
 /** What a partition has uploaded by itself, for when no earlier point has it. */
 function uploadsOf(
@@ -53,12 +65,9 @@ function uploadsOf(
   partition: number,
 ): PartitionBackup {
   const empty = partitionBackup({ topicId: topic.id, partition, manifestEpoch: -1 });
-  const { manifest, startOffset, endOffset, lastEpoch, bytes, isTiered } = pointerOf(
-    image,
-    topic.id,
-    partition,
-  );
-  if (manifest === undefined) return empty;
+  const pointer = pointerOf(image, topic.id, partition);
+  const { manifest, startOffset, endOffset, lastEpoch, bytes, isTiered } = pointer;
+  if (manifest === undefined || listsRewound(pointer)) return empty;
   return {
     ...empty,
     manifest,

@@ -1166,12 +1166,195 @@ function readDivergingEpoch(decoder: Decoder, end: number): DivergingEpoch {
   return { epoch, endOffset };
 }
 
+export interface DescribeCompactionRequest {
+  readonly topicId: string;
+}
+
+/** Creates a DescribeCompactionRequest. Missing fields get proto3's default. */
+export const describeCompactionRequest = (
+  init: Partial<DescribeCompactionRequest> = {},
+): DescribeCompactionRequest => ({
+  topicId: init.topicId ?? '',
+});
+
+export const DescribeCompactionRequestCodec: MessageCodec<DescribeCompactionRequest> = messageCodec(
+  sizeDescribeCompactionRequest,
+  writeDescribeCompactionRequest,
+  readDescribeCompactionRequest,
+);
+
+function sizeDescribeCompactionRequest(
+  message: DescribeCompactionRequest,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  return size;
+}
+
+function writeDescribeCompactionRequest(
+  message: DescribeCompactionRequest,
+  encoder: Encoder,
+): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+}
+
+function readDescribeCompactionRequest(decoder: Decoder, end: number): DescribeCompactionRequest {
+  let topicId: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId };
+}
+
+export interface DescribeCompactionResponse {
+  readonly replicas: readonly ReplicaCompaction[];
+}
+
+/** Creates a DescribeCompactionResponse. Missing fields get proto3's default. */
+export const describeCompactionResponse = (
+  init: Partial<DescribeCompactionResponse> = {},
+): DescribeCompactionResponse => ({
+  replicas: init.replicas ?? [],
+});
+
+export const DescribeCompactionResponseCodec: MessageCodec<DescribeCompactionResponse> =
+  messageCodec(
+    sizeDescribeCompactionResponse,
+    writeDescribeCompactionResponse,
+    readDescribeCompactionResponse,
+  );
+
+function sizeDescribeCompactionResponse(
+  message: DescribeCompactionResponse,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  for (const item of message.replicas)
+    size += 1 + encoder.close(encoder.open(), sizeReplicaCompaction(item, encoder));
+  return size;
+}
+
+function writeDescribeCompactionResponse(
+  message: DescribeCompactionResponse,
+  encoder: Encoder,
+): void {
+  for (const item of message.replicas) {
+    encoder.byte(10);
+    encoder.nested();
+    writeReplicaCompaction(item, encoder);
+  }
+}
+
+function readDescribeCompactionResponse(decoder: Decoder, end: number): DescribeCompactionResponse {
+  const replicas: ReplicaCompaction[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        replicas.push(readReplicaCompaction(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { replicas };
+}
+
+export interface ReplicaCompaction {
+  readonly partition: number;
+  /** The topic's settings ask for compaction. */
+  readonly isCompacted: boolean;
+  /** Records below this offset may have replaced earlier ones. */
+  readonly reach: number;
+}
+
+/** Creates a ReplicaCompaction. Missing fields get proto3's default. */
+export const replicaCompaction = (init: Partial<ReplicaCompaction> = {}): ReplicaCompaction => ({
+  partition: init.partition ?? 0,
+  isCompacted: init.isCompacted ?? false,
+  reach: init.reach ?? 0,
+});
+
+export const ReplicaCompactionCodec: MessageCodec<ReplicaCompaction> = messageCodec(
+  sizeReplicaCompaction,
+  writeReplicaCompaction,
+  readReplicaCompaction,
+);
+
+function sizeReplicaCompaction(message: ReplicaCompaction, _encoder: Encoder): number {
+  let size = 0;
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.isCompacted) size += 1 + 1;
+  if (message.reach !== 0) size += 1 + int64Size(message.reach);
+  return size;
+}
+
+function writeReplicaCompaction(message: ReplicaCompaction, encoder: Encoder): void {
+  if (message.partition !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.partition);
+  }
+  if (message.isCompacted) {
+    encoder.byte(16);
+    encoder.bool(message.isCompacted);
+  }
+  if (message.reach !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.reach);
+  }
+}
+
+function readReplicaCompaction(decoder: Decoder, end: number): ReplicaCompaction {
+  let partition: number = 0;
+  let isCompacted: boolean = false;
+  let reach: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        partition = decoder.int32();
+        break;
+      case 16:
+        isCompacted = decoder.bool();
+        break;
+      case 24:
+        reach = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { partition, isCompacted, reach };
+}
+
 export interface ReplicationService {
   readonly replicate: Method<FollowerMessage, LeaderMessage, 'bidi'>;
   /**
    * A replica with a damaged log reads batches from any other replica. Fails with UNAVAILABLE if that log is not open.
    */
   readonly readBatches: Method<ReadBatchesRequest, ReadBatchesResponse, 'unary'>;
+  /**
+   * Fails with UNAVAILABLE until the broker has stopped compacting the topic for a rewind. Needs metadata.version 17.
+   */
+  readonly describeCompaction: Method<
+    DescribeCompactionRequest,
+    DescribeCompactionResponse,
+    'unary'
+  >;
 }
 export const ReplicationService: ReplicationService = {
   replicate: {
@@ -1187,5 +1370,12 @@ export const ReplicationService: ReplicationService = {
     audience: 'cluster',
     request: ReadBatchesRequestCodec,
     response: ReadBatchesResponseCodec,
+  },
+  describeCompaction: {
+    path: '/relevo.cluster.v1.Replication/DescribeCompaction',
+    kind: 'unary',
+    audience: 'cluster',
+    request: DescribeCompactionRequestCodec,
+    response: DescribeCompactionResponseCodec,
   },
 };

@@ -1,0 +1,37 @@
+/**
+ * `rewind-checkpoint` says which rewinds a log has obeyed, and what a crash must not make it forget
+ * about the one in progress. The last two lines are optional:
+ *
+ *     obeyed 7        the rewinds that ended leader epoch 7 or an earlier one are complete
+ *     emptying        all segments are being removed, so a log without any is not lost
+ *     filler 0 0 …    the bytes of the empty batch that must follow the truncation
+ */
+import type { Disk } from '@relevo/base/ports';
+import { decodeCheckpoint, encodeCheckpoint, readHint } from './checkpoint-file.ts';
+import { REWIND_FILE } from './file-names.ts';
+
+export interface RewindProgress {
+  readonly obeyedEpoch: number;
+  readonly isEmptying?: boolean;
+  readonly filler?: Uint8Array | undefined;
+}
+
+export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress): Uint8Array =>
+  encodeCheckpoint([
+    `obeyed ${obeyedEpoch}`,
+    ...(isEmptying === true ? ['emptying'] : []),
+    ...(filler ? [`filler ${filler.join(' ')}`] : []),
+  ]);
+
+/** Reads the file. If it is missing or damaged, no rewind is known to be complete. */
+export function readRewind(disk: Disk, directory: string): RewindProgress {
+  const bytes = readHint(disk, `${directory}/${REWIND_FILE}`);
+  const lines = ((bytes && decodeCheckpoint(bytes)) ?? []).map((line) => line.split(' '));
+  const fields = new Map(lines.map(([name, ...values]) => [name, values.map(Number)]));
+  const filler = fields.get('filler');
+  return {
+    obeyedEpoch: fields.get('obeyed')?.[0] ?? -1,
+    isEmptying: fields.has('emptying'),
+    filler: filler && Uint8Array.from(filler),
+  };
+}

@@ -1,0 +1,137 @@
+/**
+ * Removes committed records from the end of a log. The owner calls `cut`, writes the checkpoints of
+ * the data directory, and calls `finish`. It appends nothing in between, so after a crash it can
+ * begin again. Leader epochs alone cannot tell whether that is needed: an empty log has none.
+ */
+import { setInt32 } from '@relevo/record/ints';
+import type { Offset } from '@relevo/base/ids';
+import type { Crc32c } from '@relevo/base/ports';
+import {
+  BATCH_OVERHEAD,
+  LAST_OFFSET_DELTA_AT,
+  baseOffsetAt,
+  sizeInBytesAt,
+  writeCrc,
+} from '@relevo/record/batch-header';
+import { replaceFileDurably } from '../files/checkpoint-file.ts';
+import { REWIND_FILE } from '../files/file-names.ts';
+import { LogError } from '../files/log-error.ts';
+import { encodeRewind, readRewind } from '../files/rewind-file.ts';
+import type { RewindProgress } from '../files/rewind-file.ts';
+import type { LogParts } from './log-parts.ts';
+
+/** The members of `PartitionLog` that a rewind uses. */
+interface Owner {
+  readonly acceptsLoss: boolean;
+  read(
+    from: Offset,
+    maxBytes: number,
+    upTo: Offset,
+    atLeastOne: boolean,
+  ): Uint8Array | Promise<Uint8Array>;
+  appendAsFollower(batches: Uint8Array, nowMs: number): unknown;
+  truncateTo(offset: Offset): unknown;
+  truncateFullyAndStartAt(offset: Offset): void;
+}
+
+export class LogRewind {
+  readonly #log: LogParts;
+  readonly #owner: Owner;
+  #stored: RewindProgress | undefined;
+
+  constructor(log: LogParts, owner: Owner) {
+    this.#log = log;
+    this.#owner = owner;
+  }
+
+  /** The leader epoch that the last complete rewind has ended; -1 if there was none. */
+  get obeyedEpoch(): number {
+    return this.#progress.obeyedEpoch;
+  }
+
+  /**
+   * Durably removes the records from `offset` on. Rejects with a DiskError or a LogError, which is
+   * `corrupt` if compaction may have removed records in favour of those.
+   */
+  async cut(offset: Offset, nowMs: number): Promise<void> {
+    const [log, owner] = [this.#log, this.#owner];
+    this.#appendFiller(nowMs);
+    const isInside = log.startOffset < offset && offset < log.endOffset;
+    const batch = isInside ? await owner.read(offset, 1, log.endOffset, true) : undefined;
+    const keepsNothing = batch ? baseOffsetAt(batch) < log.startOffset : offset <= log.startOffset;
+    const isEmptying = keepsNothing || this.#progress.isEmptying === true;
+    const filler = batch && !isEmptying ? fillerUpTo(batch, offset, log.deps.crc32c) : undefined;
+    // The journal must not be replayed into segments that recovery has removed.
+    if (isEmptying) log.durability.releaseJournaledNow();
+    if (isEmptying || filler) await this.#store({ ...this.#progress, isEmptying, filler });
+    if (isEmptying) owner.truncateFullyAndStartAt(offset);
+    else {
+      this.#checkNoHoles(offset);
+      owner.truncateTo(offset);
+    }
+    await log.commit.request();
+    this.#appendFiller(nowMs);
+    await log.commit.request();
+    await log.gapsFile.limitTo(isEmptying ? (0 as Offset) : offset);
+  }
+
+  /** Notes durably that the rewinds up to this leader epoch are complete. Rejects like `cut`. */
+  finish(obeyedEpoch: number): Promise<void> {
+    return this.#store({ obeyedEpoch });
+  }
+
+  get #progress(): RewindProgress {
+    return (this.#stored ??= readRewind(this.#log.deps.disk, this.#log.directory));
+  }
+
+  #checkNoHoles(offset: Offset): void {
+    const { gapsFile, directory } = this.#log;
+    if (gapsFile.reach <= offset || this.#owner.acceptsLoss) return;
+    throw new LogError(
+      'corrupt',
+      `${directory} must be rewound to offset ${offset}, but was compacted up to ${gapsFile.reach}, so it may lack the values that keys had there`,
+    );
+  }
+
+  #appendFiller(nowMs: number): void {
+    const { filler } = this.#progress;
+    if (filler && baseOffsetAt(filler) === this.#log.endOffset)
+      this.#owner.appendAsFollower(filler, nowMs);
+  }
+
+  async #store(progress: RewindProgress): Promise<void> {
+    const { files, health, commit, deps, directory } = this.#log;
+    health.assertOnline();
+    await files.make('urgent');
+    health.assertOnline();
+    files.makeNow();
+    await commit.request();
+    health.assertOnline();
+    const isOnline = (): boolean => health.state === 'online';
+    await replaceFileDurably(
+      deps.disk,
+      `${directory}/${REWIND_FILE}`,
+      encodeRewind(progress),
+      isOnline,
+    );
+    health.assertOnline();
+    this.#stored = progress;
+  }
+}
+
+/**
+ * If the first of `batches` is empty and begins below `offset`, returns a copy that ends there. A
+ * mirror fills the gaps of its source with such batches.
+ */
+export function fillerUpTo(
+  batches: Uint8Array,
+  offset: number,
+  crc32c: Crc32c,
+): Uint8Array | undefined {
+  if (batches.length === 0 || sizeInBytesAt(batches, 0) > BATCH_OVERHEAD) return undefined;
+  if (baseOffsetAt(batches) >= offset) return undefined;
+  const filler = Uint8Array.from(batches.subarray(0, BATCH_OVERHEAD));
+  setInt32(filler, LAST_OFFSET_DELTA_AT, offset - 1 - baseOffsetAt(filler));
+  writeCrc(filler, 0, filler.length, crc32c);
+  return filler;
+}

@@ -1,0 +1,70 @@
+/**
+ * Chooses where the logs of a topic are rewound to. A copy holds compaction and uploads back, so a
+ * failover gets the offsets that it wants. An old site that rejoins has held nothing back:
+ *
+ *   - Compaction and uploads rely on how transactions have ended. Those that were open at the fork
+ *     may have ended otherwise at the new site, so their records are copied again.
+ *   - Compaction beyond that may have removed any earlier record, so all are copied again.
+ *
+ * A replica that is down is not asked. If it has compacted too far, it is rebuilt from its leader.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
+import type { BrokerCalls } from '../broker-services.ts';
+
+const DEADLINE_MS = 5_000;
+
+export interface RewindOffsetsDeps {
+  readonly image: () => ClusterImage;
+  readonly brokerCalls: BrokerCalls;
+}
+
+/**
+ * Returns for each partition the highest offset up to `wanted` that it can be rewound to; -1 stays.
+ * Call it while the topic awaits its rewind, and again if it rejects.
+ */
+export async function rewindOffsets(
+  deps: RewindOffsetsDeps,
+  topicId: Uuid,
+  wanted: readonly number[],
+): Promise<number[]> {
+  const image = deps.image();
+  const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
+  if (entry?.phase === 'rewinding') return [...wanted];
+  if (entry?.phase !== 'rejoining' || topic === undefined)
+    throw new ApiError('LEADER_NOT_AVAILABLE', `topic ${topicId} awaits no rewind`);
+  const holders = topic.partitions.flatMap(({ replicas }, at) =>
+    (wanted[at] ?? -1) > 0 ? replicas : [],
+  );
+  const live = [...new Set(holders)].filter((id) => image.brokers.get(id)?.fenced === false);
+  const answers = await Promise.all(
+    live.map(async (broker) => {
+      const { replicas } = await deps.brokerCalls.call(
+        broker,
+        methods.describeCompaction,
+        { topicId },
+        DEADLINE_MS,
+      );
+      return replicas.map((replica) => ({ ...replica, broker }));
+    }),
+  );
+  const all = answers.flat();
+  return wanted.map((end, number) => {
+    if (end <= 0) return end;
+    const replicas = all.filter(({ partition }) => partition === number);
+    const isLed = replicas.some(({ broker }) => broker === topic.partitions[number]?.leader);
+    if (!isLed || pointerOf(image, topicId, number).seed !== undefined)
+      throw new ApiError(
+        'LEADER_NOT_AVAILABLE',
+        `${topic.name}-${number} has no working leader yet`,
+      );
+    const reach = Math.max(...replicas.map((replica) => replica.reach));
+    const usesOutcomes =
+      image.archive !== undefined || reach > 0 || replicas.some((one) => one.isCompacted);
+    const offset = usesOutcomes ? Math.min(end, entry.cut?.stables[number] ?? end) : end;
+    return reach > offset ? 0 : offset;
+  });
+}

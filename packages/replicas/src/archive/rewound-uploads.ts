@@ -1,0 +1,52 @@
+/** Removes rewound records from a partition's manifest. Older restore points keep their own manifests. */
+import { rangeKey } from '@relevo/archive/keys';
+import { rewoundManifest } from '@relevo/archive/manifest-edits';
+import { failureOf, unavailable } from '@relevo/archive/objects';
+import { defined } from '@relevo/base/assert';
+import { listsRewound } from '@relevo/controller/rewinds';
+import type { Partition } from '../partition.ts';
+import type { ArchiveParts } from './archive-parts.ts';
+import { nothingAt } from './uploader.ts';
+import type { Uploaded } from './uploader.ts';
+
+/** Commits a manifest that ends where the pointer does. The leader of `leaderEpoch` calls it before it leads. */
+export async function cutUploads(
+  parts: ArchiveParts,
+  partition: Partition,
+  leaderEpoch: number,
+): Promise<void> {
+  const { objects, clock, random, logger, put } = parts;
+  const { topicId, number, name, pointer } = partition;
+  if (!listsRewound(pointer)) return;
+  const scope = defined(parts.image().archive, 'the archive of a pointer');
+  const place = { topicId, partition: number, leaderEpoch };
+  let uploaded: Partial<Uploaded> = nothingAt(0);
+  try {
+    // In the wrong store, everything looks lost.
+    await parts.catalog.checkRegistered(scope.generation);
+    const keyAt = (offset: number): string => rangeKey(scope, { ...place, offset }, random);
+    const {
+      objects: written,
+      isWhole,
+      ...cut
+    } = await rewoundManifest(objects, pointer, keyAt, clock.wallMs());
+    await Promise.all(written.map(put));
+    if (isWhole || pointer.isTiered) uploaded = cut;
+  } catch (error) {
+    if (pointer.isTiered) throw error;
+    logger.warn('the backup of a rewound log starts over', {
+      partition: name,
+      why: failureOf(error),
+    });
+  }
+  // A lost manifest has no epochs, and without the right one the local log would be given up.
+  if (uploaded.manifest && uploaded.lastEpoch === -1 && partition.isOpen)
+    uploaded = { ...uploaded, lastEpoch: partition.epochAt(pointer.endOffset - 1) };
+  await parts.propose({
+    ...place,
+    generation: scope.generation,
+    round: scope.round,
+    pointer: { ...pointer, ...uploaded, version: pointer.version + 1 },
+  });
+  if (listsRewound(partition.pointer)) throw unavailable(`${name} has changed meanwhile`);
+}

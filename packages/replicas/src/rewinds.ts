@@ -1,0 +1,91 @@
+/**
+ * Makes replicas obey the rewinds in the metadata (invariant X4). Each replica does so by itself,
+ * while it has no role. So replication never meets the removed records, and keeps its rule that no
+ * follower is truncated below its high watermark.
+ */
+import type { Offset } from '@relevo/base/ids';
+import { DiskError, RpcError, route } from '@relevo/base/ports';
+import type { Ports, Route } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import { GroupCommit } from '@relevo/log/files/group-commit';
+import { LogError } from '@relevo/log/files/log-error';
+import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
+import type { PartitionTable } from './partition-table.ts';
+import type { Partition } from './partition.ts';
+
+const DISK_FULL_RETRY_MS = 5_000;
+
+interface RewindsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+  readonly directory: LogDirectory;
+}
+
+export class Rewinds {
+  readonly #deps: RewindsDeps;
+  readonly #running = new Set<Partition>();
+  /** Saves the lowered high watermarks and log starts, for many replicas at once. */
+  readonly #checkpoint = new GroupCommit(() => {
+    const open = [...this.#running].filter(({ isOpen }) => isOpen);
+    return this.#deps.directory.checkpoint(
+      new Map(open.map((one) => [one.name, one.highWatermark])),
+    );
+  });
+
+  constructor(deps: RewindsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Whether the replica may take a role. If not, it is rewound, and then `review` is called. */
+  isReady(partition: Partition, review: () => void): boolean {
+    if (this.#running.has(partition)) return false;
+    if (partition.dueRewinds.length === 0) return true;
+    this.#running.add(partition);
+    partition.becomeIdle();
+    void this.#rewind(partition).then(() => {
+      this.#running.delete(partition);
+      review();
+    });
+    return false;
+  }
+
+  async #rewind(partition: Partition): Promise<void> {
+    const { clock, timers, logger } = this.#deps;
+    const { log, name, dueRewinds } = partition;
+    // A record of a later epoch proves that a rewind was obeyed, even if the note of that is lost.
+    const open = dueRewinds.filter(({ afterEpoch }) => log.lastRecordEpoch <= afterEpoch);
+    try {
+      if (open.length > 0) {
+        await log.rewind.cut(
+          Math.min(...open.map(({ offset }) => offset)) as Offset,
+          clock.wallMs(),
+        );
+        if (!partition.isOpen || log.state !== 'online') return;
+        partition.logLoaded();
+        await this.#checkpoint.request();
+      }
+      await log.rewind.finish(Math.max(...dueRewinds.map(({ afterEpoch }) => afterEpoch)));
+    } catch (error) {
+      if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      if (!partition.isOpen || log.state === 'closed') return;
+      const isFull = error instanceof LogError ? error.kind === 'diskFull' : error.code === 'FULL';
+      if (!isFull) return partition.fail(error.message, true);
+      logger.warn('no disk space to rewind a log; will retry', { partition: name });
+      await sleep(timers, DISK_FULL_RETRY_MS);
+    }
+  }
+}
+
+/** The route that tells how far the usable replicas of a topic are compacted before its rewind. */
+export const compactionRoute = (table: PartitionTable): Route =>
+  route(methods.describeCompaction, async ({ topicId }) => {
+    const held = [...table.values()].filter((one) => one.topicId === topicId && !one.failure);
+    if (held.some((one) => !one.isOpen || one.rewindFloor > 0 || one.dueRewinds.length > 0))
+      throw new RpcError('UNAVAILABLE', 'this broker is not ready for the rewind yet');
+    return {
+      replicas: held.map(({ number, log }) => ({
+        partition: number,
+        isCompacted: log.config.isCompacted,
+        reach: log.compaction.reach,
+      })),
+    };
+  });
