@@ -4,6 +4,7 @@ import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
 import { expect, test } from 'vitest';
 import { TIERED, numbers, staged } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
+import { MirrorStage } from './mirrors-stage.ts';
 
 const DEADLINE_MS = 40_000;
 const DISKS_MS = DEADLINE_MS / 4;
@@ -268,6 +269,83 @@ test('what keeps records is named until the operator has followed the advice', (
     await world.sleep(2 * DISKS_MS);
     expect([onDisks(stage), await holds(stage)]).toEqual([[], '']);
   }));
+
+test('an expired record behind younger ones is named although only the store has it', () =>
+  staged({}, async (stage) => {
+    const { admin, world, store } = stage;
+    const timestamp = (await nowMs(stage)) - 2 * HOUR_MS;
+    await stage.create('t', { ...TIERED, 'retention.ms': HOUR_MS });
+    await stage.write('t', 0, 50, (at) => (at === 27 ? secret('t', { timestamp })() : {}));
+    await stage.untilRemote('t');
+    await admin.alterBrokerSettings({ set: { 'erasure.deadline.ms': DEADLINE_MS } });
+    await stage.restart();
+    await world.sleep(2000);
+    expect(await holds(stage)).toMatch(/t-0: .* behind younger .* before offset 30/);
+    await admin.deleteRecords({ topic: 't', before: 30 });
+    await world.sleep(DEADLINE_MS);
+    expect([topicsIn(store.objects.values()), await holds(stage)]).toEqual([[], '']);
+  }));
+
+/** The secret of "t" stays and its hold is named, until `release` has run. */
+async function expectHeld(stage: Stage, hold: RegExp, release: () => unknown) {
+  await stage.world.sleep(DISKS_MS + 2000);
+  expect([onDisks(stage), await holds(stage)]).toEqual([['t'], expect.stringMatching(hold)]);
+  await release();
+  await stage.world.sleep(2 * DISKS_MS);
+  expect([onDisks(stage), await holds(stage)]).toEqual([[], '']);
+}
+
+test('a mirror holds the expired records that its source has', () =>
+  staged({ ...OFF, 'listener.kafka': '{host}:9092' }, async (source) => {
+    await source.create('t', { 'retention.ms': 1000 });
+    await source.write('t', 0, 5, secret('t'));
+    const mirror = new MirrorStage(source, await source.another('second', 3, ON));
+    await mirror.create();
+    await mirror.untilCopied('t');
+    await expectHeld(mirror.target, /t-0: a mirror keeps/, () =>
+      source.admin.deleteRecords({ topic: 't', before: 5 }),
+    );
+  }));
+
+test('a delayed job is held past its retention until it is done', () =>
+  staged({ ...ON, 'share.coordinator.state.topic.num.partitions': '1' }, async (stage) => {
+    const { relevo, world } = stage;
+    await stage.create('t', { 'retention.ms': 5000 });
+    let isDone = false;
+    void relevo.queue({ group: 'q', topics: ['t'] }).run(() => void (isDone = true));
+    await world.sleep(8000);
+    await stage.write('t', 0, 1, secret('t', { deliverAt: (await nowMs(stage)) + 25_000 }));
+    await world.sleep(5000);
+    await expectHeld(stage, /t-0: a queue with delayed jobs/, () =>
+      world.until('the job is done', () => isDone, 20_000),
+    );
+  }));
+
+test.each([
+  ['an offline log', 'IO', /broker 2: t-0 is offline/],
+  ['a full disk', 'FULL', /broker 2: t-0: no room/],
+] as const)('%s holds deleted records until the disk works again', (_, code, hold) =>
+  staged(ON, async (stage) => {
+    await stage.create('t', {});
+    await stage.write('t', 0, 5, secret('t'));
+    await stage.write('t', 5, 100);
+    await stage.world.sleep(6000);
+    const { disk } = stage.cluster.process(2);
+    if (code === 'IO') disk.fail({ operation: 'write', path: /\/t-0\//, times: Infinity });
+    await stage.write('t', 100, 101);
+    if (code === 'FULL') disk.capacityBytes = disk.usedBytes + 5000;
+    await stage.admin.deleteRecords({ topic: 't', before: 5 });
+    await expectHeld(stage, hold, async () => {
+      disk.capacityBytes = 2 ** 36;
+      if (code === 'FULL') return;
+      disk.clearFaults();
+      await stage.restart();
+      for (const name of (await holds(stage)).match(/t-0\S+set-aside/g) ?? [])
+        disk.port().removeTree(`${rootOf(stage)}/${name}`);
+    });
+    await expectIntact(stage, 't');
+  }),
+);
 
 test('an older metadata.version is named', () =>
   staged({ ...ON, 'metadata.version.max': '15' }, async ({ backups }) => {

@@ -42,6 +42,8 @@ export class RecordExpiry {
   readonly #deps: RecordExpiryDeps;
   #scannedTo = 0;
   #newestMs = 0;
+  /** Whether the scan has reached the high watermark once. Until then, any record may be overdue. */
+  #hasCaughtUp = false;
   /**
    * Runs of late records, which expire well before an earlier record or one in their batch. Both
    * fields rise along the list, so the first run has the oldest record.
@@ -92,21 +94,23 @@ export class RecordExpiry {
 
   /**
    * Looks for records that expired more than `graceMs` ago, but lie behind younger ones. No index
-   * shows them, so each local record is read once. A call reads until the monotonic time `untilMs`.
+   * shows them, so each record is read once, also from the object store. A call reads until
+   * the monotonic time `untilMs`.
    */
   async findLate(graceMs: number, untilMs: number): Promise<Obstacle | undefined> {
     const { clock, codecs } = this.#deps;
-    const { leader, log, localLogStartOffset, logStartOffset } = this.#partition;
+    const { leader, log, logStartOffset } = this.#partition;
     if (leader === undefined || log.config.retentionMs < 0) return undefined;
-    const from = Math.max(this.#scannedTo, localLogStartOffset);
-    for await (const { header, bytes, at } of this.#batches(from)) {
+    for await (const { header, bytes, at } of this.#batches(this.#scannedTo)) {
       const records = await openRecords(bytes, at, codecs, DECOMPRESSED_BYTES_MAX);
       let oldestMs = Infinity;
       while (records.next())
         if (records.timestamp >= 0) oldestMs = Math.min(oldestMs, records.timestamp);
       this.#note(header, oldestMs, graceMs / 4);
-      if (clock.monotonicMs() > untilMs) return { why: 'its timestamps are still being read' };
+      if (clock.monotonicMs() > untilMs)
+        return { why: 'its timestamps are still being read', isUrgent: !this.#hasCaughtUp };
     }
+    this.#hasCaughtUp = true;
     this.#late = this.#late.filter(({ endOffset }) => endOffset > logStartOffset);
     const overdueBeforeMs = clock.wallMs() - log.config.retentionMs - graceMs;
     const last = this.#late.findLast(({ oldestMs }) => oldestMs < overdueBeforeMs);
