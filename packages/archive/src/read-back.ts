@@ -34,7 +34,7 @@ export async function* readBack(
   { startOffset, endOffset }: Span,
 ): AsyncGenerator<CheckedSpan> {
   if (manifest === undefined || startOffset >= endOffset) return;
-  const page = await patiently(() => deps.objects.decode(manifest, ManifestCodec));
+  const page = await readWithRetries(() => deps.objects.decode(manifest, ManifestCodec));
   if (page instanceof StoreError) {
     yield { startOffset, endOffset, bytes: 0, problem: page.message };
     return;
@@ -71,7 +71,7 @@ export async function problemOf(
   { objects, memory }: ReadBackDeps,
   extent: Extent,
 ): Promise<string> {
-  const outcome = await patiently(async () => {
+  const outcome = await readWithRetries(async () => {
     const into = memory?.take(extent.length);
     await objects.read(extent, into);
     // After a failure the memory is not given back, because the store may still write to it.
@@ -81,7 +81,7 @@ export async function problemOf(
 }
 
 /** Returns the error if the object is lost. */
-async function patiently<Result>(read: () => Promise<Result>): Promise<Result | StoreError> {
+async function readWithRetries<Result>(read: () => Promise<Result>): Promise<Result | StoreError> {
   for (let tries = 1; ; tries++) {
     try {
       return await read();

@@ -25,7 +25,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
 import { expiredPoints } from '@relevo/controller/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { ArchiveTasks } from './archive-tasks.ts';
+import { ArchiveTasks, ageOf } from './archive-tasks.ts';
 import type { Task } from './archive-tasks.ts';
 import { makePoint } from './make-point.ts';
 import type { PointWish } from './make-point.ts';
@@ -119,7 +119,8 @@ export class ArchiveKeeper {
     measure(
       'relevo_backup_last_point_age_seconds',
       'The age of the last restore point, while regular ones are expected.',
-      () => this.#expectedMs && this.#ageMs(this.lastWhole?.timeMs ?? this.#expectedMs) / 1000,
+      () =>
+        this.#expectedMs && ageOf(this.#deps, this.lastWhole?.timeMs ?? this.#expectedMs) / 1000,
     );
   }
 
@@ -239,17 +240,9 @@ export class ArchiveKeeper {
     return this.#deps.settings.current['backup.interval.ms'];
   }
 
-  /**
-   * Returns how far `wallMs` is from now, in either direction. A time in the future comes from a
-   * wrong clock, and must not hold up the periodic tasks.
-   */
-  #ageMs(wallMs: number): number {
-    return Math.abs(this.#deps.clock.wallMs() - wallMs);
-  }
-
   get #isPointDue(): boolean {
     if (this.#expectedMs === undefined || !this.#deps.image().archive) return false;
-    return this.#ageMs(this.last?.timeMs ?? -Infinity) >= this.#intervalMs;
+    return ageOf(this.#deps, this.last?.timeMs ?? -Infinity) >= this.#intervalMs;
   }
 
   get #isRoundDue(): boolean {
@@ -258,7 +251,9 @@ export class ArchiveKeeper {
 
   get #isRoundOver(): boolean {
     const { image, settings } = this.#deps;
-    return this.#ageMs(image().archive?.roundMs ?? 0) >= settings.current['archive.gc.interval.ms'];
+    return (
+      ageOf(this.#deps, image().archive?.roundMs ?? 0) >= settings.current['archive.gc.interval.ms']
+    );
   }
 
   get #unpublished(): PointChange | undefined {
@@ -408,7 +403,7 @@ export class ArchiveKeeper {
     for (const id of ids.filter((one) => !points.has(one))) {
       const head = await unlessLost(catalog.published(generation, id));
       if (head === undefined) continue;
-      const ageMs = this.#ageMs(head.point.timeMs);
+      const ageMs = ageOf(this.#deps, head.point.timeMs);
       if (ageMs < roundMs) {
         throw unavailable(
           `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +

@@ -58,3 +58,7 @@ export class ArchiveTasks {
     task.isRunning = false;
   }
 }
+
+/** The ms since `wallMs`. A time in the future is from a wrong clock, and must not hold up a task. */
+export const ageOf = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
+  Math.abs(clock.wallMs() - wallMs);

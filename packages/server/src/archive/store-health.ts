@@ -16,6 +16,7 @@ import type {
   PartitionPlace,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
+import { ageOf } from './archive-tasks.ts';
 import type { Task } from './archive-tasks.ts';
 import { KnownDamage } from './known-damage.ts';
 import { pointerEdit } from './pointer-edits.ts';
@@ -84,7 +85,7 @@ export class StoreHealth {
       task(
         'ask the brokers for damage',
         () =>
-          this.#ageMs(this.#askedMs) >=
+          ageOf(this.#deps, this.#askedMs) >=
           Math.min(this.#heartbeatMs, deps.settings.current['archive.gc.interval.ms']),
         () => this.#askBrokers(),
       ),
@@ -183,7 +184,7 @@ export class StoreHealth {
       written.damage !== damage.spans ||
       written.damagedPoint !== damagedPoint ||
       written.aliveUntilMs - written.timeMs !== MISSED_HEARTBEATS * this.#heartbeatMs;
-    return this.#ageMs(written.timeMs) >= (hasNews ? HEARTBEAT_PAUSE_MS : this.#heartbeatMs);
+    return ageOf(this.#deps, written.timeMs) >= (hasNews ? HEARTBEAT_PAUSE_MS : this.#heartbeatMs);
   }
 
   async #beat(state: State): Promise<void> {
@@ -210,7 +211,9 @@ export class StoreHealth {
 
   #isScrubDue({ scrubCursor, scrubBeganMs }: State): boolean {
     const intervalMs = this.#deps.settings.current['archive.scrub.interval.ms'];
-    return intervalMs > 0 && (scrubCursor !== undefined || this.#ageMs(scrubBeganMs) >= intervalMs);
+    return (
+      intervalMs > 0 && (scrubCursor !== undefined || ageOf(this.#deps, scrubBeganMs) >= intervalMs)
+    );
   }
 
   async #scrub(state: State): Promise<void> {
@@ -237,7 +240,7 @@ export class StoreHealth {
       if (!(await this.#scrubbed(state, read))) return;
     }
     state.scrubCursor = undefined;
-    logger.info('scrubbed the store', { tookMs: this.#ageMs(state.scrubBeganMs) });
+    logger.info('scrubbed the store', { tookMs: ageOf(this.#deps, state.scrubBeganMs) });
   }
 
   /** Takes note of a read, and keeps the pace. Returns whether the pass goes on. */
@@ -273,10 +276,5 @@ export class StoreHealth {
 
   get #heartbeatMs(): number {
     return this.#deps.settings.current['archive.heartbeat.interval.ms'];
-  }
-
-  /** A time in the future comes from a wrong clock, and must not hold up the tasks. */
-  #ageMs(wallMs: number): number {
-    return Math.abs(this.#deps.clock.wallMs() - wallMs);
   }
 }
