@@ -4,6 +4,7 @@
  * is not assigned yet. Otherwise, somebody could write with it first, and the first batches of its
  * real owner would be taken for repeats.
  */
+import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { ProducerId } from '@relevo/base/ids';
 import type { AllocateProducerIds, AllocateProducerIdsAnswer, Decision } from './commands.ts';
@@ -44,6 +45,23 @@ export const serialOf = (id: number): number => (id < SALTS ? id : Math.floor(id
  */
 export const isProducerIdIssued = (image: ClusterImage, id: number): boolean =>
   id >= FIRST_PRODUCER_ID && serialOf(id) < image.nextProducerId;
+
+/**
+ * Returns the refusal for a client whose producer id is not from the time since the cluster's
+ * restore. Its acknowledged records may be gone, and a batch that it repeats may be in the log.
+ * Clients report PRODUCER_FENCED to the application; after other refusals they start a new epoch.
+ */
+export function restoreFence(image: ClusterImage, id: number): ApiError | undefined {
+  const first = image.archive?.firstProducerSerial ?? 0;
+  const serial = serialOf(id);
+  if (first === 0 || id < 0 || (serial >= first && serial < image.nextProducerId)) return undefined;
+  // A higher id is from another restore, or so new that this broker has yet to learn of it.
+  return new ApiError(
+    serial < first ? 'PRODUCER_FENCED' : 'LEADER_NOT_AVAILABLE',
+    `the cluster was restored from a backup, and has not issued producer id ${id} since: records ` +
+      'after the restore point are gone, so check which are missing, and create a new producer',
+  );
+}
 
 export function decideAllocateProducerIds(
   image: ClusterImage,

@@ -90,12 +90,17 @@ export function decideRestoreFromPoint(
   if (cluster === undefined) return inEntries(groups);
 
   const { source, ...restored } = cluster;
-  const next = Math.max(source.nextProducerId, image.nextProducerId) + PRODUCER_IDS_PASSED;
-  const archive = defined(image.archive, 'the archive of a restore');
+  // The random part keeps apart the ids of two clusters that are restored from the same point.
+  const passed = PRODUCER_IDS_PASSED + (seed % PRODUCER_IDS_PASSED);
+  const next = Math.max(source.nextProducerId, image.nextProducerId) + passed;
+  const archive = {
+    ...defined(image.archive, 'the archive of a restore'),
+    firstProducerSerial: hasTimelines(image) ? next : 0,
+  };
   const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
     levelOf(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL ? [{ kind: 'schemaIds', last }] : [],
-    [{ kind: 'producerIds', next: producerId(next) }],
+    [{ kind: 'producerIds', next: producerId(next) }, archive],
     ...inherited.map((record) => [record]),
     ...restoredMirrors(source).map((record) => [record]),
     ...groups,
@@ -343,6 +348,6 @@ function topicRecords(
   // A topic that is still mirrored gets the records after the point again, at the same offsets.
   const timeline = isMirrored ? source.timeline : topic.timeline;
   if (timeline && !internal && hasTimelines(image))
-    records.push({ kind: 'topicTimeline', topicId, timeline });
+    records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });
   return records;
 }

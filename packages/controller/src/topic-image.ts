@@ -46,6 +46,8 @@ interface TopicFields {
   readonly restoredAfterEpochs?: readonly number[] | undefined;
   /** Absent while the topic is on its first timeline. Read it with `timelineOf`. */
   readonly timeline?: Timeline | undefined;
+  /** Whether `timeline` began with a restore, and does not come from a mirror. */
+  readonly isFromRestore?: boolean | undefined;
   /** The rewinds of the topic's logs, the oldest first. */
   readonly rewinds?: readonly Rewind[] | undefined;
   /** Only services of the brokers write to an internal topic. Clients can only read it. */

@@ -10,7 +10,11 @@ import type { LeaderEpoch } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
+import {
+  isProducerIdIssued,
+  restoreFence,
+  serialOf,
+} from '@relevo/controller/producer-id-commands';
 import { decideBatch, isKafkaClient } from '@relevo/log/producers/batch-decision';
 import type { BatchDecision, ProducerKind } from '@relevo/log/producers/batch-decision';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -34,14 +38,16 @@ export class ProducerChecks {
 
   /**
    * Classifies a batch by its producer's state, for example as new or as a duplicate, without
-   * appending it. Throws an ApiError if its producer id was never issued, or if data that the
-   * decision needs is still loading from the object store.
+   * appending it. Throws an ApiError if its producer id was never issued or is fenced, or if data
+   * that the decision needs is still loading from the object store. The broker's own batches, such
+   * as dead letters and markers, have no `kind`.
    */
-  decide(partition: Partition, header: BatchHeader, kind: ProducerKind = 'sdk'): BatchDecision {
+  decide(partition: Partition, header: BatchHeader, kind?: ProducerKind): BatchDecision {
+    if (kind !== undefined && kind !== 'relay') this.#checkNotFenced(partition, header, kind);
     const { log, restoredAfterEpoch: lastEpoch } = partition;
     const image = this.#deps.image();
     const producer = {
-      kind,
+      kind: kind ?? 'sdk',
       isIdIssued: isProducerIdIssued(image, header.producerId),
       entry: log.producers.entryOf(header.producerId),
       isAdmitted: log.producers.isAdmitted(header),
@@ -98,6 +104,19 @@ export class ProducerChecks {
   ): void {
     if (!isKafkaClient(kind) || header.producerId === NO_PRODUCER_ID) return;
     this.#returning.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
+  }
+
+  /** Refuses the clients from before the cluster's restore. Coordinators fence transactional ones. */
+  #checkNotFenced(partition: Partition, header: BatchHeader, kind: ProducerKind): void {
+    const image = this.#deps.image();
+    const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
+    if (refusal === undefined) return;
+    // The producers of a promoted mirror come with the ids of its source.
+    const topic = image.topicsById.get(partition.topicId);
+    if (topic?.timeline !== undefined && topic.isFromRestore !== true) return;
+    if (refusal.retriable && partition.leader !== undefined)
+      this.expectRetry(partition, partition.leader.replica.leaderEpoch, header, kind);
+    throw refusal;
   }
 
   /**

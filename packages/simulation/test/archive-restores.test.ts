@@ -1,9 +1,12 @@
 /** What a restore does about the clients and the settings of the cluster before it. */
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { crc32c } from '@relevo/record/crc32c';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { expect, test } from 'vitest';
 import { numbers, staged } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
+import { MirrorStage } from './mirrors-stage.ts';
 
 /** An empty cluster takes the addresses of this one, whose clients keep running. */
 async function replace({ cluster, settings, world }: Stage, changed: Record<string, string> = {}) {
@@ -65,6 +68,86 @@ test.each([0, 1])('a transaction that began %i epoch(s) after the point cannot c
     expect(await stage.read('t')).toEqual([1]);
   }),
 );
+
+const FENCED = { code: 'PRODUCER_FENCED', message: expect.stringContaining('was restored') };
+
+test.each([
+  ['the same id', {}],
+  ['another id', { 'cluster.id': 'next' }],
+  ['a wait for its restore', { 'backup.restore.wait': 'true' }],
+])('a cluster with %s fences the producers from before and after the point', (_, settings) =>
+  staged({}, async (stage) => {
+    await stage.create('t', {}, 2);
+    const [early, late] = [stage.relevo.producer(), stage.relevo.producer()];
+    await early.send(entry(0));
+    await stage.backups.create();
+    await stage.restart();
+    await late.send(entry(-1));
+    await replace(stage, settings);
+    await stage.backups.restoreCluster('latest');
+    await stage.create('new', {});
+    await stage.restart();
+    for (const producer of [early, late]) {
+      for (const record of [entry(-2), entry(-3), entry(-4, 1), { topic: 'new', value: '-5' }])
+        await expect(producer.send(record)).rejects.toMatchObject(FENCED);
+    }
+    await stage.write('t', 1, 2);
+    expect(await stage.read('t')).toEqual([0, 1]);
+  }),
+);
+
+/** Hands a Kafka client's or a service's batch to the leader, and returns the outcome's code. */
+function append(stage: Stage, topic: string, producerId: number, producerKind?: 'kafka' | 'relay') {
+  const builder = new BatchBuilder(100);
+  builder.append(null, '0', NO_HEADERS, 0);
+  const batch = builder.build({ producerId, producerEpoch: 0, baseSequence: 0 }, crc32c);
+  const { at, io } = stage.led(topic);
+  const options = { origin: 'client', acks: -1, leaderEpoch: -1, timeoutMs: 5000 } as const;
+  return new Promise((done) =>
+    io.append(at, batch, { ...options, producerKind }, (outcome) =>
+      done(outcome.kind === 'refused' ? outcome.code : 'NONE'),
+    ),
+  );
+}
+
+test('old producer ids stay valid for the brokers themselves, and in a promoted mirror', () =>
+  staged({ 'listener.kafka': '{host}:9092' }, async (old) => {
+    await old.create('t', {});
+    await old.backups.create();
+    await old.create('moved', {});
+    const fresh = await old.another('second', 3);
+    await fresh.backups.restoreCluster('latest');
+    await fresh.create('new', {});
+    const mirror = new MirrorStage(old, fresh);
+    await mirror.create({ topics: ['moved'] });
+    await mirror.untilCopied('moved');
+    await mirror.mirrors.promote('old', { execute: true, quietMs: 200 });
+    await mirror.until('moved', ({ state }) => state === 'promoted');
+    await fresh.restart();
+    expect(await append(fresh, 't', 1, 'kafka')).toBe('PRODUCER_FENCED');
+    expect(await append(fresh, 'new', 1, 'kafka')).toBe('PRODUCER_FENCED');
+    expect(await append(fresh, 't', 2 ** 52, 'kafka')).toBe('LEADER_NOT_AVAILABLE');
+    expect(await append(fresh, 'moved', 1, 'kafka')).toBe('NONE');
+    expect(await append(fresh, 't', 2, 'relay')).toBe('NONE');
+    expect(await append(fresh, 't', 3)).toBe('NONE');
+  }));
+
+test('a producer of a restored cluster cannot write after the same point is restored again', () =>
+  staged({}, async (stage) => {
+    await stage.create('t', {});
+    const { id } = await stage.backups.create();
+    const restore = async () => {
+      await replace(stage);
+      await stage.backups.restoreCluster(id);
+      const producer = stage.relevo.producer({ deliveryTimeoutMs: 30_000 });
+      await producer.send(entry(0));
+      return producer;
+    };
+    const first = await restore();
+    await restore();
+    await expect(first.send(entry(1))).rejects.toThrow('was restored');
+    expect(await stage.read('t')).toEqual([0]);
+  }));
 
 test('a leader ends the open transactions without waiting for their coordinator', () =>
   staged({ 'archive.range.bytes': '1000000' }, async (old) => {
@@ -198,7 +281,10 @@ test('clients wait with a cluster for its restore, and then go on', () =>
     const seen: number[] = [];
     const consumer = relevo.consumer({ group: 'g', topics: ['t'], from: 'earliest' });
     void consumer.run({ handler: ({ offset }) => void seen.push(offset) });
-    const writes = [stage.write('t', 5, 6), teller(stage).transaction((tx) => tx.send(entry(6)))];
+    const writes = [
+      relevo.producer().send(entry(5)),
+      teller(stage).transaction((tx) => tx.send(entry(6))),
+    ];
     await expect(stage.admin.createTopic({ topic: 'u', timeoutMs: 5000 })).rejects.toThrow(
       'waits for its restore',
     );

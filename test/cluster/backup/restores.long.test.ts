@@ -112,8 +112,12 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
     7,
   );
   expect.soft(offsets.topics[0].partitions[0].committedOffset).toBe(-1);
-  // A producer that has seen the cluster without its topic may begin at sequence 0 again.
-  await later.write(idempotent, 0, 'second');
+  // Some clients go on with the next epoch after an error.
+  for (const producerEpoch of [0, 1]) {
+    const { errorCode } = await later.write({ ...idempotent, producerEpoch }, 0, 'first');
+    expect.soft(errorCode).toBe(ERRORS.PRODUCER_FENCED.number);
+  }
+  await later.write(await later.init(null), 0, 'second');
   expect(await fresh.ok('consume ledger --from earliest --isolation read_committed')).toContain(
     'first\nsecond\n',
   );

@@ -25,6 +25,8 @@ export class IdentitySource {
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
+  /** The last id. The broker refuses a new one if a restore has fenced it. */
+  #formerId: ProducerId | undefined;
   #issuer = '';
   #asking = false;
   readonly #abort = new AbortController();
@@ -66,6 +68,7 @@ export class IdentitySource {
       this.#events.onFailed(made);
     } else {
       this.#current = made;
+      this.#formerId = made.producerId;
       this.#issuer = clusterId;
       this.#events.onReady();
     }
@@ -82,7 +85,11 @@ export class IdentitySource {
     const made = await this.#metadata.anyBroker.call(
       initProducerId,
       // The first release reads absent fields as 0, and would give every producer that id.
-      initProducerIdRequest({ producerId: -1, producerEpoch: -1 }),
+      initProducerIdRequest({
+        producerId: -1,
+        producerEpoch: -1,
+        formerProducerId: this.#formerId,
+      }),
       options,
     );
     return {

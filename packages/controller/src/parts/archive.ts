@@ -41,6 +41,8 @@ export interface ArchiveChange {
    * old one, whose clients ignore metadata with a lower version than they have seen.
    */
   readonly versionBase: number;
+  /** Producer ids with a lower serial number are from before the restore. 0 if none are fenced. */
+  readonly firstProducerSerial: number;
 }
 
 export interface PointChange {

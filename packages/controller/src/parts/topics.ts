@@ -84,6 +84,7 @@ interface TopicTimelineRecord {
   readonly kind: 'topicTimeline';
   readonly topicId: Uuid;
   readonly timeline: Timeline | undefined;
+  readonly isFromRestore?: boolean | undefined;
 }
 
 interface TopicRewindRecord extends Rewind {
@@ -168,8 +169,10 @@ export const TOPIC_RECORDS: RecordDefinitions<
   topicTimeline: {
     parse: (fields) => ({ kind: 'topicTimeline', ...fields, topicId: uuid(fields.topicId) }),
     validate: ({ timeline }) => validateText('the id of the timeline', timeline?.id ?? '', 1),
-    replay({ topicId, timeline }, { topics }) {
-      topics.edit(topicId).timeline = timeline;
+    replay({ topicId, timeline, isFromRestore }, { topics }) {
+      const topic = topics.edit(topicId);
+      topic.timeline = timeline;
+      topic.isFromRestore = isFromRestore;
     },
   },
   topicRewind: {
@@ -255,6 +258,7 @@ interface TopicDraft extends EditedPartitions {
   deletedMs?: number | undefined;
   restoredAfterEpochs?: readonly number[] | undefined;
   timeline?: Timeline | undefined;
+  isFromRestore?: boolean | undefined;
   rewinds?: readonly Rewind[] | undefined;
   readonly internal: boolean;
   /** The topic before the records were applied; undefined if it is new. */
@@ -482,7 +486,8 @@ function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
   ];
   const afterEpochs = topic.restoredAfterEpochs;
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
-  if (topic.timeline) records.push({ kind: 'topicTimeline', topicId, timeline: topic.timeline });
+  const { timeline, isFromRestore } = topic;
+  if (timeline) records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore });
   for (const rewind of topic.rewinds ?? [])
     records.push({ kind: 'topicRewind', topicId, ...rewind });
   if (deletion) records.push({ kind: 'topicHiding', topicId, deletedMs: deletion.deletedMs });

@@ -279,6 +279,7 @@ export class ArchiveKeeper {
       restoredFrom: '',
       pausedUntilMs: 0,
       versionBase: 0,
+      firstProducerSerial: 0,
       ...scope,
       generation,
       round: 0,

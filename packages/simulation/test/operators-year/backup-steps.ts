@@ -123,6 +123,12 @@ export async function loseCluster(year: Year) {
   if (restored === undefined) throw refusal;
   await restored;
   expect(refusal, 'the commit of a forgotten producer').toBeInstanceOf(Error);
+  if (year.hasProduced) {
+    const sent = stage.producer.send({ topic: point.topics[0].name, key: 'k0', value: 'fenced' });
+    await expect(sent, 'a forgotten producer').rejects.toMatchObject({ code: 'PRODUCER_FENCED' });
+    stage.producer = stage.relevo.producer({ compression: 'none' });
+    year.hasProduced = false;
+  }
   year.topics = [];
   year.deleted = [];
   year.points = [];

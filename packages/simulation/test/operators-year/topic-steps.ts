@@ -30,7 +30,7 @@ export async function create(year: Year) {
   });
 }
 
-/** The same producer writes all year, through every restore. */
+/** The same producer writes until the cluster is lost, through every restore of a topic. */
 export async function write(year: Year) {
   const { stage, prng } = year;
   for (const topic of year.topics) {
@@ -42,6 +42,7 @@ export async function write(year: Year) {
         key,
         value: value && padded(value),
       });
+      year.hasProduced = true;
       topic.records.push({ offset, key, value });
       if (value !== null) topic.written.push(value);
     }

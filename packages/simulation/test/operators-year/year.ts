@@ -31,6 +31,8 @@ export class Year {
   /** For each value, when a topic last had it. */
   readonly #neededMs = new Map<string, number>();
   #heldMs = -Infinity;
+  /** Whether the stage's producer has written, so that a restore must fence it. */
+  hasProduced = false;
 
   constructor(world: World, print: Year['print']) {
     this.print = print;

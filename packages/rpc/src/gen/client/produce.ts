@@ -931,6 +931,10 @@ export interface InitProducerIdRequest {
   readonly producerId: number | undefined;
   /** Absent or -1. */
   readonly producerEpoch: number | undefined;
+  /**
+   * The id that the producer has used so far, if any. PRODUCER_FENCED: the cluster was restored since.
+   */
+  readonly formerProducerId: number | undefined;
 }
 
 /** Creates a InitProducerIdRequest. Missing fields get proto3's default. */
@@ -939,6 +943,7 @@ export const initProducerIdRequest = (
 ): InitProducerIdRequest => ({
   producerId: init.producerId,
   producerEpoch: init.producerEpoch,
+  formerProducerId: init.formerProducerId,
 });
 
 export const InitProducerIdRequestCodec: MessageCodec<InitProducerIdRequest> = messageCodec(
@@ -951,6 +956,7 @@ function sizeInitProducerIdRequest(message: InitProducerIdRequest, _encoder: Enc
   let size = 0;
   if (message.producerId !== undefined) size += 1 + sint64Size(message.producerId);
   if (message.producerEpoch !== undefined) size += 1 + sint32Size(message.producerEpoch);
+  if (message.formerProducerId !== undefined) size += 1 + int64Size(message.formerProducerId);
   return size;
 }
 
@@ -963,11 +969,16 @@ function writeInitProducerIdRequest(message: InitProducerIdRequest, encoder: Enc
     encoder.byte(16);
     encoder.sint32(message.producerEpoch);
   }
+  if (message.formerProducerId !== undefined) {
+    encoder.byte(24);
+    encoder.int64(message.formerProducerId);
+  }
 }
 
 function readInitProducerIdRequest(decoder: Decoder, end: number): InitProducerIdRequest {
   let producerId: number | undefined = undefined;
   let producerEpoch: number | undefined = undefined;
+  let formerProducerId: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -977,12 +988,15 @@ function readInitProducerIdRequest(decoder: Decoder, end: number): InitProducerI
       case 16:
         producerEpoch = decoder.sint32();
         break;
+      case 24:
+        formerProducerId = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { producerId, producerEpoch };
+  return { producerId, producerEpoch, formerProducerId };
 }
 
 export interface InitProducerIdResponse {

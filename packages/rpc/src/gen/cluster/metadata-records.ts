@@ -1680,12 +1680,14 @@ function readTopicRestoration(decoder: Decoder, end: number): TopicRestoration {
 export interface TopicTimeline {
   readonly topicId: string;
   readonly timeline: Timeline | undefined;
+  readonly isFromRestore: boolean | undefined;
 }
 
 /** Creates a TopicTimeline. Missing fields get proto3's default. */
 export const topicTimeline = (init: Partial<TopicTimeline> = {}): TopicTimeline => ({
   topicId: init.topicId ?? '',
   timeline: init.timeline,
+  isFromRestore: init.isFromRestore,
 });
 
 export const TopicTimelineCodec: MessageCodec<TopicTimeline> = messageCodec(
@@ -1699,6 +1701,7 @@ function sizeTopicTimeline(message: TopicTimeline, encoder: Encoder): number {
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
   if (message.timeline !== undefined)
     size += 1 + encoder.close(encoder.open(), TimelineCodec.size(message.timeline, encoder));
+  if (message.isFromRestore !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -1712,11 +1715,16 @@ function writeTopicTimeline(message: TopicTimeline, encoder: Encoder): void {
     encoder.nested();
     TimelineCodec.write(message.timeline, encoder);
   }
+  if (message.isFromRestore !== undefined) {
+    encoder.byte(24);
+    encoder.bool(message.isFromRestore);
+  }
 }
 
 function readTopicTimeline(decoder: Decoder, end: number): TopicTimeline {
   let topicId: string = '';
   let timeline: Timeline | undefined = undefined;
+  let isFromRestore: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1726,12 +1734,15 @@ function readTopicTimeline(decoder: Decoder, end: number): TopicTimeline {
       case 18:
         timeline = TimelineCodec.read(decoder, decoder.end());
         break;
+      case 24:
+        isFromRestore = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, timeline };
+  return { topicId, timeline, isFromRestore };
 }
 
 /**
@@ -3480,6 +3491,8 @@ export interface ArchiveChange {
   readonly pausedUntilMs: number;
   /** Needs metadata.version 16. */
   readonly versionBase: number;
+  /** Needs metadata.version 17. */
+  readonly firstProducerSerial: number;
 }
 
 /** Creates a ArchiveChange. Missing fields get proto3's default. */
@@ -3490,6 +3503,7 @@ export const archiveChange = (init: Partial<ArchiveChange> = {}): ArchiveChange 
   restoredFrom: init.restoredFrom ?? '',
   pausedUntilMs: init.pausedUntilMs ?? 0,
   versionBase: init.versionBase ?? 0,
+  firstProducerSerial: init.firstProducerSerial ?? 0,
 });
 
 export const ArchiveChangeCodec: MessageCodec<ArchiveChange> = messageCodec(
@@ -3506,6 +3520,7 @@ function sizeArchiveChange(message: ArchiveChange, encoder: Encoder): number {
   if (message.restoredFrom !== '') size += 1 + encoder.stringSize(message.restoredFrom);
   if (message.pausedUntilMs !== 0) size += 1 + int64Size(message.pausedUntilMs);
   if (message.versionBase !== 0) size += 1 + int64Size(message.versionBase);
+  if (message.firstProducerSerial !== 0) size += 1 + int64Size(message.firstProducerSerial);
   return size;
 }
 
@@ -3534,6 +3549,10 @@ function writeArchiveChange(message: ArchiveChange, encoder: Encoder): void {
     encoder.byte(48);
     encoder.int64(message.versionBase);
   }
+  if (message.firstProducerSerial !== 0) {
+    encoder.byte(56);
+    encoder.int64(message.firstProducerSerial);
+  }
 }
 
 function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
@@ -3543,6 +3562,7 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
   let restoredFrom: string = '';
   let pausedUntilMs: number = 0;
   let versionBase: number = 0;
+  let firstProducerSerial: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3564,12 +3584,23 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
       case 48:
         versionBase = decoder.int64();
         break;
+      case 56:
+        firstProducerSerial = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { generation, round, roundMs, restoredFrom, pausedUntilMs, versionBase };
+  return {
+    generation,
+    round,
+    roundMs,
+    restoredFrom,
+    pausedUntilMs,
+    versionBase,
+    firstProducerSerial,
+  };
 }
 
 export interface PointChange {

@@ -32,11 +32,13 @@ export class ProduceDoor {
     const { producerIds } = this.#deps;
     return [
       route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
-      route(methods.initProducerId, async ({ producerId, producerEpoch }, context) => {
+      route(methods.initProducerId, async (request, context) => {
         const { id, epoch } = await producerIds.init(
           grpcCaller(context),
-          producerId,
-          producerEpoch,
+          request.producerId,
+          request.producerEpoch,
+          // Clients that fill in every field send 0 for "no id".
+          request.formerProducerId || undefined,
         );
         return initProducerIdResponse({ producerId: id, producerEpoch: epoch });
       }),

@@ -16,6 +16,7 @@ import {
   FIRST_PRODUCER_ID,
   isProducerIdIssued,
   producerIdOf,
+  restoreFence,
 } from '@relevo/controller/producer-id-commands';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
@@ -56,13 +57,15 @@ export class ProducerIds {
 
   /**
    * Gives a client a new producer id. `id` and `epoch` must be -1: a request for a new epoch of an
-   * existing id is rejected.
+   * existing id is rejected. So is a producer whose `formerId` a restore has fenced.
    */
-  async init(caller: Caller, id = -1, epoch = -1): Promise<NewProducer> {
+  async init(caller: Caller, id = -1, epoch = -1, formerId = -1): Promise<NewProducer> {
     const { access } = this.#deps;
     if (!access.allowsSome(caller, 'initProducer', 'topic'))
       access.check(caller, 'initProducer', 'cluster');
     if (id !== -1) throw this.#refusal(id);
+    const fence = restoreFence(this.#deps.image(), formerId);
+    if (fence !== undefined) throw fence;
     if (epoch === -1) return this.take();
     const message = `producer epoch ${epoch} without a producer id: omit both to get a new id`;
     throw new ApiError('INVALID_REQUEST', message);

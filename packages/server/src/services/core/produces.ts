@@ -267,7 +267,7 @@ export class Produces {
         request.timeoutMs === 0
           ? PRODUCE_TIMEOUT_DEFAULT_MS
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
-      producerKind: request.producerKind,
+      producerKind: request.producerKind ?? 'sdk',
       check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
     };
     const { transactionalId = '' } = request;

@@ -44,8 +44,8 @@ const ZSTD = 4;
 const ADDS_PARTITIONS_FROM = 12;
 /**
  * The first Produce versions that may return PRODUCER_FENCED (none) and TRANSACTION_ABORTABLE. A
- * fenced producer always gets INVALID_PRODUCER_EPOCH; it then aborts, and the coordinator tells it
- * more.
+ * fenced transactional producer gets INVALID_PRODUCER_EPOCH; it then aborts, and the coordinator
+ * tells it more.
  */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
@@ -182,7 +182,9 @@ class Produced {
     }
     this.#failure ??= outcome;
     const { code, message: errorMessage, records = [] } = outcome;
-    const errorCode = errorNumber(codeFor(code, this.#call.version));
+    // Without a transaction, some clients answer INVALID_PRODUCER_EPOCH with a silent new epoch.
+    const isFinal = code === 'PRODUCER_FENCED' && !this.#request.transactionalId;
+    const errorCode = errorNumber(isFinal ? code : codeFor(code, this.#call.version));
     const failed = { index, errorCode, errorMessage, baseOffset: -1 };
     const invalid =
       outcome.recordErrors ?? records.map((at) => ({ index: at, message: errorMessage }));
