@@ -1109,3 +1109,19 @@ tests:
       - expr: count(ALERTS{alertname="RelevoMirrorGroupLeftBehind", alertstate="firing"}) or vector(0)
         eval_time: 17m
         exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorMomentOld, until the copy has caught up
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_moment_age_seconds{job="relevo", instance="a", mirror="old"}'
+        values: '2x4 400x9 2x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorMomentOld", alertstate="firing"}) or vector(0)
+        eval_time: 6m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorMomentOld", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorMomentOld", alertstate="firing"}) or vector(0)
+        eval_time: 17m
+        exp_samples: [{ labels: '{}', value: 0 }]

@@ -490,6 +490,15 @@ groups:
             A producer still writes to the source, or a failover left records behind. `relevo mirror
             status {{ $labels.mirror }}` names the topics.
 
+      - alert: RelevoMirrorMomentOld
+        expr: max by (namespace, job, mirror) (relevo_mirror_moment_age_seconds) > 300
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A failover of mirror {{ $labels.mirror }} would go back {{ $value | humanizeDuration }}'
+          description: >-
+            The slowest topic decides for all. `relevo mirror status {{ $labels.mirror }}` names it.
+
       - alert: RelevoMirrorGroupLeftBehind
         expr: max by (namespace, job, mirror) (relevo_mirror_stranded_groups) > 0
         for: 2m

@@ -179,17 +179,66 @@ export class MirrorsAdmin {
       `promoting mirror "${name}"`,
       options,
     );
-    const topics = plan.topics.map((topic) => topic.name);
-    if (request.execute) await this.#untilPromoted(name, topics, options);
+    return request.execute ? this.#carriedOut(name, plan, options) : plan;
+  }
+
+  /**
+   * Like `promote`, from another Relevo cluster whose clients may still run: it first freezes the topics there.
+   * `cancel` ends a switch that has not finished, and thaws them.
+   */
+  async switch(
+    name: string,
+    options: Watched<wire.SwitchMirrorRequest, wire.MirrorStatus> = {},
+  ): Promise<wire.MirrorPlan> {
+    const defaults = { topics: [], execute: false, cancel: false };
+    const request = requestOf('switch', name, options, defaults, { onProgress: true });
+    const plan = await this.#call(
+      methods.switchMirror,
+      request,
+      `switching mirror "${name}"`,
+      options,
+    );
+    return request.execute && !request.cancel ? this.#carriedOut(name, plan, options) : plan;
+  }
+
+  /**
+   * At an old site, tells what would happen if its topics followed the new one. With `execute`, it resolves when they do.
+   * `status` then names the topics with the records that only this site had. An existing mirror needs no definition.
+   */
+  async rejoin(
+    name: string,
+    definition: MirrorDefinition = {},
+    options: Watched<wire.RejoinMirrorRequest, wire.MirrorStatus> = {},
+  ): Promise<wire.MirrorPlan> {
+    const request = {
+      ...requestOf('rejoin', name, options, { execute: false }, { onProgress: true }),
+      definition: definitionOf(definition),
+    };
+    const plan = await this.#call(
+      methods.rejoinMirror,
+      request,
+      `rejoining as mirror "${name}"`,
+      options,
+    );
+    if (!request.execute) return plan;
+    await poll(this.#deps.ports, options, async (within) => {
+      const status = await this.status(name, within);
+      options.onProgress?.(status);
+      const left = status.topics.filter(({ state }) => state === 'rejoining').length;
+      return left === 0 ? undefined : [`rejoining ${left} topics`, ...status.problems].join('; ');
+    });
     return plan;
   }
 
-  /** Makes topics writable with the records that they have. Returns them with their last known lag and aborted transactions. */
+  /**
+   * Makes topics writable at the last moment that was copied whole, or with `asCopied` as they are. Returns them with
+   * their last known lag, their aborted transactions, and in `handover` the moment and the saved records.
+   */
   async failover(
     name: string,
     options: Watched<wire.FailOverMirrorRequest, wire.MirrorStatus> = {},
   ): Promise<readonly wire.MirroredTopicStatus[]> {
-    const defaults = { topics: [], force: false };
+    const defaults = { topics: [], force: false, asCopied: false };
     const request = requestOf('failover', name, options, defaults, { onProgress: true });
     const what = `failing over mirror "${name}"`;
     const { topics } = await this.#call(methods.failOverMirror, request, what, options);
@@ -246,6 +295,21 @@ export class MirrorsAdmin {
   ): Promise<readonly wire.MirrorStatus[]> {
     const answer = this.#calls.read(methods.describeMirrors, { name }, what, options);
     return (await answer.catch(explainNoMirrors)).mirrors;
+  }
+
+  /** Waits for the promotion of the plan's topics, and adds what it has noted to the warnings. */
+  async #carriedOut(
+    name: string,
+    plan: wire.MirrorPlan,
+    options: Watched<object, wire.MirrorStatus>,
+  ): Promise<wire.MirrorPlan> {
+    const topics = await this.#untilPromoted(
+      name,
+      plan.topics.map((topic) => topic.name),
+      options,
+    );
+    const notes = topics.flatMap(({ handover }) => handover?.notes ?? []);
+    return { ...plan, warnings: [...new Set([...plan.warnings, ...notes])] };
   }
 
   async #untilPromoted(

@@ -48,7 +48,7 @@ export interface FollowedTopic {
 
 export interface MomentCommit {
   readonly moment: Omit<MirrorMoment, 'kind'> | undefined;
-  /** The mirror's other topics are not part of the moment. */
+  /** A topic that is not listed stays as it is: it was created after the moment. */
   readonly topics: readonly {
     readonly topicId: string;
     readonly moment: TopicMoment | undefined;

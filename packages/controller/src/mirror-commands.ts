@@ -34,7 +34,7 @@ import { restorationOf } from './undo-commands.ts';
 import { branch, timelineOf } from '@relevo/base/timeline';
 import type { Timeline } from '@relevo/base/timeline';
 import { hasTimelines } from './features.ts';
-import { commitMoment, cutAt, NO_CUT, selectionChanged } from './mirror-moments.ts';
+import { commitMoment, cutAt, NO_CUT, selectionChanged, unusedMoments } from './mirror-moments.ts';
 import { rewindOf } from './rewinds.ts';
 import type { LiveTopic } from './topic-image.ts';
 
@@ -50,7 +50,12 @@ const TRANSITIONS: Readonly<Record<string, Partial<Record<MirrorPhase, MirrorPha
   promote: { mirroring: 'promoting' },
   cancel: { promoting: 'mirroring' },
   drain: { promoting: 'sealing' },
-  failOver: { mirroring: 'sealing', promoting: 'sealing' },
+  failOver: {
+    mirroring: 'sealing',
+    promoting: 'sealing',
+    rewinding: 'sealing',
+    rejoining: 'sealing',
+  },
   failOverToMoment: { mirroring: 'rewinding', promoting: 'rewinding' },
   rewound: { rewinding: 'sealing', rejoining: 'mirroring' },
 };
@@ -289,6 +294,7 @@ export function decideCommitCheckpoints(
   return decided([
     ...records,
     ...[...sealed].flatMap(([topicId, timelineId]) => promotion(after, topicId, timelineId)),
+    ...(sealed.size > 0 ? unusedMoments(after) : []),
   ]);
 }
 

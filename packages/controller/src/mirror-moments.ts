@@ -21,6 +21,45 @@ export const NO_CUT: Cut = {
   notes: [],
 };
 
+export const NO_MOMENT: MirrorMoment = {
+  kind: 'mirrorMoment',
+  mirror: '',
+  version: 0,
+  timeMs: -1,
+  committed: [],
+  stateId: '0',
+  stateChunks: 0,
+  hasAllTopics: false,
+};
+
+/** The id of a stored state begins with the index of the metadata log at which it was begun. */
+export const stateIdAt = ({ index }: ClusterImage, unique: string): string => `${index}-${unique}`;
+
+/** Whether no moment refers to this stored state, or ever will. */
+export function isObsoleteState(image: ClusterImage, mirror: string, stateId: string): boolean {
+  const inUse = image.mirrors.has(mirror)
+    ? (image.mirrorMoments.get(mirror) ?? NO_MOMENT).stateId
+    : stateIdAt(image, '');
+  return Number.parseInt(stateId, 10) < Number.parseInt(inUse, 10);
+}
+
+/** Drops the moments of mirrors that have no topic left to fail over. */
+export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
+  [...image.mirrorMoments.values()]
+    .filter(
+      ({ mirror, timeMs }) =>
+        timeMs >= 0 &&
+        topicsOfMirror(image, mirror).every(
+          ({ phase }) => phase === 'sealing' || phase === 'promoted',
+        ),
+    )
+    .map(({ mirror, version }) => ({
+      ...NO_MOMENT,
+      mirror,
+      version: version + 1,
+      stateId: stateIdAt(image, ''),
+    }));
+
 /** Replaces a mirror's moment. That is refused while a failover still needs the present one. */
 export function commitMoment(
   image: ClusterImage,
@@ -28,15 +67,25 @@ export function commitMoment(
   { moment, topics }: MomentCommit,
 ): MetadataRecord[] {
   const entries = topicsOfMirror(image, mirror);
-  const live = entries.filter(({ topicId }) => image.topicsById.has(topicId));
+  const isLive = ({ topicId }: MirroredTopic): boolean => image.topicsById.has(topicId);
+  const given = new Map(topics.map((one) => [one.topicId, one.moment]));
+  // A replaced coordinator may still send an older moment, which compaction can have passed.
+  const goesBack = ({ topicId, moment: held }: MirroredTopic): boolean => {
+    const next = given.get(topicId);
+    return (
+      next?.isReached === true && (held?.ends.some((end, at) => end > (next.ends[at] ?? 0)) ?? true)
+    );
+  };
   if (
-    moment?.version !== (image.mirrorMoments.get(mirror)?.version ?? 0) + 1 ||
-    live.some(({ phase }) => phase === 'rewinding')
+    moment?.version !== (image.mirrorMoments.get(mirror) ?? NO_MOMENT).version + 1 ||
+    isObsoleteState(image, mirror, moment.stateId) ||
+    entries.some(
+      (one) => (isLive(one) && one.phase === 'rewinding') || (followsSource(one) && goesBack(one)),
+    )
   )
     throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
-  const given = new Map(topics.map((one) => [one.topicId, one.moment]));
   const changed = entries
-    .filter(followsSource)
+    .filter((entry) => followsSource(entry) && (given.has(entry.topicId) || !isLive(entry)))
     .filter((entry) => JSON.stringify(entry.moment) !== JSON.stringify(given.get(entry.topicId)));
   return [
     { ...moment, kind: 'mirrorMoment', mirror },

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import { METADATA_VERSION, MIRRORS_LEVEL, levelOf } from './features.ts';
+import { METADATA_VERSION, MIRRORS_LEVEL, TIMELINES_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
 import { readOnlyTopic } from './parts/mirrors.ts';
 import type { MirrorEntry } from './parts/mirrors.ts';
@@ -66,11 +66,17 @@ export function checkNotFrozen(image: ClusterImage, topicId: Uuid, action: strin
   );
 }
 
-export function checkHasMirrors({ features }: ClusterImage): void {
-  if (levelOf(features, METADATA_VERSION) >= MIRRORS_LEVEL) return;
+export const checkHasMirrors = (image: ClusterImage): void =>
+  checkLevel(image, 'mirrors', MIRRORS_LEVEL);
+
+export const checkHasTimelines = (image: ClusterImage): void =>
+  checkLevel(image, 'switch and rejoin', TIMELINES_LEVEL);
+
+function checkLevel({ features }: ClusterImage, what: string, level: number): void {
+  if (levelOf(features, METADATA_VERSION) >= level) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `mirrors need ${METADATA_VERSION} ${MIRRORS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
+    `${what} need ${METADATA_VERSION} ${level}: upgrade all nodes, and remove metadata.version.max if it is set`,
   );
 }
 

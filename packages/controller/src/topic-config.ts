@@ -131,7 +131,7 @@ export interface TopicSettings {
    */
   readonly segmentMs: number;
   /**
-   * The topic takes no more records, committed offsets or results of jobs, and its open transactions are aborted.
+   * The topic takes no more records, committed offsets or results of jobs.
    * `relevo mirror switch` sets it at the source. Default: false.
    */
   readonly topicFrozen: boolean;

@@ -13,6 +13,7 @@ import type { AccessRule } from '@relevo/controller/parts/security';
 import type { SchemaChange, SubjectCopy } from '@relevo/controller/schemas/schema-commands';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { RemoteVersion } from '@relevo/schema/remote-registry';
+import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 
 /**
  * The identity of the client that requests an operation. Pass the object on unchanged, because the
@@ -37,6 +38,12 @@ export interface Access {
     operation: 'describeMirrors' | 'alterMirrors' | 'alterSettings',
     type: 'cluster',
   ) => void;
+  readonly allows: (
+    caller: Caller,
+    operation: 'fetch' | 'listOffsets' | 'describeGroup',
+    type: 'topic' | 'group',
+    name: string,
+  ) => boolean;
   /** Records a change and its outcome in the audit log. Returns `outcome`. */
   readonly audited: (
     caller: Caller,
@@ -175,3 +182,8 @@ export interface Leaders {
   /** Reads batches from a partition leader of this cluster. The answers come in any order. */
   readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
 }
+
+/** The coordinator that stores the state of mirrors' sources. */
+export type Chunks = {
+  readonly [Kind in keyof ChunkCalls]: (request: ChunkCalls[Kind][0]) => Promise<Uint8Array>;
+};

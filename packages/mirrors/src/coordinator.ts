@@ -5,32 +5,44 @@
  * and for a moment two coordinators may run.
  */
 import { messageOf } from '@relevo/base/errors';
-import { uuidFromBytes } from '@relevo/base/ids';
+import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MirrorChange } from '@relevo/controller/mirror-changes';
+import type { MirrorChange, TopicTransition } from '@relevo/controller/mirror-changes';
 import { FOLLOWED_SETTINGS } from '@relevo/controller/mirror-rules';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclCopy } from './acl-copy.ts';
 import type { GroupOffsets } from './group-offsets.ts';
-import { strandedGroups, strandedOffsets, waitingOffsets } from './leftovers.ts';
+import { strandedGroups, strandedOffsets, waitingOffsets, withoutFollowers } from './leftovers.ts';
 import { whyHalted } from './link.ts';
 import type { Link } from './link.ts';
 import type { MetadataChanges } from './metadata-changes.ts';
 import type { SchemaRounds } from './schema-rounds.ts';
 import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
-import type { SourceTopic } from './source/source.ts';
+import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import type { ClusterProgress } from './status.ts';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
+import { timelineOf } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/base/timeline';
+import { hasTimelines } from '@relevo/controller/features';
+import { abridged, finding } from './copy-support.ts';
+import { NOTES_MAX, Rewinder } from './handover/rewinder.ts';
+import type { RewinderDeps } from './handover/rewinder.ts';
+import { describeAtSource } from './moments/ask-source.ts';
+import { MomentKeeper } from './moments/moment-keeper.ts';
+import type { MomentKeeperDeps } from './moments/moment-keeper.ts';
+import { SourceError } from './source/source.ts';
+import type { LiveTopic } from '@relevo/controller/topic-image';
 
 const REFRESH_MS = 5_000;
-const PROMOTION_POLL_MS = 300;
+const PROMOTION_POLL_MS = 100;
 const PROBLEMS_MAX = 20;
 
-export interface CoordinatorDeps extends Pick<Ports, 'clock' | 'random' | 'logger'> {
+export interface CoordinatorDeps
+  extends Pick<Ports, 'clock' | 'random' | 'logger'>, RewinderDeps, MomentKeeperDeps {
   readonly image: () => ClusterImage;
   readonly changes: MetadataChanges;
   readonly groupOffsets: GroupOffsets;
@@ -50,6 +62,10 @@ export const notAdopted = (topic: string): string =>
 export class Coordinator {
   readonly #link: Link;
   readonly #deps: CoordinatorDeps;
+  readonly #rewinder: Rewinder;
+  /** It exists only while topics follow the source, since it has the source's state in memory. */
+  #moments: MomentKeeper | undefined;
+  #layout: string | undefined;
   #outcome: Outcome = {
     problems: [],
     warnings: [],
@@ -67,6 +83,7 @@ export class Coordinator {
   constructor(link: Link, deps: CoordinatorDeps) {
     this.#link = link;
     this.#deps = deps;
+    this.#rewinder = new Rewinder(link, deps);
   }
 
   /**
@@ -77,9 +94,14 @@ export class Coordinator {
   get outcome(): Outcome {
     const { problems, warnings } = this.#outcome;
     const failures = [...new Set([...this.#promotionProblems, ...problems])].slice(0, PROBLEMS_MAX);
+    const stuck = this.#rewinder.problems;
     return this.#isCopying
-      ? { ...this.#outcome, problems: failures }
-      : { ...this.#outcome, problems: [], warnings: [...failures, ...warnings] };
+      ? {
+          ...this.#outcome,
+          problems: [...stuck, ...failures],
+          warnings: [...warnings, ...(this.#moments?.warnings ?? [])],
+        }
+      : { ...this.#outcome, problems: stuck, warnings: [...failures, ...warnings] };
   }
 
   /**
@@ -91,12 +113,21 @@ export class Coordinator {
     return mirror?.isPaused === false && (!mirror.isClosed || this.#topics().some(followsSource));
   }
 
+  /** Frees what only the acting coordinator needs. */
+  resign(): void {
+    this.#moments = undefined;
+  }
+
   /**
    * Advances pending promotions of mirrored topics, and syncs with the source cluster when that is
    * due. Call it regularly; it never rejects.
    */
   async run(mirror: MirrorEntry): Promise<void> {
     const { clock, logger } = this.#deps;
+    // These two do not wait for the work below, which a silent source holds up.
+    void this.#rewinder.run(mirror);
+    if (this.#topics().some(followsSource)) this.#keeper.run(mirror);
+    else this.resign();
     if (this.#isRunning) return;
     this.#isRunning = true;
     const before = this.outcome.problems;
@@ -108,7 +139,9 @@ export class Coordinator {
     }
     const isDue =
       clock.monotonicMs() >= this.#refreshedMs + (this.#link.options.refreshMs || REFRESH_MS);
-    if (isDue || this.#refreshedFor !== mirror.changeId) {
+    const layout = this.#moments?.layout ?? this.#layout;
+    if (isDue || this.#refreshedFor !== mirror.changeId || layout !== (this.#layout ??= layout)) {
+      this.#layout = layout;
       await this.#refresh(mirror);
       [this.#refreshedMs, this.#refreshedFor] = [clock.monotonicMs(), mirror.changeId];
     }
@@ -116,6 +149,10 @@ export class Coordinator {
     if (why !== undefined)
       logger.warn('a mirror has a problem; will retry', { mirror: mirror.name, why });
     this.#isRunning = false;
+  }
+
+  get #keeper(): MomentKeeper {
+    return (this.#moments ??= new MomentKeeper(this.#link, this.#deps));
   }
 
   /** Creates the selected topics, and gives them the partitions and settings of their sources. Returns the problems. */
@@ -132,6 +169,14 @@ export class Coordinator {
       );
     });
     const settings = await settingsOf(source, followed);
+    const described = await describeAtSource(source, followed);
+    /** Returns undefined for a source without topic ids: the copy then has a timeline of its own. */
+    const timelineAtSource = (name: string, id: string): Timeline | undefined => {
+      if (described === undefined) return id === ZERO_UUID ? undefined : timelineOf({ id });
+      const topic = described.get(name);
+      if (topic?.id !== id) throw new SourceError('it has just been deleted at the source');
+      return topic.timeline;
+    };
     const problems: string[] = [];
     for (const {
       name,
@@ -146,14 +191,15 @@ export class Coordinator {
       try {
         const { config } = settings(name);
         const isSame = FOLLOWED_SETTINGS.every((one) => here?.config.get(one) === config.get(one));
-        if (here !== undefined && isSame && here.partitions.length >= partitions) continue;
+        const timeline = await this.#timelineFor(here, timelineAtSource(name, sourceTopicId));
+        if (here && isSame && !timeline && here.partitions.length >= partitions) continue;
         const ids = { topicId: uuidFromBytes(random.bytes(16)), sourceTopicId };
         const value = {
           name,
           ...ids,
           partitions,
           config,
-          timeline: { id: sourceTopicId, ancestors: [] },
+          timeline,
           replicationFactor: options.replicationFactor,
         };
         await this.#alter(mirror, { case: 'follow', value });
@@ -162,6 +208,22 @@ export class Coordinator {
       }
     }
     return problems;
+  }
+
+  /**
+   * Returns the timeline that a copy must change to, if any. It follows a source that was itself
+   * promoted or restored, unless it has records that the source has lost by that.
+   */
+  async #timelineFor(
+    copy: LiveTopic | undefined,
+    theirs: Timeline | undefined,
+  ): Promise<Timeline | undefined> {
+    if (copy === undefined) return theirs;
+    if (!theirs?.ancestors.some(({ id }) => id === copy.timeline?.id)) return undefined;
+    const { partitionAt } = await this.#deps.progress();
+    return copy.partitions.every((_, number) => partitionAt(copy.id, number)?.isChecked)
+      ? theirs
+      : undefined;
   }
 
   /**
@@ -174,11 +236,18 @@ export class Coordinator {
     const problems: string[] = [];
     const warnings: string[] = [];
     const note = (error: unknown): void => void problems.push(messageOf(error));
-    const metadata = await link.source.metadata().catch(note);
-    if (!metadata) {
+    const look = await this.#look().catch(note);
+    if (!look) {
       this.#outcome = { ...this.#outcome, problems, warnings };
       return;
     }
+    const { metadata, frozen } = look;
+    warnings.push(
+      ...finding(
+        'these topics take no writes on either side, because a switch has frozen them; repeat it, or end it with --cancel',
+        frozen,
+      ),
+    );
     if (this.#isCopying) {
       const selected = selectedTopics(link, metadata);
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
@@ -205,6 +274,20 @@ export class Coordinator {
     };
   }
 
+  /** Reads the source's metadata, and names the mirrored topics that are frozen there. */
+  async #look(): Promise<{ readonly metadata: SourceMetadata; readonly frozen: string[] }> {
+    const { source } = this.#link;
+    const all = await source.metadata();
+    const described = await describeAtSource(source, selectedTopics(this.#link, all));
+    const frozen = this.#topics().filter(
+      ({ name, phase }) => phase === 'mirroring' && described?.get(name)?.isFrozen,
+    );
+    return {
+      metadata: withoutFollowers(this.#deps.image(), all, described),
+      frozen: frozen.map(({ name }) => name),
+    };
+  }
+
   /**
    * Once the topics being promoted have caught up with the source, moves them to `sealing`, the
    * last phase before they become writable (invariant X3: a promoted topic has all that the source
@@ -212,7 +295,7 @@ export class Coordinator {
    * them all. Returns messages about problems that prevent this.
    */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
-    const { groupOffsets, aclCopy, schemas, progress } = this.#deps;
+    const { groupOffsets, aclCopy, schemas, progress, stateImport, image, clock } = this.#deps;
     const topics = this.#topics().filter(({ phase }) => phase === 'promoting');
     if (topics.length === 0) return [];
     const sources = await this.#unchanged(mirror, topics);
@@ -230,7 +313,19 @@ export class Coordinator {
     await schemas.next();
     await aclCopy.copy(this.#link);
     await groupOffsets.copy(this.#link, topics);
-    if (await this.#unchanged(mirror, topics)) await this.#transition(mirror, 'drain', topics);
+    const notes = hasTimelines(image())
+      ? await stateImport.apply(this.#link, await this.#keeper.finalState(topics), topics)
+      : [];
+    const cut = { ...NO_CUT, isConsistent: true, timeMs: Math.floor(clock.wallMs()) };
+    const drained = topics.map(({ topicId }, at) =>
+      topicEnds({
+        topicId,
+        cut: hasTimelines(image())
+          ? { ...cut, notes: at === 0 ? abridged(notes, NOTES_MAX) : [] }
+          : undefined,
+      }),
+    );
+    if (await this.#unchanged(mirror, topics)) await this.#transition(mirror, 'drain', drained);
     return [];
   }
 
@@ -249,7 +344,12 @@ export class Coordinator {
       const topic = topics.find(whyOf);
       if (topic === undefined) return false;
       const problem = `the promotion was cancelled because of "${topic.name}": ${whyOf(topic)}`;
-      await this.#transition(mirror, 'cancel', topics, problem);
+      await this.#transition(
+        mirror,
+        'cancel',
+        topics.map(({ topicId }) => topicEnds({ topicId })),
+        problem,
+      );
       return true;
     };
     if (await cancels((topic) => whyHalted(this.#deps.image(), this.#link, topic)))
@@ -268,15 +368,9 @@ export class Coordinator {
   #transition(
     mirror: MirrorEntry,
     event: string,
-    entries: readonly MirroredTopic[],
+    topics: readonly TopicTransition[],
     problem = '',
   ): Promise<void> {
-    const topics = entries.map(({ topicId }) =>
-      topicEnds({
-        topicId,
-        cut: event === 'drain' ? { ...NO_CUT, isConsistent: true } : undefined,
-      }),
-    );
     return this.#alter(mirror, {
       case: 'transition',
       value: { event, topics, problem, closes: false },

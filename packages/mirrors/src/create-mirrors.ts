@@ -11,17 +11,23 @@ import type { SchemaCopyDeps } from './schema-copy.ts';
 import { Mirrors } from './mirrors.ts';
 import type { MirrorsDeps } from './mirrors.ts';
 import { StateImport } from './state/state-import.ts';
+import { SourceMoments } from './moments/source-moments.ts';
+import type { SourceMomentsDeps } from './moments/source-moments.ts';
 
-type Parts = 'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy' | 'stateImport';
+type Parts =
+  'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy' | 'stateImport' | 'sourceMoments';
 
 export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
   GroupOffsetsDeps &
   SchemaCopyDeps &
+  SourceMomentsDeps &
   AclCopyDeps;
 
 export interface MirrorServices {
   /** The operations of administrators on mirrors. */
   readonly mirrors: Mirrors;
+  /** Answers the mirrors of other clusters. */
+  readonly sourceMoments: SourceMoments;
   /**
    * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop
    * it.
@@ -36,8 +42,13 @@ export function createMirrors(given: CreateMirrorsDeps): MirrorServices {
     groupOffsets: new GroupOffsets(given),
     schemaCopy: new SchemaCopy(given),
     stateImport: new StateImport(given),
+    sourceMoments: new SourceMoments(given),
     aclCopy: new AclCopy(given),
   };
   const host = new MirrorHost(deps);
-  return { mirrors: new Mirrors({ ...deps, host }), component: host };
+  return {
+    mirrors: new Mirrors({ ...deps, host }),
+    sourceMoments: deps.sourceMoments,
+    component: host,
+  };
 }

@@ -103,7 +103,7 @@ export class Fetcher {
         emptyAnswers: 0,
       };
       this.#all.set(copy, fetched);
-      if (!this.#isActive(copy)) copy.isChecked = false;
+      if (!this.#isActive(copy)) copy.interrupted();
       else if (fetched.place === undefined) lacksLeader = true;
       else void this.#loop(fetched.place.leader);
     }
@@ -185,7 +185,7 @@ export class Fetcher {
       );
       if (all.length === 0) break;
       const asked = all.flatMap((fetched): Asked[] => {
-        const from = fetched.awaitsSchemas ? undefined : fetched.copy.position();
+        const from = fetched.awaitsSchemas ? undefined : fetched.copy.nextFetch();
         return from && fetched.place ? [{ fetched, position: { ...fetched.place, ...from } }] : [];
       });
       const throttleMs = this.#allowedMs - clock.monotonicMs();
@@ -271,12 +271,15 @@ export class Fetcher {
       );
     if (read.kind === 'throttled' || isOutOfRange(read)) return;
     if (read.kind === 'diverging')
-      throw new CopyStop(divergence(Math.min(read.endOffset, position.offset - 1)));
+      throw new CopyStop(
+        divergence(Math.min(read.endOffset, position.offset - (copy.isComparing ? 0 : 1))),
+      );
     if (read.kind === 'refused') {
       if (read.code === 'MESSAGE_TOO_LARGE') throw new CopyStop(read.message);
       fetched.place = undefined;
       throw new SourceError(read.message);
     }
+    if (copy.isComparing) return copy.compare(read, position.offset, bytes > 0);
     if (read.batches.length > 0 || read.highWatermark <= position.offset) fetched.emptyAnswers = 0;
     else if (bytes === 0) fetched.emptyAnswers++;
     if (fetched.emptyAnswers > EMPTY_ANSWERS_MAX) {

@@ -4,13 +4,21 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import {
+  checkpointOf,
+  followsSource,
+  readOnlyTopic,
+  topicsOfMirror,
+} from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { GroupOffsets, SourceGroup } from './group-offsets.ts';
 import type { Link } from './link.ts';
 import { boundsOf, selectedTopics } from './source-topics.ts';
 import type { SourceMetadata } from './source/source.ts';
+import { timelineOf } from '@relevo/base/timeline';
+import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
+import { STRANDED_PREFIX } from './handover/stranded-records.ts';
 
 /** A mirror, its connection to the source cluster, and a snapshot of that cluster's metadata. */
 export interface SourceView {
@@ -22,6 +30,20 @@ export interface SourceView {
 interface TopicOffsetCount {
   readonly topic: string;
   readonly count: number;
+}
+
+/** Leaves out the source's topics that have rejoined, and so have their records from this cluster. */
+export function withoutFollowers(
+  image: ClusterImage,
+  metadata: SourceMetadata,
+  described: ReadonlyMap<string, DescribedTopic> | undefined,
+): SourceMetadata {
+  const topics = [...metadata.topics].filter(([name]) => {
+    const [own, theirs] = [image.topicsByName.get(name), described?.get(name)?.timeline];
+    if (!own || !theirs || readOnlyTopic(image, own.id)) return true;
+    return ![theirs, ...theirs.ancestors].some(({ id }) => id === timelineOf(own).id);
+  });
+  return { ...metadata, topics: new Map(topics) };
 }
 
 /**
@@ -59,7 +81,9 @@ export async function strandedOffsets(
 ): Promise<TopicOffsetCount[]> {
   const entries = entriesOf(image, mirror);
   const left = selectedTopics(link, metadata).filter(({ name }) =>
-    entries.has(name) ? entries.get(name)?.phase === 'promoted' : mirror.isClosed,
+    entries.has(name)
+      ? entries.get(name)?.phase === 'promoted'
+      : mirror.isClosed && !name.startsWith(STRANDED_PREFIX),
   );
   return countsAbove(await boundsOf(link.source, left, 'latest'), (topic, partition) => {
     const entry = entries.get(topic);

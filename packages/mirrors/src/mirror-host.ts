@@ -15,6 +15,8 @@ import { PartitionCopy } from './partition-copy.ts';
 import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
 import type { RunningMirrorDeps } from './running-mirror.ts';
+import { saveRoute } from './handover/stranded-records.ts';
+import type { SourceMoments } from './moments/source-moments.ts';
 
 /**
  * The interval of the mirrors' periodic work. A tick visits all mirrored partitions led here, so
@@ -22,7 +24,8 @@ import type { RunningMirrorDeps } from './running-mirror.ts';
  */
 const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
-export type MirrorHostDeps = RunningMirrorDeps & PartitionCopyDeps;
+export type MirrorHostDeps = RunningMirrorDeps &
+  PartitionCopyDeps & { readonly sourceMoments: SourceMoments };
 
 export class MirrorHost {
   readonly name = 'mirrors';
@@ -48,6 +51,8 @@ export class MirrorHost {
   routes(): Route[] {
     return [
       ...this.#deps.groupOffsets.routes(),
+      ...this.#deps.sourceMoments.routes(),
+      saveRoute(this.#deps.partitions),
       route(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
       route(methods.copySchemas, async ({ name }) => {
         const mirror = this.running(name);

@@ -1,14 +1,18 @@
 /**
  * The metrics of mirrors. Each broker reports its own part, so the values of all brokers add up.
  */
-import type { Metrics } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { totalOf } from './leftovers.ts';
 import { isPaused } from './link.ts';
 import type { RunningMirror } from './running-mirror.ts';
 
 export function measureMirrors(
-  { metrics, image }: { readonly metrics: Metrics; readonly image: () => ClusterImage },
+  {
+    metrics,
+    clock,
+    image,
+  }: Pick<Ports, 'metrics' | 'clock'> & { readonly image: () => ClusterImage },
   mirrors: ReadonlyMap<string, RunningMirror>,
 ): void {
   const measure = (name: string, help: string, read: (mirror: RunningMirror) => number): void =>
@@ -53,6 +57,14 @@ export function measureMirrors(
     'relevo_mirror_problems',
     'Failures to follow topics, settings, group offsets, schemas or ACLs; 0 except on one broker.',
     ({ outcome }) => outcome?.problems.length ?? 0,
+  );
+  measure(
+    'relevo_mirror_moment_age_seconds',
+    'Age of the moment that a failover would go back to; 0 without one, and except on one broker.',
+    ({ isCoordinator, link }) => {
+      const { timeMs = -1 } = image().mirrorMoments.get(link.name) ?? {};
+      return isCoordinator && timeMs >= 0 ? Math.max(clock.wallMs() - timeMs, 0) / 1000 : 0;
+    },
   );
   measure(
     'relevo_mirror_paused',

@@ -114,16 +114,16 @@ export class MirroredRun {
   }
 
   /**
-   * Adds an abort marker for the producer's transaction. Like an operator's marker, it has no
+   * Adds a marker that ends the producer's transaction. Like an operator's marker, it has no
    * coordinator epoch, and so fences no coordinator.
    */
-  abort({ producerId, producerEpoch }: KnownProducer): void {
+  endTransaction({ producerId, producerEpoch }: KnownProducer, type: 'commit' | 'abort'): void {
     const batch = {
       producerId: producerId as ProducerId,
       producerEpoch: producerEpoch as ProducerEpoch,
       timestampMs: this.#deps.clock.wallMs(),
     };
-    const record = { type: 'abort', coordinatorEpoch: NO_COORDINATOR_EPOCH } as const;
+    const record = { type, coordinatorEpoch: NO_COORDINATOR_EPOCH } as const;
     this.#addOwn(encodeControlBatch(record, batch, this.#deps.crc32c), 1);
   }
 

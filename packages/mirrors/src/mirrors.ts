@@ -1,12 +1,12 @@
 /** The admin operations on mirrors, which any broker can serve. `mirrors.proto` describes each. */
 import { bytesEqual } from '@relevo/base/bytes';
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
 import { checkNewMirror } from '@relevo/controller/mirror-commands';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
-import { checkHasMirrors, mirrorNamed } from '@relevo/controller/mirror-rules';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { checkHasMirrors, checkHasTimelines, mirrorNamed } from '@relevo/controller/mirror-rules';
+import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
@@ -28,6 +28,11 @@ import { statusOf } from './status.ts';
 import { verifyTopics } from './verify.ts';
 import type { VerifyDeps } from './verify.ts';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
+import { hasTimelines } from '@relevo/controller/features';
+import { NO_CUT } from '@relevo/controller/mirror-moments';
+import { changeFreeze, freeze, planSwitch } from './handover/planned-switch.ts';
+import { planRejoin } from './handover/rejoin-plan.ts';
+import { savedTopicFor } from './handover/stranded-records.ts';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
@@ -68,7 +73,7 @@ export class Mirrors {
       return NO_PLAN;
     checkNewMirror(this.#deps.image(), name);
     checkDefinition(definition);
-    const { plan, sourceClusterId } = await this.#plan({ name }, definition);
+    const { plan, sourceClusterId } = await this.#plan({ name }, definition, planDefinition);
     if (validateOnly) return plan;
     checkNoBlockers(plan);
     const value = { sourceClusterId, definition: encodeDefinition(definition), isPaused: false };
@@ -84,8 +89,7 @@ export class Mirrors {
     const mirror = await this.#managed(caller, request.name);
     const { definition: given = NO_DEFINITION, isPaused = mirror.isPaused } = request;
     const stored = definitionOf(mirror);
-    const { source = stored.source, registry = stored.registry, options = stored.options } = given;
-    const definition = { source, registry: registry?.url === '' ? undefined : registry, options };
+    const definition = altered(stored, given);
     const isOnlyPaused = isPaused && !given.source && !given.registry && !given.options;
     if (!isOnlyPaused) checkDefinition(definition);
     // Validate the new definition against the source cluster only if more than the rate limit or
@@ -99,7 +103,7 @@ export class Mirrors {
     const plan =
       scopeOf(definition) === scopeOf(stored)
         ? NO_PLAN
-        : (await this.#plan(mirror, definition)).plan;
+        : (await this.#plan(mirror, definition, planDefinition)).plan;
     checkNoBlockers(plan);
     const value = {
       sourceClusterId: mirror.sourceClusterId,
@@ -180,7 +184,7 @@ export class Mirrors {
   }
 
   async promote(caller: Caller, request: api.PromoteMirrorRequest): Promise<api.MirrorPlan> {
-    const { image, host } = this.#deps;
+    const { host } = this.#deps;
     const mirror = await this.#managed(caller, request.name);
     const quietMs = request.quietMs || QUIET_MS;
     if (quietMs < 0 || quietMs > QUIET_MAX_MS)
@@ -188,36 +192,122 @@ export class Mirrors {
         'INVALID_REQUEST',
         `the quiet time is ${quietMs} ms: use 1 to ${QUIET_MAX_MS}`,
       );
-    const all = this.#topics(mirror.name, request.topics);
+    return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
+      const { ends, ...plan } = await planPromotion(this.#deps, host.running(mirror.name), {
+        entries,
+        isAll,
+        quietMs,
+      });
+      if (!request.execute) return plan;
+      checkNoBlockers(plan);
+      await this.#change(caller, mirror, promotionOf(entries, ends, isAll), [
+        'promoteMirror',
+        request,
+      ]);
+      return plan;
+    });
+  }
+
+  async switch(caller: Caller, request: api.SwitchMirrorRequest): Promise<api.MirrorPlan> {
+    const mirror = await this.#managed(caller, request.name);
+    checkHasTimelines(this.#deps.image());
+    if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
+    const running = this.#deps.host.running(mirror.name);
+    return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
+      const plan = await planSwitch(this.#deps, running, entries, isAll);
+      if (!request.execute) return plan;
+      checkNoBlockers(plan);
+      const ends = await freeze(this.#deps, running.link, entries).catch(async (error: unknown) => {
+        const outcome = await this.#cancelSwitch(caller, mirror, request).then(
+          () => 'the source takes writes again',
+          () => 'the source may still be frozen: repeat the switch, or end it with --cancel',
+        );
+        throw new ApiError('POLICY_VIOLATION', `${messageOf(error)}; ${outcome}`, { cause: error });
+      });
+      await this.#change(caller, mirror, promotionOf(entries, ends, isAll), [
+        'switchMirror',
+        request,
+      ]);
+      return plan;
+    });
+  }
+
+  /** The change of the mirror comes first. It fences a switch that still runs, so no promoted topic is thawed. */
+  async #cancelSwitch(
+    caller: Caller,
+    mirror: MirrorEntry,
+    request: api.SwitchMirrorRequest,
+  ): Promise<api.MirrorPlan> {
+    const following = (): MirroredTopic[] =>
+      this.#topics(mirror.name, request.topics).filter(followsSource);
+    const topics = following().map(({ topicId }) => topicEnds({ topicId }));
+    const value = { event: 'cancel', topics, problem: '', closes: false };
+    await this.#change(caller, mirror, { case: 'transition', value }, [
+      'switchMirror',
+      { ...request, cancel: true },
+    ]);
+    const entries = following();
+    await changeFreeze(this.#deps.host.running(mirror.name).link, entries, 'thaw');
+    return { ...NO_PLAN, topics: this.#planned(entries) };
+  }
+
+  /** Runs `begin` for the topics whose promotion has not begun, and adds the others to its plan. */
+  async #promoteWith(
+    mirror: MirrorEntry,
+    patterns: readonly string[],
+    begin: (entries: readonly MirroredTopic[], isAll: boolean) => Promise<api.MirrorPlan>,
+  ): Promise<api.MirrorPlan> {
+    const all = this.#topics(mirror.name, patterns);
+    checkRejoined(all);
     const entries = all.filter(({ phase }) => phase === 'mirroring');
-    const begun = all
-      .filter(({ phase }) => phase !== 'mirroring')
-      .map(({ name, topicId }) => ({
-        name,
-        partitions: image().topicsById.get(topicId)?.partitions.length ?? 0,
-        lag: 0,
-      }));
-    const isAll = request.topics.length === 0;
+    const begun = this.#planned(all.filter(({ phase }) => phase !== 'mirroring'));
+    const isAll = patterns.length === 0;
     if (entries.length === 0 && (mirror.isClosed || !isAll))
       return {
         ...NO_PLAN,
         topics: begun,
         warnings: ['these topics are already promoted, or being promoted'],
       };
-    const { ends, ...plan } = await planPromotion(this.#deps, host.running(mirror.name), {
-      entries,
-      isAll,
-      quietMs,
-    });
-    if (request.execute) {
-      checkNoBlockers(plan);
-      const topics = entries.map(({ topicId, name }) =>
-        topicEnds({ topicId, ends: ends.get(name) ?? [] }),
-      );
-      const value = { event: 'promote', topics, problem: '', closes: isAll };
-      await this.#change(caller, mirror, { case: 'transition', value }, ['promoteMirror', request]);
-    }
+    const plan = await begin(entries, isAll);
     return { ...plan, topics: [...plan.topics, ...begun] };
+  }
+
+  #planned(entries: readonly MirroredTopic[]): api.PlannedMirrorTopic[] {
+    const { topicsById } = this.#deps.image();
+    return entries.map(({ name, topicId }) => ({
+      name,
+      partitions: topicsById.get(topicId)?.partitions.length ?? 0,
+      lag: 0,
+    }));
+  }
+
+  async rejoin(caller: Caller, request: api.RejoinMirrorRequest): Promise<api.MirrorPlan> {
+    const { name, definition: given = NO_DEFINITION, execute } = request;
+    const { image } = this.#deps;
+    await this.#checkManages(caller);
+    checkHasTimelines(image());
+    const known = image().mirrors.get(name);
+    if (known === undefined) checkNewMirror(image(), name);
+    const definition = altered(known ? definitionOf(known) : NO_DEFINITION, given);
+    checkDefinition(definition);
+    const {
+      plan: { transitions, ...plan },
+      sourceClusterId,
+    } = await this.#plan(known ?? { name }, definition, planRejoin);
+    if (!execute) return plan;
+    checkNoBlockers(plan);
+    const audit = ['rejoinMirror', audited(definition)] as const;
+    const update = { sourceClusterId, definition: encodeDefinition(definition), isPaused: false };
+    await this.#change(
+      caller,
+      known ?? { name, changeId: '' },
+      { case: 'update', value: update },
+      audit,
+    );
+    const value = { event: 'rejoin', topics: transitions, problem: '', closes: false };
+    await this.#change(caller, mirrorNamed(image(), name), { case: 'transition', value }, audit);
+    await this.#untilCreated(plan.topics);
+    return plan;
   }
 
   async failOver(
@@ -233,8 +323,24 @@ export class Mirrors {
         `the source of mirror "${mirror.name}" still answers: "relevo mirror promote" loses nothing, and --force fails over anyway`,
       );
     }
-    const topics = entries.map(({ topicId }) => topicEnds({ topicId }));
-    const value = { event: 'failOver', topics, problem: '', closes: request.topics.length === 0 };
+    const { image } = this.#deps;
+    const closes = request.topics.length === 0;
+    // Whoever names only stopped topics wants to keep them as they are.
+    const areStopped = !closes && entries.every((one) => stopReasonOf(image(), one) !== undefined);
+    const keepsAll = request.asCopied || areStopped || !hasTimelines(image());
+    if (!request.asCopied) checkRejoined(all);
+    const topics = [...entries, ...(request.asCopied ? all.filter(awaitsRewind) : [])].map((one) =>
+      topicEnds({
+        topicId: one.topicId,
+        cut: keepsAll ? undefined : { ...NO_CUT, savedTopic: savedTopicFor(one, this.#deps) },
+      }),
+    );
+    const value = {
+      event: keepsAll ? 'failOver' : 'failOverToMoment',
+      topics,
+      problem: '',
+      closes,
+    };
     await this.#change(caller, mirror, { case: 'transition', value }, ['failOverMirror', request]);
     return { topics: all.map(({ name }) => name) };
   }
@@ -296,15 +402,16 @@ export class Mirrors {
     return all.filter(({ name }) => selects(name));
   }
 
-  async #plan(
+  async #plan<Plan>(
     mirror: Parameters<typeof openLink>[0],
     definition: api.MirrorDefinition,
-  ): Promise<{ readonly plan: api.MirrorPlan; readonly sourceClusterId: string }> {
+    planWith: (...given: Parameters<typeof planDefinition>) => Promise<Plan>,
+  ): Promise<{ readonly plan: Plan; readonly sourceClusterId: string }> {
     const link = openLink(mirror, definition, this.#deps);
     try {
       const metadata = await link.source.metadata();
       return {
-        plan: await planDefinition(this.#deps, link, metadata),
+        plan: await planWith(this.#deps, link, metadata),
         sourceClusterId: metadata.clusterId,
       };
     } finally {
@@ -366,6 +473,29 @@ export class Mirrors {
       CREATION_WAIT_MS,
     );
   }
+}
+
+function promotionOf(
+  entries: readonly MirroredTopic[],
+  ends: ReadonlyMap<string, readonly number[]>,
+  closes: boolean,
+): MirrorChange['change'] {
+  const topics = entries.map(({ topicId, name }) =>
+    topicEnds({ topicId, ends: ends.get(name) ?? [] }),
+  );
+  return { case: 'transition', value: { event: 'promote', topics, problem: '', closes } };
+}
+
+function checkRejoined(entries: readonly MirroredTopic[]): void {
+  const { name } = entries.find(({ phase }) => phase === 'rejoining') ?? {};
+  if (name === undefined) return;
+  const message = `topic "${name}" is still rejoining: wait, or keep it as it is with "relevo mirror failover --as-copied"`;
+  throw new ApiError('POLICY_VIOLATION', message);
+}
+
+function altered(stored: api.MirrorDefinition, given: api.MirrorDefinition): api.MirrorDefinition {
+  const { source = stored.source, registry = stored.registry, options = stored.options } = given;
+  return { source, registry: registry?.url === '' ? undefined : registry, options };
 }
 
 const audited = ({ source, registry, options }: api.MirrorDefinition): object => ({

@@ -9,7 +9,7 @@ import type { LeaderEpoch } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
+import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/topic-config';
 import { baseOffsetAt } from '@relevo/record/batch-header';
@@ -27,6 +27,7 @@ import type { MetadataChanges } from './metadata-changes.ts';
 import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
 import type { SourcePosition, SourceRead } from './source/source.ts';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { areDifferent } from './same-batch.ts';
 
 /**
  * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the
@@ -35,6 +36,8 @@ import { uuidFromBytes } from '@relevo/base/ids';
 const APPENDS_IN_FLIGHT = 2;
 const TIMEOUT_MS = 10_000;
 const RETRY_MS = 500;
+/** After this long without an answer, the source may have been restored from a copy of its disks. */
+const UNWATCHED_MS = 3_000;
 /**
  * How many of the source cluster's leader epochs a mirror's checkpoint keeps for records below the
  * local high watermark. They are needed if an unclean election shortens the log.
@@ -86,6 +89,13 @@ export class PartitionCopy {
   #appendedTo = 0;
   #isMaintaining = false;
   #retryMs = 0;
+  /**
+   * Leader epochs do not reveal a source that was restored from a copy of its disks, since it uses
+   * them again. So after any interruption, the last copied batch is fetched again and compared.
+   * `short`: the source ended before it, and an ordinary fetch must tell whether that is final.
+   */
+  #comparison: 'due' | 'short' | 'done' = 'due';
+  #watchedUntilMs = Infinity;
 
   constructor(held: HeldPartition, leaderEpoch: LeaderEpoch, deps: PartitionCopyDeps) {
     this.held = held;
@@ -94,6 +104,8 @@ export class PartitionCopy {
     this.#deps = deps;
     const { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs } = this.checkpoint;
     this.#observed = { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs };
+    // A topic that has rejoined had all records of its source at the time of the cut.
+    if (caughtUpMs === 0) this.#caughtUpAt(Math.max(this.topic?.cut?.timeMs ?? 0, 0));
   }
 
   get topic(): MirroredTopic | undefined {
@@ -116,8 +128,39 @@ export class PartitionCopy {
       isChecked: this.isChecked,
       startOffset: led?.logStartOffset ?? -1,
       endOffset: led?.highWatermark ?? -1,
+      stableOffset: led?.lastStableOffset ?? -1,
+      compactedTo: this.checkpoint.compactedTo,
+      skippedTo: this.checkpoint.startOffset,
+      isStill: this.topic !== undefined && awaitsRewind(this.topic) && this.#isSettled,
       problem: led?.shortage?.message ?? (shortage || this.problem),
     };
+  }
+
+  get #isSettled(): boolean {
+    const log = this.#log();
+    return log !== undefined && this.#appends === 0 && log.highWatermark === log.logEndOffset;
+  }
+
+  /** Whether the next answer of the source goes to `compare`, and not to `take`. */
+  get isComparing(): boolean {
+    return this.#comparison !== 'done';
+  }
+
+  /** Notes that the source may have changed unseen. */
+  interrupted(): void {
+    this.isChecked = false;
+    this.#comparison = 'due';
+    this.#watchedUntilMs = Infinity;
+  }
+
+  /** Like `position`, for a fetch that is sent now. */
+  nextFetch(): ReturnType<PartitionCopy['position']> {
+    const log = this.#log();
+    if (log === undefined) return undefined;
+    if (this.#deps.clock.monotonicMs() > this.#watchedUntilMs) this.interrupted();
+    if (log.logEndOffset <= Math.max(this.checkpoint.startOffset, log.logStartOffset))
+      this.#comparison = 'done';
+    return this.position();
   }
 
   /** Returns where to fetch, or undefined if the copy must wait. */
@@ -132,7 +175,34 @@ export class PartitionCopy {
       return undefined;
     const { startOffset, epochs } = this.checkpoint;
     if (end <= startOffset) return { offset: startOffset, lastEpoch: -1 };
-    return { offset: end, lastEpoch: epochs.findLast((one) => one.startOffset < end)?.epoch ?? -1 };
+    const offset = this.#comparison === 'due' ? end - 1 : end;
+    return { offset, lastEpoch: epochs.findLast((one) => one.startOffset < end)?.epoch ?? -1 };
+  }
+
+  /** Stops the copy if the source has another batch at `offset`. `isFull`: the answer may lack room for it. */
+  async compare(
+    read: Extract<SourceRead, { kind: 'records' }>,
+    offset: number,
+    isFull: boolean,
+  ): Promise<void> {
+    if (this.position()?.offset !== offset) return;
+    if (this.#comparison === 'short' || read.highWatermark <= offset) {
+      this.#comparison = this.#comparison === 'short' ? 'due' : 'short';
+      return;
+    }
+    if (read.batches.length === 0 && isFull) return;
+    const options = {
+      offset,
+      leaderEpoch: this.#leaderEpoch,
+      maxBytes: 1,
+      atLeastOne: true,
+      upTo: 'logEnd',
+    } as const;
+    const own = await this.#deps.partitions.read(this.#at, options);
+    if (own.kind === 'refused') throw new ApiError(own.code, own.message);
+    if (own.kind === 'records' && areDifferent(own.batches, read.batches))
+      throw new CopyStop(divergence(offset));
+    this.#comparison = 'done';
   }
 
   /**
@@ -156,7 +226,7 @@ export class PartitionCopy {
     if (this.problem !== messageOf(error) && this.#log() !== undefined)
       logger.warn('a mirrored partition cannot go on; will retry', this.#facts(error));
     this.problem = messageOf(error);
-    this.isChecked = false;
+    this.interrupted();
     this.#retryMs = clock.monotonicMs() + RETRY_MS;
   }
 
@@ -191,10 +261,14 @@ export class PartitionCopy {
     run.add(read.batches, Math.min(asked.limit, this.topic?.ends[this.held.number] ?? Infinity));
     if (run.isCompacted && !isEmpty) this.#checkTombstones();
     const epochs = epochsAfter(known, log, run);
-    if (startOffset < 0 || epochs !== known)
-      await this.#commit({ epochs, startOffset: Math.max(startOffset, 0) });
+    const isNewlyCompacted = run.isCompacted && read.highWatermark > this.checkpoint.compactedTo;
+    const compaction = isNewlyCompacted &&
+      this.topic?.moment && { compactedTo: read.highWatermark };
+    if (startOffset < 0 || epochs !== known || compaction)
+      await this.#commit({ epochs, startOffset: Math.max(startOffset, 0), ...compaction });
 
     this.isChecked = true;
+    this.#watchedUntilMs = this.#deps.clock.monotonicMs() + UNWATCHED_MS;
     if (run.endOffset === log.logEndOffset) this.problem = '';
     else if (this.topic !== undefined && followsSource(this.topic)) this.#append(run);
   }
@@ -212,6 +286,10 @@ export class PartitionCopy {
     if (source.end < offset) throw new CopyStop(divergence(source.end));
     if (source.start <= offset)
       throw new ApiError('OFFSET_OUT_OF_RANGE', `the source does not serve offset ${offset}`);
+    if (this.isComparing) {
+      this.#comparison = 'done';
+      return;
+    }
     const { startOffset, skipped } = this.checkpoint;
     if (startOffset < 0) return this.#commit({ startOffset: source.start });
     const gap = new GapStop(
@@ -244,14 +322,16 @@ export class PartitionCopy {
 
   #dueWork(log: LedPartition): (() => Promise<void>) | undefined {
     const stored = this.checkpoint;
-    const start = Math.min(Math.max(this.#sourceStart, stored.startOffset), log.highWatermark);
+    const start = Math.min(
+      Math.max(this.#sourceStart, stored.startOffset),
+      log.highWatermark,
+      this.#keptFrom,
+    );
     if (start > log.logStartOffset)
       return () =>
         this.#deps.partitions.mirrored.deleteBefore(this.#at, start, TIMEOUT_MS).then(checkDone);
-    if (this.topic?.phase === 'sealing') {
-      const isSettled = this.#appends === 0 && log.highWatermark === log.logEndOffset;
-      return isSettled && !stored.isSealed ? () => this.#seal(log) : undefined;
-    }
+    if (this.topic?.phase === 'sealing')
+      return this.#isSettled && !stored.isSealed ? () => this.#seal(log) : undefined;
     const { caughtUpMs, tombstonesUntilMs, sourceEndOffset } = this.#observed;
     const intervalMs = Math.max((tombstonesUntilMs - caughtUpMs) / 4, SAVE_INTERVAL_MIN_MS);
     // While mirroring fails, store the source partition's last known end offset at once. The source
@@ -262,23 +342,35 @@ export class PartitionCopy {
       : undefined;
   }
 
+  /** The log start stays at that of the moment, because groups may go back to there. */
+  get #keptFrom(): number {
+    const { phase, moment, cut } = this.topic ?? {};
+    if (phase !== 'mirroring' && phase !== 'promoting') return cut?.ends.length ? 0 : Infinity;
+    return moment ? (moment.starts[this.held.number] ?? 0) : Infinity;
+  }
+
   /**
-   * Ends the mirroring of this partition: stores its final offset, and aborts open transactions,
+   * Ends the mirroring of this partition: stores its final offset, and ends open transactions,
    * which must end before the topic becomes writable (invariant X3). The transactions are first
    * listed in the mirror's checkpoint, so that it is still known after a crash which ones were
    * aborted.
    */
   async #seal(log: LedPartition): Promise<void> {
     const producers = this.#producers();
-    const aborted = producers.flatMap(({ producerId, transaction }) =>
-      transaction ? [{ producerId, firstOffset: transaction.firstOffset }] : [],
+    const open = producers.filter(({ transaction }) => transaction);
+    const committed = new Set(this.topic?.cut?.committed);
+    const aborted = open.flatMap(({ producerId, transaction }) =>
+      transaction && !committed.has(producerId)
+        ? [{ producerId, firstOffset: transaction.firstOffset }]
+        : [],
     );
     const result = this.checkpoint.finalOffset < 0 && { finalOffset: log.logEndOffset, aborted };
     const lastProducerId = producers.reduce((last, one) => Math.max(last, one.producerId), 0);
-    await this.#commit({ ...result, isSealed: aborted.length === 0 }, lastProducerId);
-    if (aborted.length === 0) return;
+    await this.#commit({ ...result, isSealed: open.length === 0 }, lastProducerId);
+    if (open.length === 0) return;
     const run = new MirroredRun(log, this.#deps);
-    for (const producer of producers) if (producer.transaction) run.abort(producer);
+    for (const one of open)
+      run.endTransaction(one, committed.has(one.producerId) ? 'commit' : 'abort');
     this.#append(run);
   }
 
@@ -289,7 +381,7 @@ export class PartitionCopy {
    */
   #bridge(run: MirroredRun, gapEnd: number): void {
     for (const producer of this.#producers())
-      if (producer.transaction && run.endOffset < gapEnd) run.abort(producer);
+      if (producer.transaction && run.endOffset < gapEnd) run.endTransaction(producer, 'abort');
     run.fillTo(gapEnd);
   }
 
@@ -298,8 +390,10 @@ export class PartitionCopy {
     const goal = this.#goal ?? { wallMs: askedMs, end: sourceEnd };
     const isReached = isEmpty || log.highWatermark >= goal.end;
     this.#goal = isReached ? { wallMs: askedMs, end: sourceEnd } : goal;
-    if (!isReached) return;
-    const caughtUpMs = isEmpty ? askedMs : goal.wallMs;
+    if (isReached) this.#caughtUpAt(isEmpty ? askedMs : goal.wallMs);
+  }
+
+  #caughtUpAt(caughtUpMs: number): void {
     const tombstonesUntilMs = Math.min(caughtUpMs + this.#tombstoneMs, Number.MAX_SAFE_INTEGER);
     this.#observed = { ...this.#observed, caughtUpMs, tombstonesUntilMs };
   }

@@ -32,7 +32,7 @@ const SAMPLES = 10;
 const SAMPLE_MS = 1_000;
 
 export interface RunningMirrorDeps
-  extends Ports, StorableDeps, Omit<CoordinatorDeps, 'schemas' | 'progress'> {
+  extends Ports, StorableDeps, Omit<CoordinatorDeps, 'schemas' | 'progress' | 'codecs'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
   readonly schemaCopy: SchemaCopy;
@@ -89,6 +89,7 @@ export class RunningMirror {
     this.copies = copies;
     this.#fetcher.update(new Set(copies.filter(({ topic }) => topic && followsSource(topic))));
     if (this.isCoordinator) void this.#coordinator.run(entry);
+    else this.#coordinator.resign();
     const atMs = this.#deps.clock.monotonicMs();
     if (atMs < (this.#samples.at(-1)?.atMs ?? -Infinity) + SAMPLE_MS) return;
     if (this.#samples.push({ atMs, bytes: this.copiedBytes, lag: this.lag }) > SAMPLES)

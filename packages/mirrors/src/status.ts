@@ -3,7 +3,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
-import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
   MirrorCheckpoint,
   MirrorEntry,
@@ -20,6 +20,7 @@ import { offsetsText } from './leftovers.ts';
 import { isPaused, resyncAdvice } from './link.ts';
 import type { Link } from './link.ts';
 import { definitionOf, redacted } from './mirror-definitions.ts';
+import type { FailoverMoment, MirrorHandover } from '@relevo/rpc/gen/client/mirrors';
 
 export interface ClusterProgress {
   readonly reports: readonly MirrorProgress[];
@@ -71,6 +72,7 @@ export function statusOf(
     state,
     lag,
     topics,
+    moment: momentOf(image, name),
     definition: redacted(definitionOf(mirror)),
     problems: [
       ...reports.flatMap(({ problems }) => problems),
@@ -100,7 +102,8 @@ function topicStatus(
 ): Omit<MirroredTopicStatus, 'stranded'> {
   const { topicId, name, phase } = entry;
   const topic = image.topicsById.get(topicId);
-  if (topic === undefined) return { name, state: 'deleted', problem: '', lag: 0, partitions: [] };
+  if (topic === undefined)
+    return { name, state: 'deleted', problem: '', lag: 0, partitions: [], handover: undefined };
   const partitions = topic.partitions.flatMap((placement, partition) => {
     const checkpoint = checkpointOf(image, topicId, partition);
     if (phase === 'promoted' && !checkpoint.isSealed) return [];
@@ -118,11 +121,36 @@ function topicStatus(
   });
   const stopped = partitions.find(({ isStopped }) => isStopped);
   const failing = stopped ?? partitions.find(({ problem }) => problem !== '');
-  let state: string = phase === 'sealing' ? 'promoting' : phase;
+  let state: string = phase === 'sealing' || phase === 'rewinding' ? 'promoting' : phase;
   if (phase === 'mirroring' && stopped) state = 'stopped';
   else if (phase === 'mirroring' && isPaused(image, link, name)) state = 'paused';
   const problem = failing ? `partition ${failing.partition}: ${failing.problem}` : entry.problem;
-  return { name, state, problem, lag: totalLag(partitions), partitions };
+  return {
+    name,
+    state,
+    problem,
+    lag: totalLag(partitions),
+    partitions,
+    handover: handoverOf(entry),
+  };
+}
+
+/** Returns the moment that a failover would go back to. */
+function momentOf(image: ClusterImage, mirror: string): FailoverMoment | undefined {
+  const { timeMs = -1 } = image.mirrorMoments.get(mirror) ?? {};
+  const topics = topicsOfMirror(image, mirror).filter(
+    (one) => followsSource(one) && image.topicsById.has(one.topicId),
+  );
+  return timeMs < 0
+    ? undefined
+    : { timeMs, isExact: topics.every(({ moment }) => moment?.isReached) };
+}
+
+function handoverOf({ cut }: MirroredTopic): MirrorHandover | undefined {
+  if (cut === undefined) return undefined;
+  const { timeMs, isConsistent: isExact, savedRecords, notes } = cut;
+  const savedTopic = savedRecords > 0 ? cut.savedTopic : '';
+  return { moment: timeMs < 0 ? undefined : { timeMs, isExact }, savedTopic, savedRecords, notes };
 }
 
 function partitionStatus(

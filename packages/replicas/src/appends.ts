@@ -53,6 +53,7 @@ import type { PartitionTable } from './partition-table.ts';
 import { ProducerChecks } from './producer-checks.ts';
 import { InvalidRecords, refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
+import { checkNotFrozen } from '@relevo/controller/mirror-rules';
 
 /**
  * The minimum timeout of an append without `acks=all`; clients usually wait this long. A request's
@@ -134,7 +135,7 @@ export class Appends {
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkKind(header, options, this.#deps.image());
       const decision = this.#producers.decide(partition, header, options.producerKind);
-      if (!isRepeated(decision)) this.#checkInSync(partition, options, header);
+      if (!isRepeated(decision)) this.#checkTakesNew(partition, options, header);
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
@@ -198,7 +199,7 @@ export class Appends {
       const { guards, replica } = roleOf(partition);
       const repeat = log.producers.checkMarker(marker);
       guards.markerArrived(marker);
-      if (repeat === undefined) this.#checkInSync(partition, options, header);
+      if (repeat === undefined) this.#checkTakesNew(partition, options, header);
       const result = repeat ?? log.appendAsLeader(batch, replica.leaderEpoch, wallMs);
       const deadlineMs = clock.monotonicMs() + timeoutMs;
       this.#replicate(partition, batch, result, { acks: -1, wallMs, deadlineMs, done });
@@ -253,8 +254,9 @@ export class Appends {
       if (failure !== undefined) throw failure;
       // Meanwhile the replica may have lost its leadership, or have been removed.
       const led = this.#led(at, options);
+      checkWritable(this.#deps.image(), led);
       const decision = this.#producers.decide(led, header, options.producerKind);
-      if (!isRepeated(decision)) this.#checkInSync(led, options, header);
+      if (!isRepeated(decision)) this.#checkTakesNew(led, options, header);
       this.#producers.enforce(led, roleOf(led).replica.leaderEpoch, header, decision);
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
@@ -418,12 +420,13 @@ export class Appends {
   }
 
   /**
-   * Throws if too few replicas are in sync for a new batch. Callers skip this for a retried batch
-   * that is already in the log, because its producer must learn that it was written.
+   * Throws if the topic is frozen, or too few replicas are in sync for a new batch. Callers skip this
+   * for a retried batch that is already in the log, because its producer must learn that it was written.
    */
-  #checkInSync(partition: Partition, options: AppendOptions, header: BatchHeader): void {
+  #checkTakesNew(partition: Partition, options: AppendOptions, header: BatchHeader): void {
     const { acks, producerKind } = options;
     const { name } = partition;
+    if (!header.isControl) checkNotFrozen(this.#deps.image(), partition.topicId, 'write to it');
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);

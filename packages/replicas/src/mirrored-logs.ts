@@ -20,7 +20,8 @@ export function checkWritable(
 ): void {
   const entry = image.mirroredTopics.get(topicId);
   if (entry === undefined) return;
-  if (followsSource(entry)) checkNotMirrored(image, topicId, 'write to it');
+  if (followsSource(entry) || entry.phase === 'rejoining')
+    checkNotMirrored(image, topicId, 'write to it');
   const mirroredEpoch = image.storedTopics.get(topicId)?.restoredAfterEpochs?.[number] ?? -1;
   if (entry.phase === 'promoted' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);

@@ -297,6 +297,8 @@ export interface ReadRefusal extends Refusal {
   readonly kind: 'refused';
   /** Set if the read failed in the object store, so another leader would not help. */
   readonly isOfStore?: true;
+  /** Set if a follower cannot serve now, and its leader may be about to be replaced. */
+  readonly awaitsFailover?: true;
 }
 
 export type ReadOutcome = ReadRecords | Diverging | ReadRefusal;
@@ -462,6 +464,8 @@ export interface PartitionIo {
    */
   knowsLatest(at: PartitionAddress): boolean;
 
+  /** Keeps all high watermarks of this broker still, until the returned function is called, once. */
+  holdWatermarks(): () => void;
   /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
   untilCertain(): Promise<void>;
 

@@ -193,6 +193,7 @@ export class PartitionManager implements PartitionIo {
   readonly #options: PartitionManagerOptions;
   readonly #table = new PartitionTable();
   readonly #turn: LoopTurn;
+  #holds = 0;
   readonly #archive: BrokerArchive;
   readonly #appends: Appends;
   readonly #damageChecks: DamageChecks;
@@ -308,7 +309,7 @@ export class PartitionManager implements PartitionIo {
       synced: deps.synced,
       leaderOptions: {
         localId,
-        isHeld: () => archive.points.holdsWatermarks,
+        isHeld: () => this.#holds > 0 || archive.points.holdsWatermarks,
         get replicaLagMs() {
           return options.replicaLagMs;
         },
@@ -426,6 +427,15 @@ export class PartitionManager implements PartitionIo {
 
   hasLease(): boolean {
     return this.#deps.lease.isValid();
+  }
+
+  holdWatermarks(): () => void {
+    this.#holds++;
+    return () => {
+      this.#holds--;
+      for (const partition of this.#table.values())
+        if (partition.leader?.replica.released() === true) partition.watermarkMoved();
+    };
   }
 
   knowsLatest({ topicId, partition }: PartitionAddress): boolean {

@@ -45,7 +45,7 @@ import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/core/log-dirs.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
 import type { Moves } from './services/core/moves.ts';
-import { createMirrorServices } from './services/mirrors/create-mirror-services.ts';
+import { createChunks, createMirrorServices } from './services/mirrors/create-mirror-services.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
@@ -174,6 +174,7 @@ export function clientServices(
     groupsOverGrpc({ ...env, ...groups.services, topics, transactions, groupConsumers }),
     groupConsumers,
     kafka,
+    built.mirrors.store,
     built.mirrors.component,
     mirrorsOverGrpc(built.mirrors.mirrors),
     built.stateless.component,
@@ -193,7 +194,7 @@ function buildServices(wiring: Wiring): Services {
   const shares = buildShares(wiring, { records });
   const queues = buildQueues(wiring, { relay, coordinators, shares });
   const groups = buildGroups(wiring, { relay, coordinators, transactions, queues });
-  const mirrors = buildMirrors(wiring, { schemas, records, relay, coordinators });
+  const mirrors = buildMirrors(wiring, { schemas, records, relay, coordinators, transactions });
   const stateless = buildStateless(wiring, { schemas, records, relay, queues });
   const mqtt = buildMqtt(wiring, { records, relay });
   const inspection = buildInspection(wiring, {
@@ -306,7 +307,7 @@ function buildTransactions(
     brokerCalls,
     produces,
   });
-  return { component, services };
+  return { component, services, coordinators: running.coordinators };
 }
 
 function buildShares({ config, node }: Wiring, built: Built<'records'>) {
@@ -384,14 +385,18 @@ function buildGroups(
 }
 
 function buildMirrors(
-  { node, nodeId, env }: Wiring,
-  built: Built<'schemas' | 'records' | 'relay' | 'coordinators'>,
+  { config, node, nodeId, env }: Wiring,
+  built: Built<'schemas' | 'records' | 'relay' | 'coordinators' | 'transactions'>,
 ) {
   const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
   const { groups } = built.coordinators;
-  return createMirrorServices({
+  const chunks = createChunks(config, built.records.coordinatorDeps);
+  const services = createMirrorServices({
     ...withLimitedLog(env),
+    chunks,
+    transactions: built.transactions.coordinators,
+    roundTripMs: config['cluster.round.trip.ms'],
     nodeId,
     access,
     admin,
@@ -407,6 +412,10 @@ function buildMirrors(
     localState: localState({ ...built.records.coordinatorDeps, controller }),
     registryGet: node.registryGet,
   });
+  return {
+    ...services,
+    store: { name: "the state of mirrors' sources", stop: () => chunks.stop() },
+  };
 }
 
 function buildStateless(
@@ -542,6 +551,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
     brokerCalls,
     queues,
     shareSessions,
+    sourceMoments: built.mirrors.sourceMoments,
     routing: new Routing(nodeId, { ...env, access, topics, groups }),
   });
 }

@@ -77,6 +77,25 @@ export class MirrorStage {
     );
   }
 
+  /** Waits until a failover would keep all that the source has now. */
+  async untilMoment() {
+    const { moment: before } = await this.mirrors.status('old');
+    const times = new Set([before?.timeMs]);
+    for (let round = 0; times.size < 3; round++) {
+      const status = await this.mirrors.status('old');
+      times.add(status.moment?.timeMs);
+      if (round === 200) throw new Error(`no new moment: ${JSON.stringify(status)}`);
+      await this.world.sleep(200);
+    }
+  }
+
+  /** Makes the source follow the target. Returns the stage for that direction. */
+  async rejoin(options: object = {}) {
+    const back = new MirrorStage(this.target, this.source);
+    await back.mirrors.rejoin('old', back.definition(options), { execute: true });
+    return back;
+  }
+
   untilStopped(topic: string) {
     return this.until(topic, ({ state }) => state === 'stopped');
   }

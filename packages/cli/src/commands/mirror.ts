@@ -19,13 +19,17 @@ To move from Kafka:
   relevo mirror create old --from kafka-1:9092 --topics 'shop.*'
   relevo mirror status old --watch
   relevo mirror verify old
-  relevo mirror promote old --execute    # after its clients have stopped`;
+  relevo mirror promote old --execute    # after its clients have stopped
+
+Between two Relevo clusters:
+  relevo mirror switch east --execute    # at the new site; or failover
+  relevo mirror rejoin west --from west-1:9092 --topics '*' --execute    # at the old one`;
 const PATTERNS = `
 A pattern is a name, '*', or a regular expression for the whole name: 'shop.*'.
 Separate several with commas, or repeat the option.`;
 
 type Options = Readonly<
-  Partial<Record<'watch' | 'execute' | 'force' | 'deleteTopics', boolean>>
+  Partial<Record<'watch' | 'execute' | 'force' | 'deleteTopics' | 'asCopied' | 'cancel', boolean>>
 > & {
   readonly topics?: readonly string[];
   readonly quietTime?: number;
@@ -60,9 +64,26 @@ export function mirrorCommand(host: Host): Command {
       (text) => durationOption(text, '--quiet-time'),
     )
     .action(action(host, promote));
-  addForTopics('failover', 'if the source is gone: allow writes at once; this cannot be undone')
+  addForTopics(
+    'failover',
+    'if the source is gone: go back to the last whole moment, and allow writes',
+  )
     .option('--force', 'also if the source still answers')
+    .option('--as-copied', 'keep all that was copied, although groups may then skip work')
     .action(action(host, failover));
+  addForTopics(
+    'switch',
+    'freeze a Relevo source, and promote; only checks, unless --execute is given',
+  )
+    .option('--execute', 'switch; writes pause until the clients connect here')
+    .option('--cancel', 'end a switch that has not finished, and thaw the source')
+    .action(action(host, switchOver));
+  withDefinitionOptions(
+    add('rejoin', 'at an old site: follow the new one; only checks, unless --execute is given'),
+  )
+    .option('--execute', 'save the records that only this site has, remove them, and follow')
+    .addHelpText('after', PATTERNS)
+    .action(action(host, rejoin));
   add('pause', 'stop copying; the topics stay read-only').action(action(host, toggle('pause')));
   add('resume', 'go on copying').action(action(host, toggle('resume')));
   withDefinitionOptions(add('alter', 'change the given options, and keep the others'))
@@ -182,13 +203,75 @@ async function promote(
   );
 }
 
+async function switchOver(
+  { connect, out }: CommandContext,
+  name: string,
+  { topics = [], execute = false, cancel = false }: Options,
+): Promise<void> {
+  const { mirrors } = (await connect()).admin;
+  const plan = await mirrors.switch(name, { topics, execute, cancel, onProgress: waiting(out) });
+  if (!out.json) out.progressDone();
+  const counted = plural(plan.topics.length, 'topic');
+  out.result({ name, ...plan, executed: execute && !cancel, cancelled: cancel }, (shown) =>
+    cancel ? `thawed ${counted} at the source` : view.planText(shown, out.style),
+  );
+  if (plan.blockers.length > 0)
+    throw new CommandError('the switch is blocked; nothing was changed');
+  if (cancel) return;
+  if (!out.json) out.line(`${execute ? 'switched' : 'would switch'} ${counted}`);
+  hint(
+    out,
+    execute
+      ? 'now start the clients here, and run "relevo mirror rejoin" at the old site'
+      : 'nothing was changed; add --execute to switch',
+  );
+}
+
+async function rejoin(
+  { connect, out, host }: CommandContext,
+  name: string,
+  options: DefinitionOptions,
+): Promise<void> {
+  const { mirrors } = (await connect()).admin;
+  const stored = (await mirrors.list()).find((one) => one.name === name)?.definition;
+  const { parts, warnings } = await definitionFrom(host, options, stored);
+  if (!stored && !parts.source?.bootstrap?.length)
+    throw usageError("give the new site's address with --from");
+  if (!stored && !parts.options?.topics?.length)
+    throw usageError("choose topics with --topics; '*' is all");
+  const execute = options['execute'] === true;
+  const plan = await mirrors.rejoin(name, parts, {
+    execute,
+    onProgress: waiting(out, 'mirroring'),
+  });
+  if (!out.json) out.progressDone();
+  const saved = execute ? view.savedOf((await mirrors.status(name)).topics) : [];
+  out.result(
+    { name, ...plan, warnings: [...warnings, ...plan.warnings], executed: execute, saved },
+    (shown) => [view.planText(shown, out.style), ...shown.saved.map(view.savedText)].join('\n'),
+  );
+  if (plan.blockers.length > 0)
+    throw new CommandError('the rejoin is blocked; nothing was changed');
+  hint(
+    out,
+    execute
+      ? `to follow: relevo mirror status ${name} --watch`
+      : 'nothing was changed; add --execute to rejoin',
+  );
+}
+
 async function failover(
   { connect, out }: CommandContext,
   name: string,
-  { topics = [], force = false }: Options,
+  { topics = [], force = false, asCopied = false }: Options,
 ): Promise<void> {
   const { mirrors } = (await connect()).admin;
-  const promoted = await mirrors.failover(name, { topics, force, onProgress: waiting(out) });
+  const promoted = await mirrors.failover(name, {
+    topics,
+    force,
+    asCopied,
+    onProgress: waiting(out),
+  });
   if (!out.json) out.progressDone();
   out.result({ name, topics: promoted }, (shown) => view.failoverText(shown.topics, out.style));
 }
@@ -223,11 +306,11 @@ async function remove(
   out.result({ name, deleted: true, topics }, () => `deleted mirror ${name}${rest}`);
 }
 
-function waiting(out: Output): (status: MirrorStatus) => void {
+function waiting(out: Output, goal = 'promoted'): (status: MirrorStatus) => void {
   const show = progressOn(out);
   return (now) => {
-    const done = now.topics.filter(({ state }) => state === 'promoted').length;
-    const text = `${done} of ${plural(now.topics.length, 'topic')} promoted; Ctrl-C ends only the wait`;
+    const done = now.topics.filter(({ state }) => state === goal).length;
+    const text = `${done} of ${plural(now.topics.length, 'topic')} ${goal}; Ctrl-C ends only the wait`;
     show(done / (now.topics.length || 1), text, view.problemsOf(now)[0]);
   };
 }

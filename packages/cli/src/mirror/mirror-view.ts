@@ -63,6 +63,7 @@ export function statusText(status: MirrorStatus, style: Style, rowsMax: number =
   return [
     `mirror ${name} from ${sourceOf(status)}: ${style.bold(state)}`,
     ...(state === 'promoted' ? [] : [`${barOf(open) ?? ''}  ${pace}`.trim()]),
+    ...(status.moment ? [`a failover would take ${momentText(status.moment)}`] : []),
     '',
     table(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
     ...(topics.length > rowsMax ? [`… and ${plural(topics.length - rowsMax, 'more topic')}`] : []),
@@ -121,10 +122,48 @@ export function failoverText(topics: readonly MirroredTopicStatus[], style: Styl
     table(['partition', 'end offset', 'last known lag', 'as of'], rows, style),
     '',
     ...uncopied,
+    ...handoverLines(topics),
     ...(aborts.length > 0 ? aborts : ['no transaction was open']),
     `${plural(topics.length, 'topic')} can now be written to; what the source got after these times is missing too`,
   ].join('\n');
 }
+
+function handoverLines(topics: readonly MirroredTopicStatus[]): string[] {
+  const handovers = topics.flatMap(({ handover }) => handover ?? []);
+  const moments = new Set(handovers.flatMap(({ moment }) => (moment ? momentText(moment) : [])));
+  const inexact = topics
+    .filter(({ handover }) => !handover?.moment?.isExact)
+    .map(({ name }) => name);
+  return [
+    ...[...moments].map((moment) => `the failover took ${moment}`),
+    ...(inexact.length > 0
+      ? [
+          `transactions may be torn, since all that was copied stays in ${namesText(inexact, 'topic')}`,
+        ]
+      : []),
+    ...savedOf(topics).map(savedText),
+    ...handovers.flatMap(({ notes }) => notes),
+  ];
+}
+
+const momentText = ({ timeMs, isExact }: NonNullable<MirrorStatus['moment']>): string =>
+  `${isExact ? 'records, groups and queues' : 'groups and queues'} back to ${isoTime(timeMs)}`;
+
+interface Saved {
+  readonly topic: string;
+  readonly savedTopic: string;
+  readonly records: number;
+}
+
+export const savedOf = (topics: readonly MirroredTopicStatus[]): Saved[] =>
+  topics.flatMap(({ name: topic, handover }) =>
+    handover?.savedTopic
+      ? { topic, savedTopic: handover.savedTopic, records: handover.savedRecords }
+      : [],
+  );
+
+export const savedText = ({ topic, savedTopic, records }: Saved): string =>
+  `${topic}: saved ${plural(records, 'record')} in topic ${savedTopic}`;
 
 export const namesText = (names: readonly string[], kind: string): string =>
   `${plural(names.length, kind)}: ${shortened(names, NAMES_MAX).join(', ')}`;

@@ -5,7 +5,7 @@
  *     mirroring              promote                      promoting
  *     promoting              cancel: the source has grown mirroring
  *     promoting              drain: all is copied         sealing
- *     mirroring, promoting   failOver                     sealing
+ *     any but promoted       failOver                     sealing
  *     mirroring, promoting   failOverToMoment             rewinding
  *     rewinding              rewound                      sealing
  *     sealing                all partitions are sealed    promoted

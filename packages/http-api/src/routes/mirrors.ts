@@ -18,13 +18,19 @@ const partition = z.object({
   aborted: z.array(z.object({ producerId: number, firstOffset: number })),
 });
 
+const moment = z.object({ timeMs: number, isExact: boolean }).optional();
+
 const topic = z.object({
   name: string,
-  state: string.describe('mirroring, paused, stopped, promoting, promoted or deleted.'),
+  state: string.describe('mirroring, paused, stopped, promoting, promoted, rejoining or deleted.'),
   problem: string,
   lag,
   stranded: number.describe('After a promotion, only the source has this many offsets.'),
   partitions: z.array(partition),
+  handover: z
+    .object({ moment, savedTopic: string, savedRecords: number, notes: z.array(string) })
+    .optional()
+    .describe('What its last promotion, failover or rejoin has done.'),
 });
 
 const mirror = z
@@ -39,6 +45,7 @@ const mirror = z
     bytesPerSecond: number,
     timeLeftMs: number.describe('-1: the lag is unknown, or does not shrink.'),
     topics: z.array(topic),
+    moment: moment.describe('A failover would go back to this moment.'),
   })
   .meta({ title: 'Mirror' });
 

@@ -207,7 +207,7 @@ export class PartitionReader {
   #decline(
     { at, options, partition, isAtFollower }: Omit<Attempt, 'highWatermark' | 'lastStableOffset'>,
     reason: Exclude<ReadOutcome, ReadRecords>,
-  ): ReadOutcome & { readonly awaitsFailover?: true } {
+  ): ReadOutcome {
     if (!isAtFollower) return reason;
     if (isMutated('follower-says-out-of-range') && options.offset > partition.logEndOffset)
       return refused({ code: 'OFFSET_OUT_OF_RANGE', message: reason.kind });

@@ -251,7 +251,11 @@ export class ControllerAdminClient {
 
   /** Changes a mirror. Returns an index of the metadata log that includes the change. */
   async alterMirror(change: MirrorChange): Promise<number> {
-    const claim = { about: [['mirrors', change.name]], intent: change.id };
+    // A moment needs no claim: its version keeps a late one out.
+    const claim =
+      change.change.case === 'moment'
+        ? NO_CLAIM
+        : { about: [['mirrors', change.name]], intent: change.id };
     return (await this.#send(methods.alterMirror, change, claim)).index;
   }
 

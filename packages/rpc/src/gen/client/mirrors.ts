@@ -1008,6 +1008,8 @@ export interface MirrorStatus {
   /** -1: the lag is unknown, or does not shrink. */
   readonly timeLeftMs: number;
   readonly topics: readonly MirroredTopicStatus[];
+  /** A failover would go back to this moment. Absent: the copy has reached none. */
+  readonly moment: FailoverMoment | undefined;
 }
 
 /** Creates a MirrorStatus. Missing fields get proto3's default. */
@@ -1022,6 +1024,7 @@ export const mirrorStatus = (init: Partial<MirrorStatus> = {}): MirrorStatus => 
   bytesPerSecond: init.bytesPerSecond ?? 0,
   timeLeftMs: init.timeLeftMs ?? 0,
   topics: init.topics ?? [],
+  moment: init.moment,
 });
 
 export const MirrorStatusCodec: MessageCodec<MirrorStatus> = messageCodec(
@@ -1044,6 +1047,8 @@ function sizeMirrorStatus(message: MirrorStatus, encoder: Encoder): number {
   if (message.timeLeftMs !== 0) size += 1 + int64Size(message.timeLeftMs);
   for (const item of message.topics)
     size += 1 + encoder.close(encoder.open(), sizeMirroredTopicStatus(item, encoder));
+  if (message.moment !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeFailoverMoment(message.moment, encoder));
   return size;
 }
 
@@ -1090,6 +1095,11 @@ function writeMirrorStatus(message: MirrorStatus, encoder: Encoder): void {
     encoder.nested();
     writeMirroredTopicStatus(item, encoder);
   }
+  if (message.moment !== undefined) {
+    encoder.byte(90);
+    encoder.nested();
+    writeFailoverMoment(message.moment, encoder);
+  }
 }
 
 function readMirrorStatus(decoder: Decoder, end: number): MirrorStatus {
@@ -1103,6 +1113,7 @@ function readMirrorStatus(decoder: Decoder, end: number): MirrorStatus {
   let bytesPerSecond: number = 0;
   let timeLeftMs: number = 0;
   const topics: MirroredTopicStatus[] = [];
+  let moment: FailoverMoment | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1136,6 +1147,9 @@ function readMirrorStatus(decoder: Decoder, end: number): MirrorStatus {
       case 82:
         topics.push(readMirroredTopicStatus(decoder, decoder.end()));
         break;
+      case 90:
+        moment = readFailoverMoment(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1152,13 +1166,157 @@ function readMirrorStatus(decoder: Decoder, end: number): MirrorStatus {
     bytesPerSecond,
     timeLeftMs,
     topics,
+    moment,
   };
+}
+
+export interface FailoverMoment {
+  readonly timeMs: number;
+  /**
+   * Records, transactions, groups and queues are all of this time. Otherwise only groups and queues go back to it, and
+   * the topics keep what was copied.
+   */
+  readonly isExact: boolean;
+}
+
+/** Creates a FailoverMoment. Missing fields get proto3's default. */
+export const failoverMoment = (init: Partial<FailoverMoment> = {}): FailoverMoment => ({
+  timeMs: init.timeMs ?? 0,
+  isExact: init.isExact ?? false,
+});
+
+export const FailoverMomentCodec: MessageCodec<FailoverMoment> = messageCodec(
+  sizeFailoverMoment,
+  writeFailoverMoment,
+  readFailoverMoment,
+);
+
+function sizeFailoverMoment(message: FailoverMoment, _encoder: Encoder): number {
+  let size = 0;
+  if (message.timeMs !== 0) size += 1 + int64Size(message.timeMs);
+  if (message.isExact) size += 1 + 1;
+  return size;
+}
+
+function writeFailoverMoment(message: FailoverMoment, encoder: Encoder): void {
+  if (message.timeMs !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.timeMs);
+  }
+  if (message.isExact) {
+    encoder.byte(16);
+    encoder.bool(message.isExact);
+  }
+}
+
+function readFailoverMoment(decoder: Decoder, end: number): FailoverMoment {
+  let timeMs: number = 0;
+  let isExact: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        timeMs = decoder.int64();
+        break;
+      case 16:
+        isExact = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { timeMs, isExact };
+}
+
+/** What a topic's last promotion, failover or rejoin has done. */
+export interface MirrorHandover {
+  readonly moment: FailoverMoment | undefined;
+  /** This topic has the records that were removed. Empty: there were none. */
+  readonly savedTopic: string;
+  readonly savedRecords: number;
+  /**
+   * Such as the groups that may repeat records. One topic has the notes of all that changed together.
+   */
+  readonly notes: readonly string[];
+}
+
+/** Creates a MirrorHandover. Missing fields get proto3's default. */
+export const mirrorHandover = (init: Partial<MirrorHandover> = {}): MirrorHandover => ({
+  moment: init.moment,
+  savedTopic: init.savedTopic ?? '',
+  savedRecords: init.savedRecords ?? 0,
+  notes: init.notes ?? [],
+});
+
+export const MirrorHandoverCodec: MessageCodec<MirrorHandover> = messageCodec(
+  sizeMirrorHandover,
+  writeMirrorHandover,
+  readMirrorHandover,
+);
+
+function sizeMirrorHandover(message: MirrorHandover, encoder: Encoder): number {
+  let size = 0;
+  if (message.moment !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeFailoverMoment(message.moment, encoder));
+  if (message.savedTopic !== '') size += 1 + encoder.stringSize(message.savedTopic);
+  if (message.savedRecords !== 0) size += 1 + int64Size(message.savedRecords);
+  for (const item of message.notes) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeMirrorHandover(message: MirrorHandover, encoder: Encoder): void {
+  if (message.moment !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    writeFailoverMoment(message.moment, encoder);
+  }
+  if (message.savedTopic !== '') {
+    encoder.byte(18);
+    encoder.string(message.savedTopic);
+  }
+  if (message.savedRecords !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.savedRecords);
+  }
+  for (const item of message.notes) {
+    encoder.byte(34);
+    encoder.string(item);
+  }
+}
+
+function readMirrorHandover(decoder: Decoder, end: number): MirrorHandover {
+  let moment: FailoverMoment | undefined = undefined;
+  let savedTopic: string = '';
+  let savedRecords: number = 0;
+  const notes: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        moment = readFailoverMoment(decoder, decoder.end());
+        break;
+      case 18:
+        savedTopic = decoder.string();
+        break;
+      case 24:
+        savedRecords = decoder.int64();
+        break;
+      case 34:
+        notes.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { moment, savedTopic, savedRecords, notes };
 }
 
 export interface MirroredTopicStatus {
   readonly name: string;
   /**
-   * mirroring, paused, stopped (at least one partition), promoting, promoted, or deleted (here).
+   * mirroring, paused, stopped (at least one partition), promoting, promoted, rejoining, or deleted (here).
    */
   readonly state: string;
   /** Why its last promotion was cancelled, or the problem of one of its partitions. */
@@ -1167,6 +1325,7 @@ export interface MirroredTopicStatus {
   /** After a promotion or failover, the source has this many offsets that were not copied. */
   readonly stranded: number;
   readonly partitions: readonly MirroredPartitionStatus[];
+  readonly handover: MirrorHandover | undefined;
 }
 
 /** Creates a MirroredTopicStatus. Missing fields get proto3's default. */
@@ -1179,6 +1338,7 @@ export const mirroredTopicStatus = (
   lag: init.lag ?? 0,
   stranded: init.stranded ?? 0,
   partitions: init.partitions ?? [],
+  handover: init.handover,
 });
 
 export const MirroredTopicStatusCodec: MessageCodec<MirroredTopicStatus> = messageCodec(
@@ -1196,6 +1356,8 @@ function sizeMirroredTopicStatus(message: MirroredTopicStatus, encoder: Encoder)
   if (message.stranded !== 0) size += 1 + int64Size(message.stranded);
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeMirroredPartitionStatus(item, encoder));
+  if (message.handover !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeMirrorHandover(message.handover, encoder));
   return size;
 }
 
@@ -1225,6 +1387,11 @@ function writeMirroredTopicStatus(message: MirroredTopicStatus, encoder: Encoder
     encoder.nested();
     writeMirroredPartitionStatus(item, encoder);
   }
+  if (message.handover !== undefined) {
+    encoder.byte(58);
+    encoder.nested();
+    writeMirrorHandover(message.handover, encoder);
+  }
 }
 
 function readMirroredTopicStatus(decoder: Decoder, end: number): MirroredTopicStatus {
@@ -1234,6 +1401,7 @@ function readMirroredTopicStatus(decoder: Decoder, end: number): MirroredTopicSt
   let lag: number = 0;
   let stranded: number = 0;
   const partitions: MirroredPartitionStatus[] = [];
+  let handover: MirrorHandover | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1255,12 +1423,15 @@ function readMirroredTopicStatus(decoder: Decoder, end: number): MirroredTopicSt
       case 50:
         partitions.push(readMirroredPartitionStatus(decoder, decoder.end()));
         break;
+      case 58:
+        handover = readMirrorHandover(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, state, problem, lag, stranded, partitions };
+  return { name, state, problem, lag, stranded, partitions, handover };
 }
 
 export interface MirroredPartitionStatus {
@@ -1628,6 +1799,8 @@ export interface FailOverMirrorRequest {
    * Without it, the call is refused while the source serves all these topics and a promotion would lose nothing.
    */
   readonly force: boolean;
+  /** Keeps all records and offsets that were copied, although they may not fit together. */
+  readonly asCopied: boolean;
 }
 
 /** Creates a FailOverMirrorRequest. Missing fields get proto3's default. */
@@ -1637,6 +1810,7 @@ export const failOverMirrorRequest = (
   name: init.name ?? '',
   topics: init.topics ?? [],
   force: init.force ?? false,
+  asCopied: init.asCopied ?? false,
 });
 
 export const FailOverMirrorRequestCodec: MessageCodec<FailOverMirrorRequest> = messageCodec(
@@ -1650,6 +1824,7 @@ function sizeFailOverMirrorRequest(message: FailOverMirrorRequest, encoder: Enco
   if (message.name !== '') size += 1 + encoder.stringSize(message.name);
   for (const item of message.topics) size += 1 + encoder.stringSize(item);
   if (message.force) size += 1 + 1;
+  if (message.asCopied) size += 1 + 1;
   return size;
 }
 
@@ -1666,12 +1841,17 @@ function writeFailOverMirrorRequest(message: FailOverMirrorRequest, encoder: Enc
     encoder.byte(24);
     encoder.bool(message.force);
   }
+  if (message.asCopied) {
+    encoder.byte(32);
+    encoder.bool(message.asCopied);
+  }
 }
 
 function readFailOverMirrorRequest(decoder: Decoder, end: number): FailOverMirrorRequest {
   let name: string = '';
   const topics: string[] = [];
   let force: boolean = false;
+  let asCopied: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1684,12 +1864,167 @@ function readFailOverMirrorRequest(decoder: Decoder, end: number): FailOverMirro
       case 24:
         force = decoder.bool();
         break;
+      case 32:
+        asCopied = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, topics, force };
+  return { name, topics, force, asCopied };
+}
+
+export interface SwitchMirrorRequest {
+  readonly name: string;
+  /** As in PromoteMirrorRequest. */
+  readonly topics: readonly string[];
+  readonly execute: boolean;
+  /** Ends a switch that has not finished, and thaws its topics at the source. */
+  readonly cancel: boolean;
+}
+
+/** Creates a SwitchMirrorRequest. Missing fields get proto3's default. */
+export const switchMirrorRequest = (
+  init: Partial<SwitchMirrorRequest> = {},
+): SwitchMirrorRequest => ({
+  name: init.name ?? '',
+  topics: init.topics ?? [],
+  execute: init.execute ?? false,
+  cancel: init.cancel ?? false,
+});
+
+export const SwitchMirrorRequestCodec: MessageCodec<SwitchMirrorRequest> = messageCodec(
+  sizeSwitchMirrorRequest,
+  writeSwitchMirrorRequest,
+  readSwitchMirrorRequest,
+);
+
+function sizeSwitchMirrorRequest(message: SwitchMirrorRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  for (const item of message.topics) size += 1 + encoder.stringSize(item);
+  if (message.execute) size += 1 + 1;
+  if (message.cancel) size += 1 + 1;
+  return size;
+}
+
+function writeSwitchMirrorRequest(message: SwitchMirrorRequest, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  for (const item of message.topics) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
+  if (message.execute) {
+    encoder.byte(24);
+    encoder.bool(message.execute);
+  }
+  if (message.cancel) {
+    encoder.byte(32);
+    encoder.bool(message.cancel);
+  }
+}
+
+function readSwitchMirrorRequest(decoder: Decoder, end: number): SwitchMirrorRequest {
+  let name: string = '';
+  const topics: string[] = [];
+  let execute: boolean = false;
+  let cancel: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        topics.push(decoder.string());
+        break;
+      case 24:
+        execute = decoder.bool();
+        break;
+      case 32:
+        cancel = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, topics, execute, cancel };
+}
+
+export interface RejoinMirrorRequest {
+  readonly name: string;
+  /** A new mirror needs it. For an existing one, it is as in AlterMirrorRequest. */
+  readonly definition: MirrorDefinition | undefined;
+  readonly execute: boolean;
+}
+
+/** Creates a RejoinMirrorRequest. Missing fields get proto3's default. */
+export const rejoinMirrorRequest = (
+  init: Partial<RejoinMirrorRequest> = {},
+): RejoinMirrorRequest => ({
+  name: init.name ?? '',
+  definition: init.definition,
+  execute: init.execute ?? false,
+});
+
+export const RejoinMirrorRequestCodec: MessageCodec<RejoinMirrorRequest> = messageCodec(
+  sizeRejoinMirrorRequest,
+  writeRejoinMirrorRequest,
+  readRejoinMirrorRequest,
+);
+
+function sizeRejoinMirrorRequest(message: RejoinMirrorRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.definition !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeMirrorDefinition(message.definition, encoder));
+  if (message.execute) size += 1 + 1;
+  return size;
+}
+
+function writeRejoinMirrorRequest(message: RejoinMirrorRequest, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.definition !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    writeMirrorDefinition(message.definition, encoder);
+  }
+  if (message.execute) {
+    encoder.byte(24);
+    encoder.bool(message.execute);
+  }
+}
+
+function readRejoinMirrorRequest(decoder: Decoder, end: number): RejoinMirrorRequest {
+  let name: string = '';
+  let definition: MirrorDefinition | undefined = undefined;
+  let execute: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        definition = readMirrorDefinition(decoder, decoder.end());
+        break;
+      case 24:
+        execute = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, definition, execute };
 }
 
 export interface VerifyMirrorRequest {
@@ -1903,9 +2238,18 @@ export interface MirrorsService {
    */
   readonly promoteMirror: Method<PromoteMirrorRequest, MirrorPlan, 'unary'>;
   /**
-   * Begins to make topics writable with the records that they have. They then become `promoted`.
+   * Begins to make topics writable, at the last moment that was copied whole. They then become `promoted`.
    */
   readonly failOverMirror: Method<FailOverMirrorRequest, MirrorTopicNames, 'unary'>;
+  /**
+   * Like PromoteMirror, but first freezes the topics at the source. Both clusters must be Relevo with metadata.version 17.
+   */
+  readonly switchMirror: Method<SwitchMirrorRequest, MirrorPlan, 'unary'>;
+  /**
+   * Makes this cluster's topics follow their successors at the source, which also needs metadata.version 17. They are
+   * `rejoining` until the records that only they have are saved and removed, and then `mirroring`.
+   */
+  readonly rejoinMirror: Method<RejoinMirrorRequest, MirrorPlan, 'unary'>;
   /** Reads both sides, and compares their records. */
   readonly verifyMirror: Method<VerifyMirrorRequest, VerifiedPartition, 'serverStream'>;
 }
@@ -1958,6 +2302,20 @@ export const MirrorsService: MirrorsService = {
     audience: 'client',
     request: fromClients(FailOverMirrorRequestCodec),
     response: MirrorTopicNamesCodec,
+  },
+  switchMirror: {
+    path: '/relevo.client.v1.Mirrors/SwitchMirror',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(SwitchMirrorRequestCodec),
+    response: MirrorPlanCodec,
+  },
+  rejoinMirror: {
+    path: '/relevo.client.v1.Mirrors/RejoinMirror',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(RejoinMirrorRequestCodec),
+    response: MirrorPlanCodec,
   },
   verifyMirror: {
     path: '/relevo.client.v1.Mirrors/VerifyMirror',

@@ -8,6 +8,8 @@ import {
   type Decoder,
   type Encoder,
   type MessageCodec,
+  NO_BYTES,
+  bytesSize,
   int32Size,
   int64Size,
   messageCodec,
@@ -222,6 +224,14 @@ export interface PartitionProgress {
   readonly problem: string;
   /** The last fetch has shown that the copy has not diverged. */
   readonly isChecked: boolean;
+  readonly stableOffset: number;
+  /**
+   * The copy has no moment that ends before the first of these offsets, or starts before the second.
+   */
+  readonly compactedTo: number;
+  readonly skippedTo: number;
+  /** The leader knows of the coming rewind, and all of its log is committed. */
+  readonly isStill: boolean;
 }
 
 /** Creates a PartitionProgress. Missing fields get proto3's default. */
@@ -234,6 +244,10 @@ export const partitionProgress = (init: Partial<PartitionProgress> = {}): Partit
   sourceSeenMs: init.sourceSeenMs ?? 0,
   problem: init.problem ?? '',
   isChecked: init.isChecked ?? false,
+  stableOffset: init.stableOffset ?? 0,
+  compactedTo: init.compactedTo ?? 0,
+  skippedTo: init.skippedTo ?? 0,
+  isStill: init.isStill ?? false,
 });
 
 export const PartitionProgressCodec: MessageCodec<PartitionProgress> = messageCodec(
@@ -252,6 +266,10 @@ function sizePartitionProgress(message: PartitionProgress, encoder: Encoder): nu
   if (message.sourceSeenMs !== 0) size += 1 + int64Size(message.sourceSeenMs);
   if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
   if (message.isChecked) size += 1 + 1;
+  if (message.stableOffset !== 0) size += 1 + int64Size(message.stableOffset);
+  if (message.compactedTo !== 0) size += 1 + int64Size(message.compactedTo);
+  if (message.skippedTo !== 0) size += 1 + int64Size(message.skippedTo);
+  if (message.isStill) size += 1 + 1;
   return size;
 }
 
@@ -288,6 +306,22 @@ function writePartitionProgress(message: PartitionProgress, encoder: Encoder): v
     encoder.byte(64);
     encoder.bool(message.isChecked);
   }
+  if (message.stableOffset !== 0) {
+    encoder.byte(72);
+    encoder.int64(message.stableOffset);
+  }
+  if (message.compactedTo !== 0) {
+    encoder.byte(80);
+    encoder.int64(message.compactedTo);
+  }
+  if (message.skippedTo !== 0) {
+    encoder.byte(88);
+    encoder.int64(message.skippedTo);
+  }
+  if (message.isStill) {
+    encoder.byte(96);
+    encoder.bool(message.isStill);
+  }
 }
 
 function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress {
@@ -299,6 +333,10 @@ function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress
   let sourceSeenMs: number = 0;
   let problem: string = '';
   let isChecked: boolean = false;
+  let stableOffset: number = 0;
+  let compactedTo: number = 0;
+  let skippedTo: number = 0;
+  let isStill: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -326,6 +364,18 @@ function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress
       case 64:
         isChecked = decoder.bool();
         break;
+      case 72:
+        stableOffset = decoder.int64();
+        break;
+      case 80:
+        compactedTo = decoder.int64();
+        break;
+      case 88:
+        skippedTo = decoder.int64();
+        break;
+      case 96:
+        isStill = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -340,6 +390,10 @@ function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress
     sourceSeenMs,
     problem,
     isChecked,
+    stableOffset,
+    compactedTo,
+    skippedTo,
+    isStill,
   };
 }
 
@@ -731,6 +785,188 @@ function readOffsetCopyOutcome(decoder: Decoder, end: number): OffsetCopyOutcome
   return { warnings, failures };
 }
 
+export interface SavedRecords {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly baseOffset: number;
+  readonly batch: Uint8Array;
+}
+
+/** Creates a SavedRecords. Missing fields get proto3's default. */
+export const savedRecords = (init: Partial<SavedRecords> = {}): SavedRecords => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  baseOffset: init.baseOffset ?? 0,
+  batch: init.batch ?? NO_BYTES,
+});
+
+export const SavedRecordsCodec: MessageCodec<SavedRecords> = messageCodec(
+  sizeSavedRecords,
+  writeSavedRecords,
+  readSavedRecords,
+);
+
+function sizeSavedRecords(message: SavedRecords, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.baseOffset !== 0) size += 1 + int64Size(message.baseOffset);
+  if (message.batch.length > 0) size += 1 + bytesSize(message.batch);
+  return size;
+}
+
+function writeSavedRecords(message: SavedRecords, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.baseOffset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.baseOffset);
+  }
+  if (message.batch.length > 0) {
+    encoder.byte(34);
+    encoder.bytes(message.batch);
+  }
+}
+
+function readSavedRecords(decoder: Decoder, end: number): SavedRecords {
+  let topicId: string = '';
+  let partition: number = 0;
+  let baseOffset: number = 0;
+  let batch: Uint8Array = NO_BYTES;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        baseOffset = decoder.int64();
+        break;
+      case 34:
+        batch = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, baseOffset, batch };
+}
+
+/**
+ * The stored state of a mirror's source. A later entry replaces an earlier one with its key.
+ */
+export interface StateEntries {
+  readonly entries: readonly StateEntry[];
+}
+
+/** Creates a StateEntries. Missing fields get proto3's default. */
+export const stateEntries = (init: Partial<StateEntries> = {}): StateEntries => ({
+  entries: init.entries ?? [],
+});
+
+export const StateEntriesCodec: MessageCodec<StateEntries> = messageCodec(
+  sizeStateEntries,
+  writeStateEntries,
+  readStateEntries,
+);
+
+function sizeStateEntries(message: StateEntries, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.entries)
+    size += 1 + encoder.close(encoder.open(), sizeStateEntry(item, encoder));
+  return size;
+}
+
+function writeStateEntries(message: StateEntries, encoder: Encoder): void {
+  for (const item of message.entries) {
+    encoder.byte(10);
+    encoder.nested();
+    writeStateEntry(item, encoder);
+  }
+}
+
+function readStateEntries(decoder: Decoder, end: number): StateEntries {
+  const entries: StateEntry[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        entries.push(readStateEntry(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { entries };
+}
+
+export interface StateEntry {
+  readonly key: string;
+  /** Absent: the key is deleted. */
+  readonly value: Uint8Array | undefined;
+}
+
+/** Creates a StateEntry. Missing fields get proto3's default. */
+export const stateEntry = (init: Partial<StateEntry> = {}): StateEntry => ({
+  key: init.key ?? '',
+  value: init.value,
+});
+
+export const StateEntryCodec: MessageCodec<StateEntry> = messageCodec(
+  sizeStateEntry,
+  writeStateEntry,
+  readStateEntry,
+);
+
+function sizeStateEntry(message: StateEntry, encoder: Encoder): number {
+  let size = 0;
+  if (message.key !== '') size += 1 + encoder.stringSize(message.key);
+  if (message.value !== undefined) size += 1 + bytesSize(message.value);
+  return size;
+}
+
+function writeStateEntry(message: StateEntry, encoder: Encoder): void {
+  if (message.key !== '') {
+    encoder.byte(10);
+    encoder.string(message.key);
+  }
+  if (message.value !== undefined) {
+    encoder.byte(18);
+    encoder.bytes(message.value);
+  }
+}
+
+function readStateEntry(decoder: Decoder, end: number): StateEntry {
+  let key: string = '';
+  let value: Uint8Array | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        key = decoder.string();
+        break;
+      case 18:
+        value = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { key, value };
+}
+
 export interface MirrorPeersService {
   readonly getMirrorProgress: Method<MirrorName, MirrorProgress, 'unary'>;
   /** Answers when this cluster has every schema that the source had before the call. */
@@ -740,6 +976,8 @@ export interface MirrorPeersService {
    */
   readonly beginOffsetRound: Method<OffsetRound, MirrorName, 'unary'>;
   readonly copyOffsets: Method<OffsetCopies, OffsetCopyOutcome, 'unary'>;
+  /** Appends to a topic for stranded records, at its leader. Needs metadata.version 17. */
+  readonly saveRecords: Method<SavedRecords, MirrorName, 'unary'>;
 }
 export const MirrorPeersService: MirrorPeersService = {
   getMirrorProgress: {
@@ -769,5 +1007,12 @@ export const MirrorPeersService: MirrorPeersService = {
     audience: 'cluster',
     request: OffsetCopiesCodec,
     response: OffsetCopyOutcomeCodec,
+  },
+  saveRecords: {
+    path: '/relevo.cluster.v1.MirrorPeers/SaveRecords',
+    kind: 'unary',
+    audience: 'cluster',
+    request: SavedRecordsCodec,
+    response: MirrorNameCodec,
   },
 };

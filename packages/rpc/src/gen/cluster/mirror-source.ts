@@ -14,6 +14,7 @@ import {
   mapEntrySize,
   messageCodec,
   readMapEntry,
+  sint64Size,
   writeMapEntry,
 } from '../../wire.ts';
 import { type Timeline, TimelineCodec } from '../common/timelines.ts';
@@ -201,6 +202,8 @@ export interface DescribedTopic {
   readonly ends: readonly number[];
   /** No batch waited for its commit, and no transaction was open. */
   readonly isSettled: boolean;
+  /** Its last promotion took the records up to this time. -1: unknown. */
+  readonly promotedMs: number;
 }
 
 /** Creates a DescribedTopic. Missing fields get proto3's default. */
@@ -215,6 +218,7 @@ export const describedTopic = (init: Partial<DescribedTopic> = {}): DescribedTop
   stables: init.stables ?? [],
   ends: init.ends ?? [],
   isSettled: init.isSettled ?? false,
+  promotedMs: init.promotedMs ?? 0,
 });
 
 export const DescribedTopicCodec: MessageCodec<DescribedTopic> = messageCodec(
@@ -251,6 +255,7 @@ function sizeDescribedTopic(message: DescribedTopic, encoder: Encoder): number {
     size += 1 + encoder.close(place, packed);
   }
   if (message.isSettled) size += 1 + 1;
+  if (message.promotedMs !== 0) size += 1 + sint64Size(message.promotedMs);
   return size;
 }
 
@@ -299,6 +304,10 @@ function writeDescribedTopic(message: DescribedTopic, encoder: Encoder): void {
     encoder.byte(80);
     encoder.bool(message.isSettled);
   }
+  if (message.promotedMs !== 0) {
+    encoder.byte(88);
+    encoder.sint64(message.promotedMs);
+  }
 }
 
 function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
@@ -312,6 +321,7 @@ function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
   const stables: number[] = [];
   const ends: number[] = [];
   let isSettled: boolean = false;
+  let promotedMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -354,6 +364,9 @@ function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
       case 80:
         isSettled = decoder.bool();
         break;
+      case 88:
+        promotedMs = decoder.sint64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -370,6 +383,7 @@ function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
     stables,
     ends,
     isSettled,
+    promotedMs,
   };
 }
 

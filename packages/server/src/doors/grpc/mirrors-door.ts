@@ -17,6 +17,8 @@ export const mirrorsOverGrpc = (mirrors: Mirrors): Component => ({
     route(methods.resyncMirror, (request, call) => mirrors.resync(caller(call), request)),
     route(methods.promoteMirror, (request, call) => mirrors.promote(caller(call), request)),
     route(methods.failOverMirror, (request, call) => mirrors.failOver(caller(call), request)),
+    route(methods.switchMirror, (request, call) => mirrors.switch(caller(call), request)),
+    route(methods.rejoinMirror, (request, call) => mirrors.rejoin(caller(call), request)),
     route(methods.verifyMirror, (request, stream, call) =>
       pipe(mirrors.verify(caller(call), request), stream),
     ),

@@ -15,6 +15,7 @@ import type { SecurityServices } from '../../services/security/create-security.t
 import type { Topics } from '../../services/core/topics.ts';
 import type { Endpoints } from './endpoints.ts';
 import type { Workarounds } from './workarounds.ts';
+import type { SourceMoments } from '../../services/mirrors/create-mirror-services.ts';
 
 /** Dependencies of the Kafka API handlers for records, topics, settings and the cluster. */
 export interface ApiDeps extends SecurityServices {
@@ -37,4 +38,5 @@ export interface ApiDeps extends SecurityServices {
   readonly brokerSettings: BrokerSettings;
   readonly logs: LogDirs;
   readonly queues: QueueAdmin;
+  readonly sourceMoments: SourceMoments;
 }

@@ -68,6 +68,7 @@ const NAMES: Readonly<Record<number, string>> = {
   90: 'DescribeShareGroupOffsets',
   91: 'AlterShareGroupOffsets',
   92: 'DeleteShareGroupOffsets',
+  17_000: 'MirrorSource',
 };
 const nameOf = (key: number): string => NAMES[key] ?? String(key);
 

@@ -81,6 +81,7 @@ import { Forwarding } from './proxy/forwarding.ts';
 import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { Workarounds } from './workarounds.ts';
+import { mirrorSource } from './apis/17000-mirror-source.ts';
 
 export interface KafkaDoorDeps
   extends
@@ -208,6 +209,7 @@ function apisOf(
       alterClientQuotas(parts),
       describeUserScramCredentials(parts),
       alterUserScramCredentials(parts),
+      mirrorSource(parts),
     ].map((api) => [api.key, api]),
   );
   return apis;

@@ -116,8 +116,6 @@ export interface FetchRequest {
  * and the caller may read it.
  */
 export interface FetchRefusal extends ReadRefusal {
-  /** Set by a follower whose leader may be silent. See `FollowerReads.keepsClient`. */
-  readonly awaitsFailover?: true;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
   readonly logStartOffset: number;

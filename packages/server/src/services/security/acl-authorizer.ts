@@ -17,6 +17,7 @@ import type { SecurityConfig } from '../../config/security-config.ts';
 import type { Authorizer, MqttMessages } from '../core/access.ts';
 import { canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
+import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 
 export interface Verdict {
   readonly allowed: boolean;
@@ -188,9 +189,11 @@ const NO_RULE: Verdict = { allowed: false, rule: undefined };
 /**
  * Whether only an ACL with the topic's own name allows the action. That holds for the audit log,
  * and for reading MQTT's internal topics, which have the wills and retained messages of all topics.
+ * A mirror's stored state has those of its source.
  */
 const needsOwnRule = (action: Action, topic: string): boolean =>
-  topic.startsWith(AUDIT_TOPIC) || (action === 'read' && topic.startsWith('__relevo_mqtt_'));
+  topic.startsWith(AUDIT_TOPIC) ||
+  (action === 'read' && (topic.startsWith('__relevo_mqtt_') || topic === CHUNKS_TOPIC));
 
 const namesAll = (rule: string, filter: string): boolean => rule === '*' || covers(rule, filter);
 const namesSome = (rule: string, filter: string): boolean => rule === '*' || overlap(rule, filter);

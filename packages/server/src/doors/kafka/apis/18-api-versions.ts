@@ -17,6 +17,7 @@ import { errorNumber } from '../error-numbers.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import type { Workarounds } from '../workarounds.ts';
+import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
 
 /**
  * The Kafka features that ApiVersions reports. Each is finalized at `level` once this cluster's
@@ -46,8 +47,9 @@ function checkSoftware({ clientSoftwareName, clientSoftwareVersion }: ApiVersion
   }
 }
 
-const announced = (apis: Iterable<KafkaApi>): readonly ApiVersion[] =>
+const announced = (apis: Iterable<KafkaApi>, clientId?: string): readonly ApiVersion[] =>
   [...apis]
+    .filter(({ key }) => key !== MirrorSourceApi.key || clientId === MIRROR_CLIENT_ID)
     .map(({ key: apiKey, announced: told, request }) => {
       const [minVersion, maxVersion] = told ?? request.versions;
       return apiVersion({ apiKey, minVersion, maxVersion });
@@ -71,7 +73,7 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
       const { metadataVersion } = deps.topics;
       const minVersion = deps.workarounds.featureLevelMin(call);
       return apiVersionsResponse({
-        apiKeys: announced(deps.apis()),
+        apiKeys: announced(deps.apis(), call.caller.clientId),
         supportedFeatures: FEATURES.map(({ name, level }) =>
           supportedFeatureKey({ name, minVersion, maxVersion: level }),
         ),

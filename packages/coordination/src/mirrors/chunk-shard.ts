@@ -1,0 +1,79 @@
+/**
+ * Stores the state of mirrors' sources as numbered chunks of bytes. The metadata says which chunks
+ * belong to a mirror's moment, and the shard deletes the others by itself. The key of a record is
+ * the text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
+ */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { NOTHING } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, Shard } from '../shard.ts';
+
+export const CHUNKS_TOPIC = '__relevo_mirror_state';
+
+const SWEEP_MS = 10_000;
+const DELETIONS_PER_SWEEP = 2_000;
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+
+interface ChunkId {
+  readonly mirror: string;
+  readonly stateId: string;
+  readonly number: number;
+}
+
+export interface ChunkCalls {
+  /** Returns no bytes. */
+  write: [ChunkId & { readonly bytes: Uint8Array }, Uint8Array];
+  /** An unknown chunk has no bytes. */
+  read: [ChunkId, Uint8Array];
+}
+
+type ChunkDecision = Decision<Uint8Array, never>;
+type IsObsolete = (mirror: string, stateId: string) => boolean;
+
+export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, never> {
+  readonly #isObsolete: IsObsolete;
+  readonly #chunks = new Map<string, Uint8Array>();
+  #sweepMs = 0;
+
+  constructor(isObsolete: IsObsolete) {
+    this.#isObsolete = isObsolete;
+  }
+
+  handle({ kind, request }: RequestOf<ChunkCalls>, to: CallId): ChunkDecision {
+    const key = `${request.mirror} ${request.stateId} ${request.number}`;
+    const records = kind === 'write' ? [{ key: utf8Encode(key), value: request.bytes }] : [];
+    const response = (kind === 'read' ? this.#chunks.get(key) : undefined) ?? NO_BYTES;
+    return { records, replies: [{ to, outcome: { response } }], notices: [] };
+  }
+
+  replay({ key, value }: CoordinatorRecord): void {
+    if (value === null) this.#chunks.delete(utf8Decode(key));
+    else this.#chunks.set(utf8Decode(key), Uint8Array.from(value));
+  }
+
+  tick({ monotonicMs }: Now): ChunkDecision {
+    this.#sweepMs = monotonicMs + SWEEP_MS;
+    const obsolete = [...this.#chunks.keys()].filter((key) => {
+      const [mirror = '', stateId = ''] = key.split(' ');
+      return this.#isObsolete(mirror, stateId);
+    });
+    const records = obsolete
+      .slice(0, DELETIONS_PER_SWEEP)
+      .map((key) => ({ key: utf8Encode(key), value: null }));
+    return { ...NOTHING, records };
+  }
+
+  nextDeadlineMs(): number | undefined {
+    return this.#chunks.size === 0 ? undefined : this.#sweepMs;
+  }
+
+  loaded(): ChunkDecision {
+    return NOTHING;
+  }
+
+  topicsChanged(): ChunkDecision {
+    return NOTHING;
+  }
+
+  /** No call waits here. */
+  forget(): void {}
+}

@@ -1,0 +1,152 @@
+/**
+ * The source's side of a planned switch: its topics are frozen, so that nothing can be acknowledged
+ * there that the promotion would leave behind. The rest is an ordinary promotion.
+ */
+import { ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { sleep } from '@relevo/base/sleep';
+import { FROZEN_SETTING } from '@relevo/controller/mirror-rules';
+import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
+import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
+import { finding } from '../copy-support.ts';
+import { whyHalted } from '../link.ts';
+import type { Link } from '../link.ts';
+import { askSource, describeAtSource, NEEDS_RELEVO } from '../moments/ask-source.ts';
+import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
+import { boundsOf, selectedTopics, whyUnusable } from '../source-topics.ts';
+import { SourceError } from '../source/source.ts';
+
+/** Kafka's codes in IncrementalAlterConfigs. */
+const TOPIC_RESOURCE = 2;
+const OPERATIONS = { freeze: 0, check: 0, thaw: 1 };
+const POLL_MS = 50;
+/** Writes pause while the copy catches up, so a switch is refused if that takes longer. */
+const CATCH_UP_MS = 3_000;
+const SETTLE_MS = 15_000;
+
+/** Finds what prevents a switch. With `isAll`, that includes selected topics that have no copy. */
+export async function planSwitch(
+  deps: RunningMirrorDeps,
+  mirror: RunningMirror,
+  entries: readonly MirroredTopic[],
+  isAll: boolean,
+): Promise<MirrorPlan> {
+  const { link } = mirror;
+  const described = await describeAtSource(link.source, entries);
+  if (described === undefined)
+    return {
+      topics: [],
+      groups: [],
+      warnings: [],
+      blockers: [`${NEEDS_RELEVO}: use "relevo mirror promote"`],
+    };
+  const names = new Set(entries.map(({ name }) => name));
+  const { warnings } = await deps.groupOffsets.check(link, names);
+  const groups = (await deps.groupOffsets.read(link, names)).map(({ group }) => group);
+  const metadata = await link.source.metadata();
+  const blockers = entries.flatMap((entry) => {
+    let why =
+      whyHalted(deps.image(), link, entry) ??
+      whyUnusable(metadata.topics.get(entry.name), entry.sourceTopicId);
+    if (described.get(entry.name)?.isMirrored === true) why ??= 'the source itself only mirrors it';
+    return why === undefined ? [] : `topic "${entry.name}": ${why}`;
+  });
+  const known = new Set(topicsOfMirror(deps.image(), link.name).map(({ name }) => name));
+  const missing = isAll
+    ? selectedTopics(link, metadata).filter(({ name }) => !known.has(name))
+    : [];
+  blockers.push(
+    ...finding(
+      'these topics have no copy yet; try again shortly, or choose others with --topics',
+      missing.map(({ name }) => name),
+    ),
+  );
+  if (blockers.length === 0)
+    await changeFreeze(link, entries, 'check').catch((error: unknown) =>
+      blockers.push(messageOf(error)),
+    );
+
+  const ends = await boundsOf(
+    link.source,
+    entries.flatMap(({ name }) => metadata.topics.get(name) ?? []),
+    'latest',
+  );
+  for (
+    const untilMs = deps.clock.monotonicMs() + CATCH_UP_MS;
+    ;
+    await sleep(deps.timers, POLL_MS)
+  ) {
+    const { partitionAt, reports } = await mirror.clusterProgress();
+    const topics = entries.map(({ name, topicId }) => {
+      const lags = (ends.get(name) ?? []).map((end, at) =>
+        Math.max(end - (partitionAt(topicId, at)?.endOffset ?? 0), 0),
+      );
+      return { name, partitions: lags.length, lag: lags.reduce((sum, lag) => sum + lag, 0) };
+    });
+    const behind = topics.filter(({ lag }) => lag > 0).map(({ name }) => name);
+    if (behind.length > 0 && blockers.length === 0 && deps.clock.monotonicMs() < untilMs) continue;
+    blockers.push(
+      ...finding(
+        `writes would pause for over ${CATCH_UP_MS / 1000} s; wait until these topics have caught up`,
+        behind,
+      ),
+    );
+    const reported = reports.flatMap((report) => [...report.problems, ...report.warnings]);
+    return { topics, groups, blockers, warnings: [...new Set([...warnings, ...reported])] };
+  }
+}
+
+/** Freezes the topics at the source, and returns their final ends once no write or transaction is left. */
+export async function freeze(
+  { clock, timers }: RunningMirrorDeps,
+  link: Link,
+  entries: readonly MirroredTopic[],
+): Promise<ReadonlyMap<string, readonly number[]>> {
+  await changeFreeze(link, entries, 'freeze');
+  const question = { topics: entries.map(({ name }) => name), wantsMoment: true, isFinal: true };
+  let why = '';
+  for (
+    const untilMs = clock.monotonicMs() + SETTLE_MS;
+    clock.monotonicMs() < untilMs;
+    await sleep(timers, POLL_MS)
+  ) {
+    try {
+      const { topics = [] } = (await askSource(link.source, question)) ?? {};
+      const ends = new Map(
+        topics.filter((one) => one.isFrozen && one.isSettled).map((one) => [one.name, one.ends]),
+      );
+      const busy = entries.find(({ name }) => !ends.has(name));
+      if (busy === undefined) return ends;
+      why = `a write or transaction in "${busy.name}" does not end`;
+    } catch (error) {
+      if (!(error instanceof SourceError)) throw error;
+      why = error.message;
+    }
+  }
+  throw new ApiError('POLICY_VIOLATION', `the source has not come to rest: ${why}`);
+}
+
+export async function changeFreeze(
+  { source }: Link,
+  entries: readonly MirroredTopic[],
+  change: keyof typeof OPERATIONS,
+): Promise<void> {
+  const configs = [{ name: FROZEN_SETTING, configOperation: OPERATIONS[change], value: 'true' }];
+  const resources = entries.map(({ name }) => ({
+    resourceType: TOPIC_RESOURCE,
+    resourceName: name,
+    configs,
+  }));
+  const request = { resources, validateOnly: change === 'check' };
+  const { responses } = await source.call('any', IncrementalAlterConfigsApi, () => request);
+  const failed = responses.find(({ errorCode }) => errorCode !== 0);
+  if (failed === undefined) return;
+  const isDenied = errorCodeOf(failed.errorCode) === 'TOPIC_AUTHORIZATION_FAILED';
+  const why = isDenied
+    ? "the mirror's user needs the right AlterConfigs on it"
+    : failed.errorMessage;
+  throw new SourceError(
+    `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`,
+  );
+}

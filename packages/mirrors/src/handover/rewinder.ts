@@ -1,0 +1,168 @@
+/**
+ * Takes a mirror's topics through the phases `rewinding` and `rejoining`: waits until their logs
+ * stand still, saves the records beyond the cut, sets the groups, queues and sessions, and only then
+ * has the logs rewound. Every step can be repeated, so any coordinator can take over.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { Semaphore } from '@relevo/base/semaphore';
+import { NO_CUT } from '@relevo/controller/mirror-moments';
+import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type {
+  Cut,
+  MirroredTopic,
+  MirrorEntry,
+  MirrorPhase,
+} from '@relevo/controller/parts/mirrors';
+import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
+import type { LiveTopic } from '@relevo/controller/topic-image';
+import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
+import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import { abridged } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import type { MetadataChanges } from '../metadata-changes.ts';
+import { readState } from '../moments/stored-state.ts';
+import type { StoredStateDeps } from '../moments/stored-state.ts';
+import { boundsOf, settingsOf } from '../source-topics.ts';
+import type { StateImport } from '../state/state-import.ts';
+import type { ClusterProgress } from '../status.ts';
+import { rewindOffsets } from './rewind-offsets.ts';
+import type { RewindOffsetsDeps } from './rewind-offsets.ts';
+import { StrandedRecords } from './stranded-records.ts';
+import type { StrandedRecordsDeps } from './stranded-records.ts';
+
+const PARTITIONS_AT_ONCE = 16;
+const RETRY_MS = 250;
+export const NOTES_MAX = 1_000;
+
+export interface RewinderDeps extends StrandedRecordsDeps, StoredStateDeps, RewindOffsetsDeps {
+  readonly changes: MetadataChanges;
+  readonly stateImport: StateImport;
+  readonly progress: () => Promise<ClusterProgress>;
+}
+
+interface Rewound {
+  readonly entry: MirroredTopic;
+  readonly topic: LiveTopic;
+  readonly cut: Cut;
+}
+
+export class Rewinder {
+  /** Why the last attempt has failed. */
+  problems: readonly string[] = [];
+  readonly #link: Link;
+  readonly #deps: RewinderDeps;
+  readonly #slots = new Semaphore(PARTITIONS_AT_ONCE);
+  /** A repeated import finds nothing to change, and so would not name it again. */
+  readonly #notes = new Set<string>();
+  #dueMs = 0;
+
+  constructor(link: Link, deps: RewinderDeps) {
+    this.#link = link;
+    this.#deps = deps;
+  }
+
+  /** Call it regularly; it never rejects. */
+  async run(mirror: MirrorEntry): Promise<void> {
+    const { clock } = this.#deps;
+    if (clock.monotonicMs() < this.#dueMs) return;
+    this.#dueMs = Infinity;
+    try {
+      await this.#finish(mirror, 'rewinding');
+      await this.#finish(mirror, 'rejoining');
+      [this.problems, this.#dueMs] = [[], 0];
+    } catch (error) {
+      this.problems = [
+        `the logs cannot be rewound yet: ${messageOf(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
+      ];
+      this.#dueMs = clock.monotonicMs() + RETRY_MS;
+    }
+  }
+
+  async #finish({ name, changeId }: MirrorEntry, phase: MirrorPhase): Promise<void> {
+    const { changes, stateImport, progress } = this.#deps;
+    const image = this.#deps.image();
+    const all = topicsOfMirror(image, name).flatMap((entry): Rewound[] => {
+      const topic = image.topicsById.get(entry.topicId);
+      return topic && entry.phase === phase ? [{ entry, topic, cut: entry.cut ?? NO_CUT }] : [];
+    });
+    if (all.length === 0) return;
+    const { partitionAt } = await progress();
+    const logsOf = ({ id, partitions }: LiveTopic): PartitionProgress[] =>
+      partitions
+        .flatMap((_, number) => partitionAt(id, number) ?? [])
+        .filter(({ isStill }) => isStill);
+    const toCut = all.filter(({ cut }) => cut.ends.length > 0);
+    if (toCut.some(({ topic }) => logsOf(topic).length < topic.partitions.length)) return;
+
+    const results = new Map<Rewound, { readonly ends: number[]; readonly savedRecords: number }>();
+    await allEnded(
+      toCut.map(async (one) => results.set(one, await this.#prepare(one, logsOf(one.topic)))),
+    );
+    const entries = all.map(({ entry }) => entry);
+    const moment = image.mirrorMoments.get(name);
+    if (phase === 'rejoining') await stateImport.forget(this.#link, entries);
+    else {
+      const state = moment ? await readState(this.#deps, moment) : new Map<string, Uint8Array>();
+      for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
+    }
+    const topics = all.map((one, at) => {
+      const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
+      const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
+      // A topic that was deleted and restored in between gets the state of a later moment.
+      const isConsistent =
+        one.cut.isConsistent && (phase === 'rejoining' || one.cut.timeMs === moment?.timeMs);
+      return topicEnds({
+        topicId: one.topic.id,
+        ends,
+        cut: { ...one.cut, isConsistent, savedRecords, notes },
+      });
+    });
+    const value = { event: 'rewound', topics, problem: '', closes: false };
+    await changes.alter({
+      name,
+      basis: changeId,
+      id: changeId,
+      change: { case: 'transition', value },
+    });
+    this.#notes.clear();
+  }
+
+  /** Saves a topic's records beyond the cut, and returns the offsets to which it is rewound. */
+  async #prepare(
+    one: Rewound,
+    logs: readonly PartitionProgress[],
+  ): Promise<{ ends: number[]; savedRecords: number }> {
+    const { entry, topic, cut } = one;
+    const stranded = new StrandedRecords(topic, cut, this.#deps);
+    const counts = await allEnded(logs.map((log) => this.#slots.run(() => stranded.save(log))));
+    const ends =
+      entry.phase === 'rejoining' ? await this.#slots.run(() => this.#resumable(one)) : cut.ends;
+    const wanted = logs.map(({ partition, endOffset }) => {
+      const end = ends[partition] ?? 0;
+      return end < endOffset ? end : -1;
+    });
+    return {
+      ends: await rewindOffsets(this.#deps, topic.id, wanted),
+      savedRecords: counts.reduce((sum, count) => sum + count, 0),
+    };
+  }
+
+  /**
+   * Returns the offsets from which a rejoining topic can follow its source. That is the cut, or 0
+   * if the source may have lost records or tombstones that came after it.
+   */
+  async #resumable({ topic: { name }, cut }: Rewound): Promise<readonly number[]> {
+    const { source } = this.#link;
+    const found = [...(await source.metadata([name])).topics.values()];
+    const settings = topicSettings((await settingsOf(source, found))(name).config);
+    const awayMs = this.#deps.clock.wallMs() - cut.timeMs;
+    // The other half of the time is left for the copy to catch up.
+    if (isCompacted(settings) && awayMs > settings.deleteRetentionMs / 2) return [];
+    const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
+    return cut.ends.map((end, partition) => ((starts[partition] ?? 0) > end ? 0 : end));
+  }
+}
+
+/** Like `Promise.all`, but waits for the rest after a failure, so that attempts do not overlap. */
+const allEnded = <Result>(all: readonly Promise<Result>[]): Promise<Result[]> =>
+  Promise.allSettled(all).then(() => Promise.all(all));

@@ -1,0 +1,255 @@
+/**
+ * Saves the records that a rewind would remove, in a topic of their own with the same partitions.
+ * Those are the records beyond the cut, and the earlier ones of transactions that the cut has
+ * aborted although they went on here. Records that this log knows to be aborted are left out.
+ */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER, offset, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { route } from '@relevo/base/ports';
+import type { Ports, Route } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { Cut } from '@relevo/controller/parts/mirrors';
+import type { LiveTopic } from '@relevo/controller/topic-image';
+import { BatchBuilder } from '@relevo/record/batch-builder';
+import { decodeControlBatch } from '@relevo/record/control-batch';
+import type { PartitionIo } from '@relevo/replicas/partition-io';
+import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type {
+  BrokerCalls,
+  Controller,
+  ImageWaits,
+  Leaders,
+  LogOffsets,
+} from '../broker-services.ts';
+import { LogCursor } from '../comparison/log-cursor.ts';
+import type { CursorDeps } from '../comparison/log-cursor.ts';
+
+/** It comes first in the name, so that no pattern or ACL for the original topic covers the saved one. */
+export const STRANDED_PREFIX = 'stranded.';
+const OFFSET_HEADER = 'relevo-stranded-offset';
+const TRANSACTION_HEADER = 'relevo-stranded-transaction';
+const NAME_LENGTH_MAX = 200;
+const BATCH_BYTES = 2 ** 20;
+const TIMEOUT_MS = 10_000;
+const UNLIMITED = String(Number.MAX_SAFE_INTEGER);
+const SETTINGS: ReadonlyMap<string, string> = new Map([
+  ['cleanup.policy', 'delete'],
+  ['retention.ms', '-1'],
+  ['retention.bytes', '-1'],
+  ['max.message.bytes', String(BATCH_BYTES_MAX)],
+  ['message.timestamp.type', 'CreateTime'],
+  ['message.timestamp.after.max.ms', UNLIMITED],
+  ['message.timestamp.before.max.ms', UNLIMITED],
+]);
+
+export interface StrandedRecordsDeps extends CursorDeps {
+  readonly image: () => ClusterImage;
+  readonly admin: ImageWaits;
+  readonly controller: Controller;
+  readonly brokerCalls: BrokerCalls;
+  readonly leaders: Leaders;
+  readonly offsets: LogOffsets;
+}
+
+interface Marker {
+  readonly offset: number;
+  readonly isAbort: boolean;
+}
+
+/** Returns a name such as `stranded.20261231T120000-3fa9.orders`, which the other site will not choose. */
+export function savedTopicFor(
+  { name, topicId }: { readonly name: string; readonly topicId: string },
+  { clock, random }: Pick<Ports, 'clock' | 'random'>,
+): string {
+  const time = new Date(clock.wallMs()).toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
+  const unique = Buffer.from(random.bytes(2)).toString('hex');
+  return `${STRANDED_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
+}
+
+/** The leader's side of a save. The expected offset keeps a second saver from doubling records. */
+export const saveRoute = (partitions: PartitionIo): Route =>
+  route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
+    const options = {
+      origin: 'service',
+      acks: -1,
+      leaderEpoch: -1,
+      timeoutMs: TIMEOUT_MS,
+    } as const;
+    return new Promise((resolve, reject) =>
+      partitions.append(
+        at,
+        Uint8Array.from(batch),
+        { ...options, baseOffset: offset(baseOffset) },
+        (outcome) =>
+          outcome.kind === 'appended'
+            ? resolve({ name: '' })
+            : reject(new ApiError(outcome.code, outcome.message)),
+      ),
+    );
+  });
+
+/** The saving of one topic. After a failure, another one goes on behind the last saved record. */
+export class StrandedRecords {
+  readonly #topic: LiveTopic;
+  readonly #cut: Cut;
+  readonly #deps: StrandedRecordsDeps;
+  #creation: Promise<void> | undefined;
+
+  constructor(topic: LiveTopic, cut: Cut, deps: StrandedRecordsDeps) {
+    this.#topic = topic;
+    this.#cut = cut;
+    this.#deps = deps;
+  }
+
+  /** Saves one partition, whose log must stand still. Returns the number of saved records. */
+  async save({ partition, startOffset, endOffset }: PartitionProgress): Promise<number> {
+    const { stables, ends, committed } = this.#cut;
+    const [start, cutEnd] = [Math.max(stables[partition] ?? 0, startOffset), ends[partition] ?? 0];
+    if (start >= endOffset) return 0;
+    const markers = await markersIn(this.#cursor(this.#topic.id, partition, start, endOffset));
+    const saved = await this.#savedSoFar(partition);
+    const builder = new BatchBuilder();
+    const flush = async (): Promise<void> => {
+      const { count } = builder;
+      if (count > 0)
+        await this.#append(partition, saved.count, builder.build({}, this.#deps.crc32c));
+      saved.count += count;
+    };
+    const cursor = this.#cursor(this.#topic.id, partition, start, endOffset);
+    for (await cursor.nextBatch(); cursor.offset < endOffset;) {
+      const { header } = cursor;
+      const { producerId, baseOffset, isTransactional } = header;
+      const later = (isTransactional && markers.get(producerId)) || [];
+      while ((later.at(-1)?.offset ?? Infinity) < baseOffset) later.pop();
+      const marker = later.at(-1);
+      const isTorn =
+        isTransactional &&
+        (marker?.offset ?? Infinity) >= cutEnd &&
+        !committed.includes(producerId);
+      if (header.isControl || marker?.isAbort === true || (baseOffset < cutEnd && !isTorn)) {
+        await cursor.nextBatch();
+        continue;
+      }
+      const outcome = isTransactional
+        ? [[TRANSACTION_HEADER, utf8Encode(marker ? 'committed' : 'unknown')] as const]
+        : [];
+      for (
+        await cursor.open();
+        cursor.record && cursor.header === header;
+        await cursor.nextRecord()
+      ) {
+        const { key, value, timestamp, offset: at } = cursor.record;
+        if (at < start || at <= saved.lastOffset) continue;
+        const headers = [
+          ...cursor.record.headers,
+          ...outcome,
+          [OFFSET_HEADER, utf8Encode(String(at))] as const,
+        ];
+        if (builder.tryAppend(key, value, headers, timestamp, BATCH_BYTES)) continue;
+        await flush();
+        builder.append(key, value, headers, timestamp);
+      }
+    }
+    await flush();
+    return saved.count;
+  }
+
+  get #saved(): LiveTopic | undefined {
+    return this.#deps.image().topicsByName.get(this.#cut.savedTopic);
+  }
+
+  async #savedSoFar(partition: number): Promise<{ count: number; readonly lastOffset: number }> {
+    const saved = this.#saved;
+    const count = saved ? await this.#deps.offsets.find(saved.name, partition, 'latest') : 0;
+    let lastOffset = -1;
+    if (saved === undefined || count === 0) return { count, lastOffset };
+    const cursor = this.#cursor(saved.id, partition, count - 1, count);
+    await cursor.nextBatch();
+    for (await cursor.open(); cursor.record; await cursor.nextRecord())
+      lastOffset = Number(utf8Decode(cursor.record.headers.at(-1)?.[1] ?? new Uint8Array()));
+    return { count, lastOffset };
+  }
+
+  async #append(partition: number, baseOffset: number, batch: Uint8Array): Promise<void> {
+    await (this.#creation ??= this.#create());
+    const topicId = this.#saved?.id;
+    const request = { topicId: topicId ?? '', partition, baseOffset, batch };
+    await this.#deps.brokerCalls.call(
+      this.#leaderOf(topicId, partition),
+      methods.saveRecords,
+      request,
+      TIMEOUT_MS,
+    );
+  }
+
+  async #create(): Promise<void> {
+    const { controller, admin, random, image } = this.#deps;
+    if (this.#saved !== undefined) return;
+    const { partitions } = this.#topic;
+    // A broker that is down must not hold up a failover.
+    const live = [...image().brokers.values()].filter(({ fenced }) => !fenced).length;
+    await controller.createTopic({
+      name: this.#cut.savedTopic,
+      topicId: uuidFromBytes(random.bytes(16)),
+      config: SETTINGS,
+      partitions: partitions.length,
+      replicationFactor: Math.min(partitions[0]?.replicas.length ?? 1, live),
+      assignment: [],
+      internal: false,
+      validateOnly: false,
+    });
+    await admin.untilImage(
+      () => this.#saved?.partitions.every(({ leader }) => leader !== NO_BROKER) === true,
+    );
+  }
+
+  #leaderOf(topicId: Uuid | undefined, partition: number): BrokerId {
+    const topic = topicId && this.#deps.image().topicsById.get(topicId);
+    const leader = topic?.partitions[partition]?.leader ?? NO_BROKER;
+    if (leader !== NO_BROKER) return leader;
+    throw new ApiError(
+      'LEADER_NOT_AVAILABLE',
+      `${topic?.name ?? this.#cut.savedTopic}-${partition} has no leader`,
+    );
+  }
+
+  #cursor(topicId: Uuid, partition: number, start: number, end: number): LogCursor {
+    const read = async (from: number): Promise<Uint8Array> => {
+      const position = { topicId, partition, offset: from, lastEpoch: undefined, damaged: false };
+      const [answer] = await this.#deps.leaders.fetch(this.#leaderOf(topicId, partition), {
+        partitions: [{ ...position, maxBytes: BATCH_BYTES }],
+        upTo: 'committed',
+        maxWaitMs: TIMEOUT_MS / 2,
+        maxBytes: BATCH_BYTES,
+      });
+      if (answer?.kind === 'records' && answer.batches.length > 0) return answer.batches;
+      const why = answer?.kind === 'refused' ? answer.message : 'its leader has sent nothing';
+      throw new ApiError(
+        'OFFSET_NOT_AVAILABLE',
+        `partition ${partition} cannot be read at offset ${from}: ${why}`,
+      );
+    };
+    return new LogCursor(this.#deps, { read, highWatermark: async () => end }, start, end);
+  }
+}
+
+/** Returns the markers of each producer, the latest first. */
+async function markersIn(cursor: LogCursor): Promise<Map<number, Marker[]>> {
+  const markers = new Map<number, Marker[]>();
+  for (await cursor.nextBatch(); cursor.offset < Infinity; await cursor.nextBatch()) {
+    const { isControl, producerId } = cursor.header;
+    if (!isControl) continue;
+    const ofProducer = markers.get(producerId) ?? [];
+    ofProducer.push({
+      offset: cursor.offset,
+      isAbort: decodeControlBatch(cursor.batch, 0).type === 'abort',
+    });
+    markers.set(producerId, ofProducer);
+  }
+  for (const ofProducer of markers.values()) ofProducer.reverse();
+  return markers;
+}

@@ -1,0 +1,47 @@
+/** Asks a mirror's source what only a Relevo cluster can tell. */
+import { errorCodeOf } from '@relevo/base/errors';
+import { MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
+import {
+  SourceAnswerCodec,
+  sourceQuestion,
+  SourceQuestionCodec,
+} from '@relevo/rpc/gen/cluster/mirror-source';
+import type {
+  DescribedTopic,
+  SourceAnswer,
+  SourceQuestion,
+} from '@relevo/rpc/gen/cluster/mirror-source';
+import { SourceError, UnsupportedApi } from '../source/source.ts';
+import type { Source } from '../source/source.ts';
+
+export const NEEDS_RELEVO = 'the source must be a Relevo cluster with metadata.version 17 or later';
+
+/** Returns undefined if the source is Kafka, or an older Relevo. */
+export async function askSource(
+  source: Source,
+  question: Partial<SourceQuestion>,
+): Promise<SourceAnswer | undefined> {
+  const request = { authBytes: SourceQuestionCodec.encode(sourceQuestion(question)) };
+  try {
+    const { errorCode, errorMessage, authBytes } = await source.call(
+      'any',
+      MirrorSourceApi,
+      () => request,
+    );
+    if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);
+    if (errorCodeOf(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
+    throw new SourceError(`the source answers: ${errorMessage}`);
+  } catch (error) {
+    if (error instanceof UnsupportedApi) return undefined;
+    throw error;
+  }
+}
+
+/** Describes the source's topics by name, or returns undefined like `askSource`. */
+export async function describeAtSource(
+  source: Source,
+  topics: readonly { readonly name: string }[],
+): Promise<ReadonlyMap<string, DescribedTopic> | undefined> {
+  const answer = await askSource(source, { topics: topics.map(({ name }) => name) });
+  return answer && new Map(answer.topics.map((one) => [one.name, one]));
+}

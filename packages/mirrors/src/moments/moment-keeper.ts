@@ -1,0 +1,277 @@
+/**
+ * Keeps a moment to which a mirror can fail over. It runs with the mirror's coordinator:
+ *
+ *     read from the source ──> pending ──(the copy has all its records)──> in the metadata
+ *
+ * The copy must be able to go back to a pending moment, so compaction and deletions here wait at
+ * the last one. A topic that has none yet is first held at the source's present offsets, and only
+ * later moments count.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { Semaphore } from '@relevo/base/semaphore';
+import { hasTimelines } from '@relevo/controller/features';
+import type { MomentCommit } from '@relevo/controller/mirror-changes';
+import { NO_MOMENT } from '@relevo/controller/mirror-moments';
+import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type {
+  MirroredTopic,
+  MirrorEntry,
+  MirrorMoment,
+  TopicMoment,
+} from '@relevo/controller/parts/mirrors';
+import type { Link } from '../link.ts';
+import type { MetadataChanges } from '../metadata-changes.ts';
+import { selectedTopics } from '../source-topics.ts';
+import type { CarriedState, StateChanges } from '../state/source-state.ts';
+import type { ClusterProgress } from '../status.ts';
+import { MomentReader } from './moment-reader.ts';
+import type { Moment, MomentReaderDeps, TopicAtMoment } from './moment-reader.ts';
+import { StateWriter } from './stored-state.ts';
+import type { StoredStateDeps } from './stored-state.ts';
+
+const READ_EVERY_MS = 2_000;
+const RETRY_MS = 500;
+const CHECK_EVERY_MS = 250;
+/** Beyond this many pending moments, every second one is dropped. */
+const PENDING_MAX = 32;
+const WARN_AFTER_MS = 30_000;
+/** A moment that no other has followed for this long is given up, or the disks would fill behind it. */
+const HOLD_MAX_MS = 3600_000;
+
+export interface MomentKeeperDeps extends MomentReaderDeps, StoredStateDeps {
+  readonly changes: MetadataChanges;
+  readonly progress: () => Promise<ClusterProgress>;
+}
+
+interface Pending extends Moment {
+  /** The topics that the source was asked for. One that the moment lacks was deleted there. */
+  readonly asked: ReadonlySet<string>;
+  /** How the state differs from that of the pending moment before. */
+  readonly changes: StateChanges;
+  /** Whether all its topics were held here before it was read. */
+  readonly isUsable: boolean;
+}
+
+export class MomentKeeper {
+  readonly #link: Link;
+  readonly #deps: MomentKeeperDeps;
+  readonly #reader: MomentReader;
+  readonly #writer: StateWriter;
+  readonly #reads = new Semaphore(1);
+  /** When each of the two loops runs next; Infinity while it runs. A silent source stops only one. */
+  readonly #dueMs = { read: 0, check: 0 };
+  #pending: Pending[] = [];
+  #names: readonly string[] | undefined;
+  #readMs = 0;
+  #reachedMs: number;
+  /** Since when moments have been pending without one being reached. */
+  #waitingMs = Infinity;
+  #obstacle = '';
+
+  constructor(link: Link, deps: MomentKeeperDeps) {
+    this.#link = link;
+    this.#deps = deps;
+    this.#reader = new MomentReader(link, deps);
+    this.#writer = new StateWriter(link.name, deps);
+    this.#reachedMs = deps.clock.monotonicMs();
+  }
+
+  get warnings(): readonly string[] {
+    const isLate =
+      this.#deps.clock.monotonicMs() > this.#reachedMs + WARN_AFTER_MS && this.#obstacle !== '';
+    return [
+      ...this.#reader.warnings,
+      ...(isLate ? [`there is no recent moment to fail over to: ${this.#obstacle}`] : []),
+    ];
+  }
+
+  /** The topics and partitions that the source had at the last look, as a text to compare. */
+  get layout(): string | undefined {
+    const topics = this.#pending.at(-1)?.topics.values();
+    return (
+      topics &&
+      [...topics]
+        .map(({ id, ends }) => `${id}:${ends.length}`)
+        .sort()
+        .join()
+    );
+  }
+
+  /** Starts the work that is due. Call it regularly. */
+  run(mirror: MirrorEntry): void {
+    const { image, clock } = this.#deps;
+    if (!hasTimelines(image()) || mirror.isPaused || this.#entries().some(awaitsRewind)) return;
+    const start = async (loop: 'read' | 'check', work: () => Promise<number>): Promise<void> => {
+      const nowMs = clock.monotonicMs();
+      if (nowMs < this.#dueMs[loop]) return;
+      this.#dueMs[loop] = Infinity;
+      const pauseMs = await work().catch((error: unknown) => {
+        this.#obstacle = messageOf(error);
+        return RETRY_MS;
+      });
+      this.#dueMs[loop] = nowMs + pauseMs;
+    };
+    void start('read', () => this.#reads.run(() => this.#read(mirror)));
+    if (this.#pending.length > 0)
+      void start('check', () => this.#check(mirror).then(() => CHECK_EVERY_MS));
+  }
+
+  /** Reads the present state of the groups, queues and sessions in these topics, for a promotion. */
+  finalState(topics: readonly MirroredTopic[]): Promise<CarriedState> {
+    return this.#reads.run(async () => {
+      await this.#reader.read(
+        topics.map(({ name }) => name),
+        true,
+      );
+      return new Map(this.#reader.state);
+    });
+  }
+
+  /** Adds a pending moment. Returns the time until the next one. */
+  async #read(mirror: MirrorEntry): Promise<number> {
+    const asked = new Set(this.#names ?? (await this.#listNames(mirror)));
+    const entries = this.#entries().filter(followsSource);
+    this.#names = undefined;
+    const moment = await this.#reader.read([...asked], false);
+    // A topic that has appeared meanwhile may have a part of one of the moment's transactions.
+    this.#names = await this.#listNames(mirror);
+    if (this.#names.some((name) => !asked.has(name))) return 0;
+    const isUsable = !moment.isExact || entries.every((one) => one.moment || !partOf(moment, one));
+    this.#pending.push({ ...moment, asked, isUsable, changes: this.#reader.takeChanges() });
+    this.#readMs = this.#deps.clock.monotonicMs();
+    this.#waitingMs = Math.min(this.#waitingMs, this.#readMs);
+    return moment.isExact ? READ_EVERY_MS : Math.max(READ_EVERY_MS, this.#link.options.refreshMs);
+  }
+
+  /** Names the topics that are copied, and those that the mirror has yet to create. */
+  async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
+    const selected = isClosed ? [] : selectedTopics(this.#link, await this.#link.source.metadata());
+    const image = this.#deps.image();
+    const known = new Set(topicsOfMirror(image, mirror).map(({ name }) => name));
+    const added = selected.filter(({ name }) => !known.has(name) && !image.topicsByName.has(name));
+    return [...this.#entries().filter(followsSource), ...added].map(({ name }) => name);
+  }
+
+  /** Commits the latest pending moment that the copy has reached. */
+  async #check(mirror: MirrorEntry): Promise<void> {
+    const { clock } = this.#deps;
+    if (this.#pending.length > PENDING_MAX) this.#pending = thinned(this.#pending);
+    if (await this.#holdTopics(mirror)) return;
+    const progress = await this.#deps.progress();
+    const entries = new Map(this.#entries().map((one) => [one.name, one]));
+    const isReached = (moment: Pending): boolean => {
+      const behind = [...moment.topics.values()].find((topic) => {
+        const entry = entries.get(topic.name);
+        if (entry === undefined) return this.#names?.includes(topic.name) !== false;
+        return (
+          followsSource(entry) &&
+          partOf(moment, entry) &&
+          !hasReached(entry, topic, moment, progress)
+        );
+      });
+      if (behind) this.#obstacle = `the copy of "${behind.name}" is behind, paused or stopped`;
+      return behind === undefined;
+    };
+    const passed = this.#pending.splice(
+      0,
+      this.#pending.findLastIndex((one) => one.isUsable && isReached(one)) + 1,
+    );
+    const moment = passed.at(-1);
+    if (moment === undefined) return;
+    const { timeMs, committed, isExact, asked } = moment;
+    const state = await this.#writer.write(joined(passed));
+    const topics = [...entries.values()]
+      .filter(({ name }) => asked.has(name) || !isExact)
+      .map((one) => ({ topicId: one.topicId, moment: offsetsOf(moment, one, true) }));
+    await this.#commit(mirror, { ...state, timeMs, committed, hasAllTopics: isExact }, topics);
+    [this.#reachedMs, this.#waitingMs] = [clock.monotonicMs(), Infinity];
+  }
+
+  /** Holds topics at the latest pending moment, if they have none or a very old one. Returns whether it did. */
+  async #holdTopics(mirror: MirrorEntry): Promise<boolean> {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const latest = this.#pending.at(-1);
+    if (latest === undefined) return false;
+    // The last moment of a source that has fallen silent is kept for any time: the copy does not grow.
+    const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
+    const topics = this.#entries()
+      .filter((one) => followsSource(one) && (isOverdue || one.moment === undefined))
+      .map((one) => ({ topicId: one.topicId, moment: offsetsOf(latest, one, false) }))
+      .filter(({ moment }) => isOverdue || moment !== undefined);
+    if (topics.length === 0) return false;
+    this.#pending = this.#pending.map((one) => ({ ...one, isUsable: !one.isExact }));
+    await this.#commit(mirror, { hasAllTopics: false }, topics);
+    this.#waitingMs = nowMs;
+    if (this.#dueMs.read < Infinity) this.#dueMs.read = 0;
+    return true;
+  }
+
+  #commit(
+    { name, changeId }: MirrorEntry,
+    change: Partial<MirrorMoment>,
+    topics: MomentCommit['topics'],
+  ): Promise<void> {
+    const before = this.#deps.image().mirrorMoments.get(name) ?? NO_MOMENT;
+    const value = { moment: { ...before, ...change, version: before.version + 1 }, topics };
+    return this.#deps.changes.alter({
+      name,
+      basis: changeId,
+      id: changeId,
+      change: { case: 'moment', value },
+    });
+  }
+
+  #entries(): MirroredTopic[] {
+    const image = this.#deps.image();
+    return topicsOfMirror(image, this.#link.name).filter(({ topicId }) =>
+      image.topicsById.has(topicId),
+    );
+  }
+}
+
+function partOf(
+  { topics }: Moment,
+  { name, sourceTopicId }: MirroredTopic,
+): TopicAtMoment | undefined {
+  const topic = topics.get(name);
+  return topic?.id === sourceTopicId ? topic : undefined;
+}
+
+function offsetsOf(
+  moment: Moment,
+  entry: MirroredTopic,
+  isReached: boolean,
+): TopicMoment | undefined {
+  const topic = moment.isExact ? partOf(moment, entry) : undefined;
+  return topic && { starts: topic.starts, stables: topic.stables, ends: topic.ends, isReached };
+}
+
+/** Whether the copy has all that the topic had at the moment, and can go back there. */
+function hasReached(
+  { topicId, moment: held }: MirroredTopic,
+  { starts, ends }: TopicAtMoment,
+  { isExact }: Moment,
+  { partitionAt }: ClusterProgress,
+): boolean {
+  return ends.every((end, partition) => {
+    const heldEnd = held ? (held.ends[partition] ?? 0) : Infinity;
+    if (end === 0 && !(isExact && heldEnd > 0)) return true;
+    const copy = partitionAt(topicId, partition);
+    // The outcome of every transaction must be here too, since nobody can tell it in a failover.
+    if (!isExact) return copy !== undefined && copy.stableOffset >= end;
+    if (held?.isReached === true && heldEnd === end) return true;
+    if (copy?.isChecked !== true || end < heldEnd || end > copy.endOffset) return false;
+    return end >= copy.compactedTo && (starts[partition] ?? 0) >= copy.skippedTo;
+  });
+}
+
+const joined = (moments: readonly Pending[]): StateChanges =>
+  new Map(moments.flatMap(({ changes }) => [...changes]));
+
+/** Folds every second moment into the next. The oldest stays, because it is reached first. */
+const thinned = (pending: readonly Pending[]): Pending[] =>
+  pending.flatMap((one, at) => {
+    if (at % 2 === 0)
+      return { ...one, changes: joined(pending.slice(Math.max(at - 1, 0), at + 1)) };
+    return at === pending.length - 1 ? one : [];
+  });

@@ -1,0 +1,119 @@
+/**
+ * Reads moments from a mirror's source. Relevo gives exact ones. From any other source, the offsets
+ * of groups are read first and the ends of the topics afterwards. Whatever a group had written
+ * before it committed then lies below those ends, so a failover may repeat work but skips none.
+ */
+import { bytesEqual } from '@relevo/base/bytes';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
+import type { Ports } from '@relevo/base/ports';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import type { DescribedTopic, SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
+import { finding } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import { boundsOf } from '../source-topics.ts';
+import { SourceError } from '../source/source.ts';
+import { readInexactState, SourceState } from '../state/source-state.ts';
+import type { CarriedState, SourceStateDeps, StateChanges } from '../state/source-state.ts';
+import { askSource } from './ask-source.ts';
+
+const NEEDED_TOPICS: readonly string[] = [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
+
+export type MomentReaderDeps = SourceStateDeps &
+  Parameters<typeof readInexactState>[1] &
+  Pick<Ports, 'clock'>;
+
+export type TopicAtMoment = Pick<DescribedTopic, 'name' | 'id' | 'starts' | 'stables' | 'ends'>;
+
+export interface Moment {
+  readonly timeMs: number;
+  readonly isExact: boolean;
+  readonly topics: ReadonlyMap<string, TopicAtMoment>;
+  readonly committed: readonly number[];
+}
+
+/** Its calls must not overlap. */
+export class MomentReader {
+  /** Why the moments of a Relevo source are not exact. */
+  warnings: readonly string[] = [];
+  readonly #link: Link;
+  readonly #deps: MomentReaderDeps;
+  #exact: SourceState | undefined;
+  #inexact: CarriedState = new Map();
+  #changes = new Map<string, Uint8Array | null>();
+
+  constructor(link: Link, deps: MomentReaderDeps) {
+    this.#link = link;
+    this.#deps = deps;
+  }
+
+  /** The groups, queues and sessions at the last moment that was read. */
+  get state(): CarriedState {
+    return this.#exact?.state ?? this.#inexact;
+  }
+
+  /** Returns how `state` has changed since the last call. */
+  takeChanges(): StateChanges {
+    const changes = this.#changes;
+    this.#changes = new Map();
+    return changes;
+  }
+
+  async read(topics: readonly string[], isFinal: boolean): Promise<Moment> {
+    const answer = await askSource(this.#link.source, { topics, wantsMoment: true, isFinal });
+    this.warnings = answer ? whyInexact(answer) : [];
+    if (answer === undefined || this.warnings.length > 0) return this.#readInexact(topics);
+    if (answer.topics.length === 0) throw new SourceError('the source shows none of the topics');
+    if (this.#exact === undefined) this.#replaceState(new Map());
+    this.#exact ??= new SourceState(this.#link, this.#deps);
+    const { changes, committed, isExact, hasPendingOffsets } = await this.#exact.advance(answer);
+    for (const [key, value] of changes) this.#changes.set(key, value);
+    if (!isExact) throw new SourceError("the source has just compacted its coordinators' logs");
+    if (isFinal && hasPendingOffsets)
+      throw new SourceError(
+        'a transaction with offsets is open at the source: let it end or time out',
+      );
+    return { timeMs: answer.timeMs, isExact, committed, topics: byName(answer.topics) };
+  }
+
+  async #readInexact(names: readonly string[]): Promise<Moment> {
+    const { source } = this.#link;
+    const timeMs = this.#deps.clock.wallMs();
+    this.#replaceState(await readInexactState(this.#link, this.#deps, new Set(names)));
+    const found = [...(await source.metadata(names)).topics.values()].filter(
+      ({ error }) => error === 'NONE',
+    );
+    const ends = await boundsOf(source, found, 'latest');
+    const topics = found.map(({ name, id }) => ({
+      name,
+      id,
+      starts: [],
+      stables: [],
+      ends: ends.get(name) ?? [],
+    }));
+    return { timeMs, isExact: false, committed: [], topics: byName(topics) };
+  }
+
+  #replaceState(next: CarriedState): void {
+    const { state } = this;
+    for (const key of state.keys()) if (!next.has(key)) this.#changes.set(key, null);
+    for (const [key, value] of next) {
+      const before = state.get(key);
+      if (before === undefined || !bytesEqual(before, value)) this.#changes.set(key, value);
+    }
+    [this.#exact, this.#inexact] = [undefined, next];
+  }
+}
+
+const byName = (topics: readonly TopicAtMoment[]): Map<string, TopicAtMoment> =>
+  new Map(topics.map((one) => [one.name, one]));
+
+const whyInexact = ({ topics, deniedTopics }: SourceAnswer): string[] => [
+  ...finding(
+    "a failover would not be one moment, because the mirror's user lacks the right Read on",
+    deniedTopics.filter((name) => NEEDED_TOPICS.includes(name)),
+  ),
+  ...finding(
+    'a failover would not be one moment, because the source itself only mirrors',
+    topics.filter(({ isMirrored }) => isMirrored).map(({ name }) => name),
+  ),
+];

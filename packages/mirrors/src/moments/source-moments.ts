@@ -1,0 +1,249 @@
+/**
+ * This cluster as the source of another's mirror. Any broker finds a moment in three round trips to
+ * the leaders:
+ *
+ *     prepare   They get the same metadata, and show that they are well.
+ *     hold      They stop their high watermarks, and report them.
+ *     release   They confirm that the high watermarks still stood.
+ *
+ * So all the offsets were current at one time, as those of a restore point. Appends and replication
+ * go on meanwhile; acknowledgements wait for one round trip.
+ */
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import { overDistance } from '@relevo/base/distance';
+import type { DistanceDeps } from '@relevo/base/distance';
+import { ApiError } from '@relevo/base/errors';
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Ports, Route } from '@relevo/base/ports';
+import { timelineOf } from '@relevo/base/timeline';
+import { hasTimelines } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { isFrozen } from '@relevo/controller/mirror-rules';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import type { LiveTopic } from '@relevo/controller/topic-image';
+import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
+import type { PartitionIo } from '@relevo/replicas/partition-io';
+import { MomentPeersService as methods, sourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
+import type * as wire from '@relevo/rpc/gen/cluster/mirror-source';
+import type {
+  Access,
+  BrokerCalls,
+  Caller,
+  ImageWaits,
+  MetadataFreshness,
+} from '../broker-services.ts';
+import { groupBy } from '../copy-support.ts';
+import { NEEDS_RELEVO } from './ask-source.ts';
+
+/** Acknowledgements wait at most this long, if a broker fails between two steps. */
+const HOLD_MS = 500;
+const STEP_MS = 2_000;
+
+export interface SourceMomentsDeps
+  extends Pick<Ports, 'clock' | 'timers' | 'random'>, DistanceDeps {
+  readonly nodeId: BrokerId;
+  readonly image: () => ClusterImage;
+  readonly access: Access;
+  readonly admin: ImageWaits;
+  readonly freshness: MetadataFreshness;
+  readonly brokerCalls: BrokerCalls;
+  readonly partitions: PartitionIo;
+  readonly localState: { readonly flush: () => Promise<void> };
+  /** Has the coordinators abort the open transactions of these producers. */
+  readonly abortTransactions: (producerIds: readonly number[]) => Promise<void>;
+}
+
+export class SourceMoments {
+  readonly #deps: SourceMomentsDeps;
+  /** The moments that hold this broker's high watermarks, each with the function that releases them. */
+  readonly #holds = new Map<string, () => void>();
+
+  constructor(deps: SourceMomentsDeps) {
+    this.#deps = deps;
+  }
+
+  routes(): Route[] {
+    return [
+      route(methods.prepareMoment, (step) => this.#prepare(step)),
+      route(methods.holdMoment, async (step) => this.#hold(step)),
+      route(methods.releaseMoment, async ({ id }) => {
+        const release = this.#holds.get(id);
+        if (release === undefined) throw noMoment('its brokers did not all answer in time');
+        release();
+        return { marks: [] };
+      }),
+    ];
+  }
+
+  async answer(caller: Caller, question: wire.SourceQuestion): Promise<wire.SourceAnswer> {
+    const { access, freshness, clock } = this.#deps;
+    await freshness.untilCurrent();
+    const image = this.#deps.image();
+    if (!hasTimelines(image)) throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO);
+    const topics = topicsNamed(image, question.topics).filter(({ name }) =>
+      access.allows(caller, 'listOffsets', 'topic', name),
+    );
+    if (!question.wantsMoment || topics.length === 0)
+      return sourceAnswer({ topics: topics.map((one) => described(image, one)) });
+
+    const mayRead = (name: string): boolean => access.allows(caller, 'fetch', 'topic', name);
+    const allState = stateTopicsOf(image);
+    const state = allState.filter(({ name }) => mayRead(name));
+    const timeMs = clock.wallMs();
+    // Only a caller who can use an exact moment may delay the acknowledgements of others.
+    const options = { isFinal: question.isFinal, holds: mayRead(GROUPS_TOPIC) };
+    const marks = await this.#find(image, [...topics, ...state], options);
+    return {
+      timeMs,
+      topics: topics.map((one) => described(image, one, marks.get(one.id))),
+      stateTopics: state.map((one) => described(image, one, marks.get(one.id))),
+      deniedTopics: [...new Set([GROUPS_TOPIC, ...allState.map(({ name }) => name)])].filter(
+        (name) => !mayRead(name),
+      ),
+      groupSettings: [...image.groupSettings]
+        .filter(([group]) => access.allows(caller, 'describeGroup', 'group', group))
+        .map(([group, settings]) => ({
+          group,
+          settings,
+          deadLetterOwner: image.deadLetterOwners.get(group)?.user ?? '',
+        })),
+    };
+  }
+
+  /** Returns the offsets of each topic's partitions, in their order. */
+  async #find(
+    image: ClusterImage,
+    topics: readonly LiveTopic[],
+    { isFinal, holds }: { readonly isFinal: boolean; readonly holds: boolean },
+  ): Promise<Map<string, wire.PartitionMark[]>> {
+    const { brokerCalls, freshness, random } = this.#deps;
+    const leaderless = topics.find(({ partitions }) =>
+      partitions.some(({ leader }) => leader === NO_BROKER),
+    );
+    if (leaderless) throw noMoment(`a partition of "${leaderless.name}" has no leader`);
+    const leaders = [
+      ...new Set(topics.flatMap(({ partitions }) => partitions.map(({ leader }) => leader))),
+    ];
+    const step = {
+      id: uuidFromBytes(random.bytes(16)),
+      metadataIndex: image.index,
+      topicIds: topics.map(({ id }) => id),
+      isFinal,
+    };
+    const askAll = (method: typeof methods.holdMoment): Promise<wire.PartitionMarks[]> =>
+      Promise.all(
+        leaders.map((id) => brokerCalls.call(id, method, step, overDistance(this.#deps, STEP_MS))),
+      );
+    let answers = await askAll(methods.prepareMoment);
+    if (holds)
+      answers = await askAll(methods.holdMoment).finally(() => askAll(methods.releaseMoment));
+    const all = answers.flatMap(({ marks }) => marks).sort((a, b) => a.partition - b.partition);
+    const marks = new Map(groupBy(all, ({ topicId }) => topicId));
+
+    // A leader that was replaced, or a partition that was added, would leave committed records out.
+    await freshness.untilCurrent();
+    const now = this.#deps.image();
+    const epochsOf = (some: readonly { readonly leaderEpoch: number }[] = []): string =>
+      some.map(({ leaderEpoch }) => leaderEpoch).join();
+    const isSame = topics.every(
+      ({ id }) => epochsOf(marks.get(id)) === epochsOf(now.topicsById.get(id)?.partitions),
+    );
+    if (isSame && stateTopicsOf(now).length === stateTopicsOf(image).length) return marks;
+    throw noMoment('its leaders have changed meanwhile');
+  }
+
+  async #prepare(step: wire.MomentStep): Promise<wire.PartitionMarks> {
+    const { admin, image, partitions, localState, abortTransactions } = this.#deps;
+    await admin.untilImage(({ index }) => index >= step.metadataIndex, STEP_MS);
+    if (image().index < step.metadataIndex) throw noMoment('a broker lacks the latest metadata');
+    await partitions.untilCertain();
+    if (step.isFinal) {
+      const open = partitions
+        .openTransactions()
+        .filter(({ held }) => isFrozen(image(), held.topicId));
+      if (open.length > 0) await abortTransactions(open.map(({ producerId }) => producerId));
+      await localState.flush();
+    }
+    return this.#marks(step);
+  }
+
+  #hold(step: wire.MomentStep): wire.PartitionMarks {
+    const { partitions, timers } = this.#deps;
+    const marks = this.#marks(step);
+    const resume = partitions.holdWatermarks();
+    const release = (): void => {
+      timer.cancel();
+      this.#holds.delete(step.id);
+      resume();
+    };
+    const timer = timers.after(overDistance(this.#deps, HOLD_MS), release);
+    this.#holds.set(step.id, release);
+    return marks;
+  }
+
+  #marks({ topicIds }: wire.MomentStep): wire.PartitionMarks {
+    const { image, partitions, nodeId } = this.#deps;
+    const topics = topicIds.flatMap((id) => image().topicsById.get(uuid(id)) ?? []);
+    const marks = topics.flatMap(({ id: topicId, name, partitions: placed }) =>
+      placed.flatMap(({ leader }, partition) => {
+        if (leader !== nodeId) return [];
+        const at = { topicId, partition };
+        const led = partitions.led(at);
+        if (led === undefined || !partitions.knowsLatest(at))
+          throw noMoment(`the leader of ${name}-${partition} does not know yet what is committed`);
+        const {
+          leaderEpoch,
+          highWatermark,
+          logStartOffset: logStart,
+          lastStableOffset: lastStable,
+        } = led;
+        return {
+          ...at,
+          leaderEpoch,
+          highWatermark,
+          logStart,
+          lastStable,
+          logEnd: led.logEndOffset,
+        };
+      }),
+    );
+    return { marks };
+  }
+}
+
+const noMoment = (why: string): ApiError =>
+  new ApiError('LEADER_NOT_AVAILABLE', `it has no moment now, because ${why}`);
+
+const topicsNamed = ({ topicsByName }: ClusterImage, names: readonly string[]): LiveTopic[] =>
+  [...new Set(names)]
+    .flatMap((name) => topicsByName.get(name) ?? [])
+    .filter(({ internal }) => !internal);
+
+const stateTopicsOf = ({ topicsById }: ClusterImage): LiveTopic[] =>
+  [...topicsById.values()].filter(
+    ({ internal, name }) => internal && !name.startsWith(AUDIT_TOPIC) && name !== CHUNKS_TOPIC,
+  );
+
+function described(
+  image: ClusterImage,
+  topic: LiveTopic,
+  marks: readonly wire.PartitionMark[] = [],
+): wire.DescribedTopic {
+  const { id, name, storageName } = topic;
+  return {
+    id,
+    name,
+    storageName,
+    timeline: timelineOf(topic),
+    promotedMs: image.mirroredTopics.get(id)?.cut?.timeMs ?? -1,
+    isMirrored: readOnlyTopic(image, id) !== undefined,
+    isFrozen: isFrozen(image, id),
+    starts: marks.map(({ logStart }) => logStart),
+    stables: marks.map(({ lastStable }) => lastStable),
+    ends: marks.map(({ highWatermark }) => highWatermark),
+    isSettled: marks.every(({ lastStable, logEnd }) => lastStable === logEnd),
+  };
+}

@@ -1,0 +1,96 @@
+/**
+ * Keeps the groups, queues and sessions of a mirror's source in this cluster, for the day when the
+ * source is gone. A stored state is a snapshot and the changes since, cut into chunks. Chunks are
+ * never replaced, and count only once the metadata names them, so a crash leaves the last moment whole.
+ */
+import { concatBytes } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { stateIdAt } from '@relevo/controller/mirror-moments';
+import type { MirrorMoment } from '@relevo/controller/parts/mirrors';
+import { StateEntriesCodec } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { Chunks } from '../broker-services.ts';
+import type { CarriedState, StateChanges } from '../state/source-state.ts';
+
+const CHUNK_BYTES = 512 * 1024;
+/** A new snapshot is written when the changes take this much more room than the last one. */
+const SPARE_BYTES = 2 ** 20;
+/** Changes are folded into a new snapshot after this time, so that what was deleted leaves the disks. */
+const CHANGES_KEPT_MS = 300_000;
+
+export interface StoredStateDeps extends Pick<Ports, 'clock' | 'random'> {
+  readonly image: () => ClusterImage;
+  readonly chunks: Chunks;
+}
+
+type StateRef = Pick<MirrorMoment, 'stateId' | 'stateChunks'>;
+
+export class StateWriter {
+  readonly #mirror: string;
+  readonly #deps: StoredStateDeps;
+  readonly #state = new Map<string, Uint8Array>();
+  /** Undefined while the stored chunks may lack a change. */
+  #written: StateRef | undefined;
+  #roomBytes = 0;
+  #snapshotDueMs = Infinity;
+
+  constructor(mirror: string, deps: StoredStateDeps) {
+    this.#mirror = mirror;
+    this.#deps = deps;
+  }
+
+  /** Applies the changes, and stores the state. If that fails, the next call stores them too. */
+  async write(changes: StateChanges): Promise<StateRef> {
+    const { image, clock, random, chunks } = this.#deps;
+    const mirror = this.#mirror;
+    apply(this.#state, changes);
+    const nowMs = clock.monotonicMs();
+    let [base, bytes] = [this.#written, encode(changes)];
+    this.#written = undefined;
+    this.#roomBytes -= bytes.length;
+    if (bytes.length > 0)
+      this.#snapshotDueMs = Math.min(this.#snapshotDueMs, nowMs + CHANGES_KEPT_MS);
+    const isInUse = base?.stateId === image().mirrorMoments.get(mirror)?.stateId;
+    if (base === undefined || !isInUse || this.#roomBytes < 0 || nowMs >= this.#snapshotDueMs) {
+      base = { stateId: stateIdAt(image(), uuidFromBytes(random.bytes(16))), stateChunks: 0 };
+      bytes = encode(this.#state);
+      [this.#roomBytes, this.#snapshotDueMs] = [bytes.length + SPARE_BYTES, Infinity];
+    }
+    const { stateId } = base;
+    let number = base.stateChunks;
+    for (let at = 0; at < bytes.length; at += CHUNK_BYTES, number++)
+      await chunks.write({ mirror, stateId, number, bytes: bytes.subarray(at, at + CHUNK_BYTES) });
+    this.#written = { stateId, stateChunks: number };
+    return this.#written;
+  }
+}
+
+export async function readState(
+  { chunks }: StoredStateDeps,
+  { mirror, stateId, stateChunks }: MirrorMoment,
+): Promise<CarriedState> {
+  const parts = await Promise.all(
+    Array.from({ length: stateChunks }, (_, number) => chunks.read({ mirror, stateId, number })),
+  );
+  if (parts.some(({ length }) => length === 0))
+    throw new ApiError('STORAGE_ERROR', "a part of the moment's groups and queues is missing");
+  // Protobuf messages that follow each other read as one, with their lists joined.
+  const { entries } = StateEntriesCodec.decode(concatBytes(parts));
+  const state = new Map<string, Uint8Array>();
+  apply(state, new Map(entries.map(({ key, value }) => [key, value ?? null])));
+  return state;
+}
+
+const encode = (changes: StateChanges): Uint8Array =>
+  StateEntriesCodec.encode({
+    entries: [...changes].map(([key, value]) => ({ key, value: value ?? undefined })),
+  });
+
+function apply(state: Map<string, Uint8Array>, changes: StateChanges): void {
+  for (const [key, value] of changes) {
+    if (value === null) state.delete(key);
+    else state.set(key, value);
+  }
+}
