@@ -362,7 +362,7 @@ test('a failover aborts open transactions, and knows the last lag even after a r
         {
           partitions: [{ endOffset, lag, aborted }],
         },
-      ] = await mirrors.failover('old');
+      ] = await mirrors.failover('old', { asCopied: true });
       expect([endOffset + lag, lag > 0, aborted]).toMatchObject([400, true, [{ firstOffset: 20 }]]);
       expect(await target.read('t')).toEqual([...numbers(0, 20), ...numbers(21, endOffset)]);
     },
