@@ -16,6 +16,7 @@ import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
+import { recordFailover } from './failover.ts';
 import { recordMirror } from './mirrors.ts';
 import { recordMoves } from './moves.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
@@ -122,6 +123,7 @@ try {
     hasSchemas: true,
     archive: await recordArchive(),
     mirror: await recordMirror(),
+    failover: await recordFailover(),
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

@@ -14,7 +14,7 @@ const SETTINGS = {
   'offsets.topic.num.partitions': 1,
 };
 /** The reopened mirror dials it until it is altered, so it must never be the address of another test. */
-const RECORDED_ADDRESS = '127.0.0.57:19092';
+export const RECORDED_ADDRESS = '127.0.0.57:19092';
 
 /** What `readMirror` must return. */
 export const MIRROR = {
@@ -70,7 +70,7 @@ export async function readMirror(recorded: RecordedMirror) {
   return { states, records, committed: [before, await offset()] };
 }
 
-async function start(files: RecordedMirror['source'], settings = {}) {
+export async function start(files: RecordedMirror['source'], settings = {}) {
   const cluster = await TestCluster.create({ brokers: 1, settings: { ...SETTINGS, ...settings } });
   const broker = cluster.broker(1);
   try {

@@ -7,6 +7,7 @@ import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
 import { ARCHIVE, readArchive } from './archive.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
+import { FAILOVER, readFailover } from './failover.ts';
 import { MIRROR, readMirror } from './mirrors.ts';
 import { MOVES, finishMoves } from './moves.ts';
 import { MQTT, readMqtt } from './mqtt.ts';
@@ -116,4 +117,6 @@ export async function openRecording(name: string): Promise<void> {
   }
   if (earlier.archive !== undefined) expect(await readArchive(earlier.archive)).toEqual(ARCHIVE);
   if (earlier.mirror !== undefined) expect(await readMirror(earlier.mirror)).toEqual(MIRROR);
+  if (earlier.failover !== undefined)
+    expect(await readFailover(earlier.failover)).toEqual(FAILOVER);
 }

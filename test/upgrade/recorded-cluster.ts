@@ -53,6 +53,8 @@ export interface RecordedCluster {
   readonly hasSchemas?: boolean;
   readonly archive?: RecordedArchive;
   readonly mirror?: RecordedMirror;
+  /** See `failover.ts`. */
+  readonly failover?: RecordedCluster['files'];
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
