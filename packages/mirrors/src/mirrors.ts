@@ -38,6 +38,7 @@ const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
 /** How long a failover waits to see if the source still answers. A slower source counts as down. */
 const PROBE_MS = 1_500;
+const MOMENT_WAIT_MS = 5_000;
 /** How long an admin call waits for the mirror's coordinator to create the topics. */
 const CREATION_WAIT_MS = 20_000;
 
@@ -317,7 +318,8 @@ export class Mirrors {
     const mirror = await this.#managed(caller, request.name);
     const all = this.#topics(mirror.name, request.topics);
     const entries = all.filter(followsSource);
-    if (!request.force && entries.length > 0 && (await this.#isPromotable(mirror, entries))) {
+    const isPromotable = entries.length > 0 && (await this.#isPromotable(mirror, entries));
+    if (isPromotable && !request.force) {
       throw new ApiError(
         'POLICY_VIOLATION',
         `the source of mirror "${mirror.name}" still answers: "relevo mirror promote" loses nothing, and --force fails over anyway`,
@@ -329,6 +331,7 @@ export class Mirrors {
     const areStopped = !closes && entries.every((one) => stopReasonOf(image(), one) !== undefined);
     const keepsAll = request.asCopied || areStopped || !hasTimelines(image());
     if (!request.asCopied) checkRejoined(all);
+    if (isPromotable && !keepsAll) await this.#untilFreshMoment(mirror);
     const topics = [...entries, ...(request.asCopied ? all.filter(awaitsRewind) : [])].map((one) =>
       topicEnds({
         topicId: one.topicId,
@@ -417,6 +420,15 @@ export class Mirrors {
     } finally {
       link.source.close();
     }
+  }
+
+  /** Waits briefly for a moment from after the call, so that a drill loses nothing that came before it. */
+  #untilFreshMoment({ name }: MirrorEntry): Promise<void> {
+    const nowMs = this.#deps.clock.wallMs();
+    return this.#deps.admin.untilImage(
+      ({ mirrorMoments }) => (mirrorMoments.get(name)?.timeMs ?? -1) > nowMs,
+      MOMENT_WAIT_MS,
+    );
   }
 
   async #isPromotable({ name }: MirrorEntry, entries: readonly MirroredTopic[]): Promise<boolean> {

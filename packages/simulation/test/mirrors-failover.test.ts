@@ -194,10 +194,11 @@ test('after a drill, the copy follows its source again', () =>
   mirrored(async (stage) => {
     const { source, target, mirrors } = stage;
     await source.create('t', {});
-    await source.write('t', 0, 10);
     await stage.create();
     await stage.untilMoment();
+    await source.write('t', 0, 10);
     await mirrors.failover('old', { force: true });
+    expect(await target.read('t')).toEqual(numbers(0, 10));
     await target.write('t', 100, 120);
     await source.write('t', 10, 15);
     await mirrors.rejoin('old', {}, { execute: true });

@@ -122,8 +122,8 @@ export function failoverText(topics: readonly MirroredTopicStatus[], style: Styl
     table(['partition', 'end offset', 'last known lag', 'as of'], rows, style),
     '',
     ...uncopied,
-    ...handoverLines(topics),
     ...(aborts.length > 0 ? aborts : ['no transaction was open']),
+    ...handoverLines(topics),
     `${plural(topics.length, 'topic')} can now be written to; what the source got after these times is missing too`,
   ].join('\n');
 }
