@@ -9,6 +9,7 @@ import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
+import { listsRewound, rewindsOf } from '@relevo/controller/rewinds';
 import { labelOf } from '@relevo/controller/topic-image';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -162,9 +163,14 @@ export class ArchiveChecker {
     for (const topic of storedTopics.values()) {
       for (const [partition, pointer] of pointers.get(topic.id) ?? []) {
         const was = pointerOf(previous, topic.id, partition);
+        const known = rewindsOf(previous.storedTopics.get(topic.id), partition).length;
+        const cuts = rewindsOf(topic, partition)
+          .slice(known)
+          .map(({ offset }) => offset);
         if (
           hasRemotePart(was) &&
-          (pointer.startOffset < was.startOffset || pointer.endOffset < was.endOffset)
+          (pointer.startOffset < Math.min(was.startOffset, ...cuts) ||
+            pointer.endOffset < Math.min(was.endOffset, ...cuts))
         )
           throw new Error(
             `B1: the pointer of ${partitionName(labelOf(topic), partition)} goes back`,
@@ -209,7 +215,10 @@ export class ArchiveChecker {
     if (pointer.manifest === undefined) return;
     const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
     const what = `the upload of ${partitionName(labelOf(topic), partition)}`;
-    checkCopy(what, walk.batches(pointer), below(partitions.commits(at), pointer.endOffset), {
+    const stored = walk.batches(pointer);
+    // This manifest was checked before the rewind, and is replaced before anybody leads.
+    if (listsRewound(pointer)) return;
+    checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
       isCompacted,
     });

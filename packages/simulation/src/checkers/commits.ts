@@ -9,6 +9,8 @@ export interface Commit {
   readonly batch: Uint8Array;
   /** When the high watermark passed it. */
   readonly atMs: number;
+  /** A rewind has shortened this empty batch, which each replica rewrites in its own time. */
+  readonly isShortened?: boolean;
 }
 
 export interface PlainRecord {

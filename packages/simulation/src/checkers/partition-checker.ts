@@ -1,7 +1,8 @@
 /**
  * Follows the high watermark of every partition, also of the internal topics. Each batch is checked when it is committed.
  * From then on, every replica that the controller could elect must have the last committed batch on disk.
- * Only an unclean election takes batches back: exactly those that the elected replica and the tiered part lack.
+ * An unclean election takes back exactly the batches that the elected replica and the tiered part lack, and a rewind
+ * those from its offset on. Nothing else does.
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { brokerId, partitionName } from '@relevo/base/ids';
@@ -10,6 +11,9 @@ import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { replicationFactorOf } from '@relevo/controller/moves';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
+import { rewindsOf } from '@relevo/controller/rewinds';
+import type { PartitionRewind } from '@relevo/controller/rewinds';
+import { fillerUpTo } from '@relevo/log/partition/log-rewind';
 import { minInSync, topicSettings } from '@relevo/controller/topic-config';
 import {
   BATCH_OVERHEAD,
@@ -53,8 +57,10 @@ interface Ledger extends PartitionAddress {
   readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
+  /** The leader epoch that the last rewind has ended; -1 if there was none. */
+  rewoundEpoch: number;
   commits: Commit[];
-  /** By the epoch of an unclean election: what was committed until then. */
+  /** By the epoch of an unclean election, or the first after a rewind: what was committed until then. */
   readonly formerCommits: Map<number, readonly Commit[]>;
   /** The batches of its restore point, until the replicas have committed them. */
   seed?: readonly Commit[] | undefined;
@@ -157,7 +163,7 @@ export class PartitionChecker {
   /** Whether the broker has the last committed batch on disk. */
   hasCommitted({ topicId, partition }: PartitionAddress, broker: number): boolean {
     const ledger = this.#ledgers.get(`${topicId}/${partition}`);
-    const last = ledger?.commits.at(-1);
+    const last = ledger && lastUnchanged(ledger.commits);
     if (ledger === undefined || last === undefined) return true;
     const replica = this.#deps.replicas[broker];
     return replica !== undefined && holdsBatch(replica, ledger, headerOf(last));
@@ -183,6 +189,8 @@ export class PartitionChecker {
     for (const topic of this.#deps.image().storedTopics.values()) {
       for (const [number, state] of topic.partitions.entries()) {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
+        for (const rewind of rewindsOf(topic, number))
+          if (rewind.afterEpoch > ledger.rewoundEpoch) this.#rewound(ledger, rewind);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
       }
     }
@@ -225,6 +233,16 @@ export class PartitionChecker {
     this.#awaitingLeader.add(ledger);
   }
 
+  #rewound(ledger: Ledger, { offset, afterEpoch }: PartitionRewind): void {
+    ledger.rewoundEpoch = afterEpoch;
+    ledger.formerCommits.set(afterEpoch + 1, ledger.commits);
+    const kept = ledger.commits.filter(({ batch }) => nextOffsetAt(batch) <= offset);
+    const next = ledger.commits[kept.length];
+    const filler = next && fillerUpTo(next.batch, offset, crc32c);
+    if (filler) kept.push({ ...next, batch: filler, isShortened: true });
+    this.#keepOnly(ledger, kept);
+  }
+
   #isTiered({ topicId, partition }: Ledger, header: Uint8Array): boolean {
     const pointer = pointerOf(this.#deps.image(), topicId, partition);
     return hasRemotePart(pointer) && nextOffsetAt(header) <= pointer.endOffset;
@@ -232,15 +250,18 @@ export class PartitionChecker {
 
   /** The unclean election of `leaderEpoch` has lost all but the first `kept` batches. */
   #takeBack(ledger: Ledger, kept: number, leaderEpoch: number): void {
-    const commits = ledger.commits.slice(0, kept);
+    this.#keepOnly(ledger, ledger.commits.slice(0, kept));
+    if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
+    ledger.uncleanElections.push({ leaderEpoch, keptEnd: ledger.end });
+  }
+
+  #keepOnly(ledger: Ledger, commits: readonly Commit[]): void {
     Object.assign(ledger, {
       end: 0,
       commits: [],
       sequences: new Sequences({ mayStartLate: true }),
     });
     this.#deps.report(commits.flatMap((commit) => [...this.#append(ledger, commit)]));
-    if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
-    ledger.uncleanElections.push({ leaderEpoch, keptEnd: ledger.end });
   }
 
   /** `rule` is the invariant that is broken if a replica lacks committed records now. */
@@ -289,8 +310,9 @@ export class PartitionChecker {
     rack: string,
   ): Promise<void> {
     const { report, count } = this.#deps;
-    // A follower may not know yet of an unclean election that has taken records back.
-    const formerEnd = uncleanEpochOf(ledger) < 0 ? 0 : (io.followed(ledger)?.highWatermark ?? 0);
+    // A follower may not know yet of an unclean election or a rewind that has taken records back.
+    const formerEnd =
+      ledger.formerCommits.size === 0 ? 0 : (io.followed(ledger)?.highWatermark ?? 0);
     const last = this.commits(ledger).at(-1);
     const offset = Math.max(last ? nextOffsetAt(last.batch) : 0, formerEnd);
     const zone = { rack, listener: '' };
@@ -322,8 +344,9 @@ export class PartitionChecker {
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
     // Undefined: the log has failed in this same event.
     const led = io.ledForMarkers(ledger);
-    // A leader that does not know of an unclean election commits records that are already lost.
+    // A leader that does not know of an unclean election or a rewind commits records that are already lost.
     if ((led?.leaderEpoch ?? -1) < uncleanEpochOf(ledger)) return;
+    if ((led?.leaderEpoch ?? 0) <= ledger.rewoundEpoch) return;
     if (led !== undefined) {
       const { leaderEpoch, isr } = led;
       if ((leaders.get(leaderEpoch) ?? io) !== io)
@@ -375,7 +398,7 @@ export class PartitionChecker {
     const { replicas, damage } = this.#deps;
     const { storedTopics, brokers } = this.#deps.image();
     const state = storedTopics.get(topicId)?.partitions[partition];
-    const last = commits.at(-1);
+    const last = lastUnchanged(commits);
     if (state === undefined || last === undefined) return;
     for (const id of [...state.isr, ...state.elr]) {
       const replica = replicas[id];
@@ -401,6 +424,7 @@ export class PartitionChecker {
       factors: new Map(),
       end: 0,
       isTrimmed: false,
+      rewoundEpoch: -1,
       commits: [],
       formerCommits: new Map(),
       uncleanElections: [],
@@ -414,3 +438,6 @@ const headerOf = ({ batch }: Commit): Uint8Array => batch.subarray(0, BATCH_OVER
 
 const uncleanEpochOf = ({ uncleanElections }: Ledger): number =>
   uncleanElections.at(-1)?.leaderEpoch ?? -1;
+
+const lastUnchanged = (commits: readonly Commit[]): Commit | undefined =>
+  commits.findLast(({ isShortened }) => isShortened !== true);
