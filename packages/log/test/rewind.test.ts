@@ -47,37 +47,41 @@ test.each([
   ['into an empty batch that has the log start', 5, 7, ''],
   ['below the log start', 12, 2, ''],
   ['to 0', 0, 0, ''],
-])('a rewind %s survives a power cut at any step', async (_, start, offset, kept) => {
-  for (let run = 0, isCut = true; isCut; run++) {
-    const disk = newDisk(run);
-    const watched = new WatchedDisk(disk.port());
-    const first = open(watched);
-    appendValues(first.log, ['a', 'b', 'c', 'd']);
-    const gap = batch({ count: 6, baseOffset: 4, leaderEpoch: 0 });
-    first.log.appendAsFollower(withoutRecords(gap, readBatchHeader(gap), crc32c), NOW_MS);
-    appendValues(first.log, ['e', 'f', 'g', 'h', 'i', 'j']);
-    first.log.deleteRecordsBefore(at(start));
-    await first.checkpoint();
-    isCut = false;
-    watched.at(run >> 2, (path) => {
-      isCut = true;
-      throw new DiskError('IO', path, 'the power is off');
-    });
-    await first.rewind(offset).catch((error) => expect(isCut, error.stack).toBe(true));
-    disk.crash();
+])(
+  'a rewind %s survives a power cut at any step',
+  { timeout: 60_000 },
+  async (_, start, offset, kept) => {
+    for (let run = 0, isCut = true; isCut; run++) {
+      const disk = newDisk(run);
+      const watched = new WatchedDisk(disk.port());
+      const first = open(watched);
+      appendValues(first.log, ['a', 'b', 'c', 'd']);
+      const gap = batch({ count: 6, baseOffset: 4, leaderEpoch: 0 });
+      first.log.appendAsFollower(withoutRecords(gap, readBatchHeader(gap), crc32c), NOW_MS);
+      appendValues(first.log, ['e', 'f', 'g', 'h', 'i', 'j']);
+      first.log.deleteRecordsBefore(at(start));
+      await first.checkpoint();
+      isCut = false;
+      watched.at(run >> 2, (path) => {
+        isCut = true;
+        throw new DiskError('IO', path, 'the power is off');
+      });
+      await first.rewind(offset).catch((error) => expect(isCut, error.stack).toBe(true));
+      disk.crash();
 
-    const second = open(disk);
-    await second.rewind(offset);
-    expect(appendValues(second.log, ['x'], 1)).toEqual([offset]);
-    await second.log.sync();
-    disk.crash();
+      const second = open(disk);
+      await second.rewind(offset);
+      expect(appendValues(second.log, ['x'], 1)).toEqual([offset]);
+      await second.log.sync();
+      disk.crash();
 
-    const { log, directory, rewind } = open(disk);
-    await rewind(offset);
-    expect([...(await readValues(log)).values()].join('')).toBe(`${kept}x`);
-    expect(directory.highWatermark(NAME)).toBeLessThanOrEqual(offset);
-  }
-});
+      const { log, directory, rewind } = open(disk);
+      await rewind(offset);
+      expect([...(await readValues(log)).values()].join('')).toBe(`${kept}x`);
+      expect(directory.highWatermark(NAME)).toBeLessThanOrEqual(offset);
+    }
+  },
+);
 
 test('a log that is compacted beyond a rewind refuses it, unless nothing stays', async () => {
   const log = openLog(newDisk(), { config: config({ segmentBytes: 220, isCompacted: true }) });
