@@ -36,78 +36,69 @@ interface Deps {
 }
 
 export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
-  const { phase, entries, topics, selectsGroup } = adoption;
-  const { states, notes } = deps;
+  const { phase, entries } = adoption;
+  const { states } = deps;
   const others = new Set(states.all());
   const stores = new Map<string, string>();
   for (const entry of ofType(entries, 'queue')) {
     const topic = targetOf(adoption, entry.topicId);
     if (topic === undefined || entry.partition >= topic.partitionCount) continue;
     const known = states.find({ ...entry, topicId: topic.topicId });
+    if (known !== undefined && hasMovedEarly(adoption, entry, known)) continue;
     if (known !== undefined) others.delete(known);
+    const start = Math.min(entry.window.startOffset, topic.endOf(entry.partition));
+    if (phase === 'mirroring' && known !== undefined && startOffsetOf(known) === start) continue;
     // Each attempt must choose the same store, and another copy of the topic a different one.
     const storeId = entry.store
       ? entry.store.storeId.slice(0, 10) + topic.topicId.slice(10)
       : deps.newUuid();
     if (entry.store) stores.set(entry.store.storeId, storeId);
-    if (known !== undefined && stays(adoption, entry, known, topic)) continue;
     yield queueRecords(adoption, { entry, topic, known, storeId });
   }
   yield* storeRecords(entries, stores, deps);
+  yield* cutOthers(adoption, others, deps);
+}
+
+/** Deals with the queues that get no state from the source. */
+function* cutOthers(
+  adoption: Adoption,
+  others: Iterable<ShareState>,
+  { states, notes, newUuid }: Deps,
+): Steps {
+  const { phase, topics, selectsGroup, note } = adoption;
   const ends = new Map<string, number>();
   for (const { key } of others) {
-    const state = states.find({ ...key, group: key.groupId });
-    const end = topics.get(key.topicId)?.endOf(key.partition);
-    if (state === undefined || end === undefined) continue;
-    const { writer } = state;
-    if (phase === 'rejoining' && selectsGroup(key.groupId)) {
-      yield rewritten(
+    const [state, topic] = [states.find({ ...key, group: key.groupId }), topics.get(key.topicId)];
+    if (state === undefined || topic === undefined) continue;
+    const [{ writer }, end] = [state, topic.endOf(key.partition)];
+    const cutAt = (offset: number, change: Partial<typeof writer>): CoordinatorRecord[] =>
+      rewritten(
         adoption,
-        {
-          ...state,
-          writer: {
-            ...writer,
-            storeId: deps.newUuid(),
-            writerId: CARRIED,
-            lastDelayPage: -1,
-            deadLetters: [],
-          },
-        },
+        { ...state, writer: { ...writer, ...change } },
         storedWindow(state),
-        Math.min(startOffsetOf(state), end),
+        offset,
       );
-    } else if (writer.writerId === CARRIED && phase === 'rewinding') {
-      const start = topics.get(key.topicId)?.startOf(key.partition) ?? 0;
-      adoption.note(
-        'these queues have no state at the moment, and run all jobs again',
-        key.groupId,
-      );
-      yield rewritten(
-        adoption,
-        { ...state, writer: { ...writer, storeId: deps.newUuid(), deadLetters: [] } },
-        storedWindow(state),
-        start,
-      );
-    } else if (writer.writerId === CARRIED && phase !== 'rejoining') yield tombstonesOf(state);
+    const follows = phase === 'rejoining' ? selectsGroup(key.groupId) : writer.writerId === CARRIED;
+    if (follows && cutsLogs(adoption)) {
+      // Only a start offset stays, so neither delayed jobs nor dead letters come back.
+      const start = phase === 'rejoining' ? end : topic.startOf(key.partition);
+      if (phase === 'rewinding')
+        note('these queues have no state at the moment, and run all jobs again', key.groupId);
+      yield cutAt(Math.min(startOffsetOf(state), start), {
+        storeId: newUuid(),
+        writerId: CARRIED,
+        lastDelayPage: -1,
+        deadLetters: [],
+      });
+    } else if (follows) yield tombstonesOf(state);
     else if (cutsLogs(adoption)) {
       ends.set(writer.storeId, end);
-      yield rewritten(
-        adoption,
-        { ...state, writer: { ...writer, writerId: ZERO_UUID } },
-        storedWindow(state),
-        end,
-      );
+      yield cutAt(end, { writerId: ZERO_UUID });
       const pages = states.pagesOf(state);
-      for (const page of [...pages.numbers()])
-        yield [
-          pageRecord(writer.storeId, {
-            page,
-            jobs: encodePage(
-              page,
-              decodePage(page, pages.get(page)).filter(({ offset }) => offset < end),
-            ),
-          }),
-        ];
+      for (const page of [...pages.numbers()]) {
+        const jobs = decodePage(page, pages.get(page)).filter(({ offset }) => offset < end);
+        yield [pageRecord(writer.storeId, { page, jobs: encodePage(page, jobs) })];
+      }
     }
   }
   for (const key of ends.size > 0 ? notes.keys() : [])
@@ -115,21 +106,18 @@ export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
       yield [recordOf(shareJobNoteRecord, key)];
 }
 
-/** Whether the state here is kept although the source has the queue too. */
-function stays(
+/** Whether the queue works here already, and keeps its state. At a promotion, it must be past the source's. */
+function hasMovedEarly(
   { phase, note }: Adoption,
-  { window, group, partition }: Entry<'queue'>,
+  { window, group }: Entry<'queue'>,
   known: ShareState,
-  topic: AdoptedTopic,
 ): boolean {
-  const isOwn = known.writer.writerId !== CARRIED;
-  if (isOwn)
-    note(
-      "these queues have also worked here, so jobs can run at both sites; the source's state counts after the promotion",
-      group,
-    );
-  const start = Math.min(window.startOffset, topic.endOf(partition));
-  return phase === 'mirroring' && (isOwn || startOffsetOf(known) === start);
+  if (known.writer.writerId === CARRIED) return false;
+  note(
+    'these queues have state at both sites, so jobs can run twice; a promotion keeps the state here only where it is further',
+    group,
+  );
+  return phase === 'mirroring' || startOffsetOf(known) >= window.endOffset;
 }
 
 interface Arrival {
