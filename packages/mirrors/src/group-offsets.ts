@@ -4,12 +4,15 @@
  * and commits them, capped at the local high watermarks. The id is a fencing token: a coordinator
  * accepts only the latest round, so delayed offsets from any broker cannot overwrite newer ones.
  */
+import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
+import { hasTimelines } from '@relevo/controller/features';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import type { Entry } from '@relevo/coordination/carried/entries';
 import { actionNumber } from '@relevo/kafka/acl-bindings';
 import { DescribeClusterApi } from '@relevo/kafka/gen/apis';
 import { describeClusterRequest } from '@relevo/kafka/gen/describe-cluster-request';
@@ -22,14 +25,12 @@ import type { Findings, Link } from './link.ts';
 import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
 import { SourceError } from './source/source.ts';
-import { hasTimelines } from '@relevo/controller/features';
-import type { Entry } from '@relevo/coordination/carried/entries';
 import { adoptionRoute } from './state/adoptions.ts';
+import { findGaps } from './state/gaps.ts';
 import { offsetEntries, readQueues, sourceKeyOf } from './state/inexact-state.ts';
 import { OffsetDeletions } from './state/offset-deletions.ts';
 import { StateImport } from './state/state-import.ts';
 import type { StateImportDeps } from './state/state-import.ts';
-import { ApiError } from '@relevo/base/errors';
 
 export type { SourceGroup };
 
@@ -123,10 +124,12 @@ export class GroupOffsets {
         'no group of the source matches these patterns',
         unmatched(link.options.groups, names),
       ),
-      ...finding(
-        'the state of share groups (queues) is not copied',
-        listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
-      ),
+      ...(hasTimelines(this.#deps.image())
+        ? await findGaps(link, listed, topics).catch(asWarning)
+        : finding(
+            'the state of share groups (queues) is not copied',
+            listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
+          )),
       ...finding(
         'these groups also exist here, and get no offsets in topics that their members here read',
         found.flatMap(({ group }) => (here.has(group) ? group : [])),

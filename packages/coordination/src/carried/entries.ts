@@ -12,8 +12,8 @@ import type {
   StoredSubscription,
 } from '../mqtt/session-calls.ts';
 import { unpackRow } from '../mqtt/table.ts';
-import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 import type { Steps } from '../shard.ts';
+import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 
 export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';

@@ -15,10 +15,12 @@ import {
 import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import type { Adoption } from '../carried/entries.ts';
+import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
+import { adoptOffsets } from './adopted-offsets.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
-import { recordOf } from '../record-of.ts';
 import type {
   CommitOffsets,
   CommittedOffset,
@@ -37,8 +39,6 @@ import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
 import { liveNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { adoptOffsets } from './adopted-offsets.ts';
 
 /** Records of one commit: they go into one batch. */
 const COMMIT_BYTES_MAX = 1_000_000;

@@ -6,10 +6,12 @@
  *            ├─ ShareGroups      the members of queues
  *            └─ GroupOffsets     up to where
  */
-import { isMutated } from '@relevo/base/mutations';
 import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import { recordType } from '@relevo/kafka/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import type { Adoption } from '../carried/entries.ts';
+import { ShardProducers } from '../shard-producers.ts';
 import type {
   CallId,
   CallRefusal,
@@ -23,26 +25,25 @@ import type {
   ShardMarker,
 } from '../shard.ts';
 import { NOTHING } from '../shard.ts';
-import { ShardProducers } from '../shard-producers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
 import { classicSummary, describeClassicGroup } from './classic-descriptions.ts';
 import { ClassicGroups } from './classic-groups.ts';
 import { classicOffsetRules } from './classic-offset-rules.ts';
 import { classicGroupDeletion } from './classic-records.ts';
-import { GroupDeletions } from './group-deletions.ts';
-import { GroupTurn } from './group-turn.ts';
 import { groupDeletion } from './consumer-group-records.ts';
 import { ConsumerGroups } from './consumer-groups.ts';
 import type { GroupCalls, GroupDescription, GroupNotice, GroupSummary } from './group-calls.ts';
+import { GroupDeletions } from './group-deletions.ts';
 import {
   describeConsumerGroup,
   describeOffsets,
   offsetsSummary,
   summaryOf,
 } from './group-descriptions.ts';
-import { GroupOffsets } from './group-offsets.ts';
 import { GroupMoves } from './group-moves.ts';
+import { GroupOffsets } from './group-offsets.ts';
 import type { GroupSettings } from './group-settings.ts';
+import { GroupTurn } from './group-turn.ts';
 import { checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { lowestOffsets } from './lowest-offsets.ts';
 import type { LiveGroup } from './lowest-offsets.ts';
@@ -54,7 +55,6 @@ import { ShareGroups } from './share-groups.ts';
 import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 import type { MayDescribe } from './topic-visibility.ts';
-import type { Adoption } from '../carried/entries.ts';
 
 export type GroupCallKind = keyof GroupCalls;
 export type GroupRequest = RequestOf<GroupCalls>;

@@ -12,6 +12,8 @@
  *   topics that it has read are deleted            │
  */
 import { ApiError } from '@relevo/base/errors';
+import { ofType, targetOf } from '../carried/entries.ts';
+import type { Adoption } from '../carried/entries.ts';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
@@ -42,8 +44,6 @@ import {
 } from './share-group.ts';
 import type { ShareAssignment, ShareGroup, ShareMemberFacts } from './share-group.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
-import { ofType, targetOf } from '../carried/entries.ts';
-import type { Adoption } from '../carried/entries.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;

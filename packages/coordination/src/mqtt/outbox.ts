@@ -7,15 +7,15 @@
  * A batch is fixed before it is written. So the next coordinator writes the same one, and the log drops the repeat.
  */
 import { partitionName } from '@relevo/base/ids';
+import { ofType } from '../carried/entries.ts';
+import type { Adoption } from '../carried/entries.ts';
 import { NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply, Steps } from '../shard.ts';
+import { namesOf } from './adopted-sessions.ts';
 import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
-import { ofType } from '../carried/entries.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { namesOf } from './adopted-sessions.ts';
 
 interface Batch extends BatchProducer {
   /** It has the first entries of its lane. */

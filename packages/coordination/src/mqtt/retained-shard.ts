@@ -6,6 +6,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { covers } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
+import type { Adoption } from '../carried/entries.ts';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type {
@@ -18,11 +19,10 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
+import { adoptRetained } from './adopted-retained.ts';
 import type { Offsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { adoptRetained } from './adopted-retained.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;

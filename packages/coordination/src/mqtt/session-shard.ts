@@ -8,6 +8,7 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
+import type { Adoption } from '../carried/entries.ts';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type {
@@ -21,6 +22,7 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
+import { adoptSessions, namesOf } from './adopted-sessions.ts';
 import { Hosts } from './hosts.ts';
 import { Outbox } from './outbox.ts';
 import type {
@@ -39,8 +41,6 @@ import type { UserCatalog } from './session-owners.ts';
 import { Table } from './table.ts';
 import { reply } from './waiters.ts';
 import { WillIndex } from './will-index.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { adoptSessions, namesOf } from './adopted-sessions.ts';
 
 const TICK_MS = 200;
 /** Per decision; the others follow with the next one. */

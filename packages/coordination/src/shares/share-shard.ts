@@ -7,6 +7,7 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
+import type { Adoption } from '../carried/entries.ts';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
 import { recordOf } from '../record-of.ts';
@@ -21,6 +22,7 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
+import { CARRIED, adoptQueues } from './adopted-queues.ts';
 import { JobNotes } from './job-notes.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
@@ -43,8 +45,6 @@ import {
   windowRecord,
 } from './share-states.ts';
 import type { ShareState } from './share-states.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { CARRIED, adoptQueues } from './adopted-queues.ts';
 
 const SHARE_PARTITIONS_MAX = 100_000;
 const PAGES_PER_CALL_MAX = 2_000;

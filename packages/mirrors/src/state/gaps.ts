@@ -1,19 +1,49 @@
 /** Tells the operator what of the source's queues and sessions does not carry over. */
-import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
+import { KEYS_TOPIC, RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { finding } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import { askSource } from '../moments/ask-source.ts';
+import type { ListedGroup } from '../source-groups.ts';
+import { readQueues, sessionGaps } from './inexact-state.ts';
 
+const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
 /** The source stores only a hash of each key and its topic's id, which the copy does not have. */
-export const KEYS_STAY =
+const KEYS_STAY =
   'HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here';
 
-export const deniedState = (topics: readonly string[]): string[] =>
-  finding(
-    "queues keep only their start offsets, and MQTT sessions and retained messages do not carry over, unless the mirror's user may read these topics of the source",
-    topics.filter((name) => name !== KEYS_TOPIC),
-  );
+/** Returns what even an exact moment lacks. */
+export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [
+  ...finding(
+    "MQTT sessions and retained messages carry over only if the mirror's user has the right Read on",
+    deniedTopics.filter((name) => OF_MQTT.includes(name)),
+  ),
+  ...([...deniedTopics, ...stateTopics.map(({ name }) => name)].includes(KEYS_TOPIC)
+    ? [KEYS_STAY]
+    : []),
+];
 
-export const inexactQueues = (groups: readonly string[]): string[] =>
-  finding(
-    'these share groups (queues) keep only their start offsets, so later jobs run again, and their settings are not copied',
-    groups,
-  );
+/** Returns what a promotion of these topics would lack. */
+export async function findGaps(
+  link: Link,
+  listed: readonly ListedGroup[],
+  topics: ReadonlySet<string>,
+): Promise<string[]> {
+  const answer = await askSource(link.source, { topics: [...topics], wantsMoment: true });
+  const denied = answer?.deniedTopics ?? [];
+  const isExact =
+    answer?.topics.every(({ isMirrored }) => !isMirrored) === true &&
+    denied.every((name) => name === KEYS_TOPIC || OF_MQTT.includes(name));
+  if (isExact) return gapsOf(answer);
+  const failures: string[] = [];
+  const { gaps } = await readQueues(link, listed, failures, topics);
+  gaps.push(...failures, ...(await sessionGaps(link)));
+  const wouldHelp = gaps.length > 0 || denied.includes(SESSIONS_TOPIC) ? denied : [];
+  return [
+    ...gaps,
+    ...finding(
+      "queues and MQTT sessions carry over whole only if the mirror's user has the right Read on",
+      wouldHelp.filter((name) => name !== KEYS_TOPIC),
+    ),
+  ];
+}

@@ -11,7 +11,6 @@ import type { Link } from '../link.ts';
 import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
 import type { ListedGroup, SourceGroup } from '../source-groups.ts';
 import { SourceError, UnsupportedApi } from '../source/source.ts';
-import { inexactQueues } from './gaps.ts';
 
 /** These answers would be the same at each attempt, so they must not hold up a promotion. */
 const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
@@ -31,9 +30,8 @@ export async function readInexactState(
   const groups = await fetchOffsets(link, listed, failures, topics);
   const { queues, gaps } = await readQueues(link, listed, failures, topics);
   if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
-  const described = (await link.source.metadata([...topics, SESSIONS_TOPIC])).topics;
-  if (described.get(SESSIONS_TOPIC)?.error === 'NONE')
-    gaps.push('MQTT sessions and retained messages do not carry over');
+  const described = (await link.source.metadata([...topics])).topics;
+  gaps.push(...(await sessionGaps(link)));
   const state = new Map<string, Entry>(
     gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
   );
@@ -92,11 +90,21 @@ export async function readQueues(
     },
   );
   const gaps = [
-    ...inexactQueues(queues.map(({ group }) => group)),
+    ...finding(
+      'these share groups (queues) keep only their start offsets, so later jobs run again, and their settings are not copied',
+      queues.map(({ group }) => group),
+    ),
     ...finding(
       "the state of these share groups (queues) is not copied, because the source does not describe them to the mirror's user",
       [...unread],
     ),
   ];
   return { queues, gaps };
+}
+
+export async function sessionGaps({ source }: Link): Promise<string[]> {
+  const sessions = (await source.metadata([SESSIONS_TOPIC])).topics.get(SESSIONS_TOPIC);
+  return sessions?.error === 'NONE'
+    ? ['MQTT sessions and retained messages do not carry over']
+    : [];
 }

@@ -4,13 +4,12 @@
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { nextTurn } from '@relevo/base/sleep';
-import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import { StateFold } from '@relevo/coordination/carried/state-fold';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsets } from '../group-offsets.ts';
 import type { Link } from '../link.ts';
-import { KEYS_STAY, deniedState } from './gaps.ts';
+import { gapsOf } from './gaps.ts';
 import { ITEMS_PER_TURN, StateLogs } from './state-logs.ts';
 import type { StateLogsDeps } from './state-logs.ts';
 
@@ -87,8 +86,6 @@ function factsOf(link: Link, moment: SourceAnswer): Map<string, Entry> {
   for (const { group, settings, deadLetterOwner: owner } of moment.groupSettings)
     if (link.selectsGroup(group))
       facts.set(`settings ${group}`, { type: 'settings', group, settings: [...settings], owner });
-  const gaps = deniedState(moment.deniedTopics);
-  if (moment.stateTopics.some(({ name }) => name === KEYS_TOPIC)) gaps.push(KEYS_STAY);
-  for (const [at, text] of gaps.entries()) facts.set(`gap ${at}`, { type: 'gap', text });
+  for (const [at, text] of gapsOf(moment).entries()) facts.set(`gap ${at}`, { type: 'gap', text });
   return facts;
 }

@@ -1,8 +1,8 @@
 /** Makes this cluster's groups, queues and MQTT sessions in mirrored topics what the source's are. */
 import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/base/groups-topic';
-import { nextTurn } from '@relevo/base/sleep';
 import type { Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import { hasTimelines } from '@relevo/controller/features';
 import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';

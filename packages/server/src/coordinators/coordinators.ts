@@ -10,13 +10,13 @@ import type { BrokerId } from '@relevo/base/ids';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { CallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
-import { whyNoLeader } from '@relevo/controller/no-leader';
-import type { ShardCall, ShardRequest } from '../peers/calls/shard-call.ts';
-import type { InternalTopics } from './internal-topics.ts';
 import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
+import type { ShardCall, ShardRequest } from '../peers/calls/shard-call.ts';
 import { changedTopics } from './image-catalog.ts';
+import type { InternalTopics } from './internal-topics.ts';
 import { ShardHost } from './shard-host.ts';
 import type { ShardHostDeps, ShardHostOptions } from './shard-host.ts';
 

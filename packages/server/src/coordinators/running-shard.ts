@@ -15,7 +15,9 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
+import type { Adopter, Adoption } from '@relevo/coordination/carried/entries';
 import type {
   CallId,
   CallRefusal,
@@ -33,8 +35,6 @@ import { DecisionBatches } from './decision-batch.ts';
 import type { SessionClock } from './session-clock.ts';
 import { replayLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
-import type { Adopter, Adoption } from '@relevo/coordination/carried/entries';
-import { nextTurn } from '@relevo/base/sleep';
 
 /** How long a coordinator's reply may wait for the replicas to commit its records. */
 const COMMIT_TIMEOUT_MS = 5_000;

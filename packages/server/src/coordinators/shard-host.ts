@@ -2,9 +2,11 @@
  * Runs the shards (coordinator state machines) of one internal topic: one for each partition that
  * this broker leads. Nothing else may write to the topic.
  */
+import { ApiError } from '@relevo/base/errors';
 import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
+import type { Adoption } from '@relevo/coordination/carried/entries';
 import type { CallId, CallRefusal, Shard } from '@relevo/coordination/shard';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { HeldPartition, PartitionIo } from '@relevo/replicas/partition-io';
@@ -14,8 +16,6 @@ import { LoadSlices } from './load-slices.ts';
 import { RunningShard, loadingRefusal } from './running-shard.ts';
 import type { Answer, RunningShardDeps } from './running-shard.ts';
 import { LOOK_EVERY_MS, SessionClock } from './session-clock.ts';
-import { ApiError } from '@relevo/base/errors';
-import type { Adoption } from '@relevo/coordination/carried/entries';
 
 /** Limit for the unanswered calls to this broker's coordinators of one internal topic. */
 const CALLS_MAX = 100_000;

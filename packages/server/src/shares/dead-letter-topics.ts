@@ -12,8 +12,8 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { sizeLimits } from '@relevo/controller/size-limits';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
+import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import { APPEND_DEAD_LETTERS } from '../peers/calls/queues.ts';
 import { leaderOf } from './partition-leaders.ts';
 

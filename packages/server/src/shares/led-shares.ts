@@ -2,6 +2,7 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { HeldPartition, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
+import { holdOn } from '../coordinators/held-topics.ts';
 import type {
   AcknowledgeRequest,
   AcquireOutcome,
@@ -14,7 +15,6 @@ import type { Source, Sources } from './acquisition.ts';
 import { topicAt } from './partition-leaders.ts';
 import { NO_LEASE, REVIEW_EVERY_MS, RunningShare } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
-import { holdOn } from '../coordinators/held-topics.ts';
 
 const SHARES_MAX = 20_000;
 const ACQUISITIONS_MAX = 100_000;

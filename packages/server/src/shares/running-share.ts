@@ -18,6 +18,7 @@ import type { Grant } from '@relevo/coordination/shares/share-partition';
 import type { AcquiredRange } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import type { LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
+import { holdOn } from '../coordinators/held-topics.ts';
 import type { AcknowledgeRequest } from '../peers/calls/queues.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { JobReader } from './job-reader.ts';
@@ -26,7 +27,6 @@ import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
 import { StateStore } from './state-store.ts';
-import { holdOn } from '../coordinators/held-topics.ts';
 
 /** How often `review` must be called. */
 export const REVIEW_EVERY_MS = 250;

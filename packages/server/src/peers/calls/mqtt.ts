@@ -1,5 +1,6 @@
 /** Calls for MQTT sessions, shared subscriptions and retained messages. */
 import type { BrokerId } from '@relevo/base/ids';
+import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {
   ConnectionId,
@@ -23,7 +24,6 @@ import {
 import type { Call, Stream } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
-import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 
 export interface LoggedMessage extends Message, Source {
   /**

@@ -1,10 +1,10 @@
 /** Calls between brokers on behalf of HTTP clients, whose next request may reach another broker. */
+import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { array, boolean, nothing, number, object, optional, string } from './schema.ts';
 import type { Call } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
-import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 
 export interface InGroup {
   readonly group: string;

@@ -15,6 +15,7 @@ import { mqttRules } from '../../config/mqtt-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import { Coordinators } from '../../coordinators/coordinators.ts';
 import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
+import { holdOn } from '../../coordinators/held-topics.ts';
 import { changedTopics } from '../../coordinators/image-catalog.ts';
 import { MQTT_SHARE, RETAINED_SHARDS, SESSION_SHARDS } from '../../peers/calls/mqtt.ts';
 import { BrokerStatus } from './broker-status.ts';
@@ -34,9 +35,8 @@ import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
 import { Shares } from './shares.ts';
-import { userCatalog } from './users.ts';
 import { Stalls } from './stalls.ts';
-import { holdOn } from '../../coordinators/held-topics.ts';
+import { userCatalog } from './users.ts';
 
 export interface MqttServices {
   readonly mqtt: Pick<Connections, 'connect'>;

@@ -8,6 +8,8 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
+import { isFrozen } from '@relevo/controller/mirror-rules';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIds } from '../core/producer-ids.ts';
@@ -16,8 +18,6 @@ import { portionsOf } from '../relay/portions.ts';
 import { unpackRecord } from './messages.ts';
 import type { PublisherDeps } from './publisher.ts';
 import { hasEpochs } from './session-store.ts';
-import { isFrozen } from '@relevo/controller/mirror-rules';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 
 const BATCH_BYTES = 1024 * 1024;
 

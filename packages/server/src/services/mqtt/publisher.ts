@@ -9,6 +9,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { LiveTopic } from '@relevo/controller/image';
+import { checkNotFrozen, checkNotMirrored } from '@relevo/controller/mirror-rules';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { Message } from '../../peers/calls/mqtt.ts';
@@ -23,7 +24,6 @@ import type { KeyedRecord } from './messages.ts';
 import type { MqttRights } from './rights.ts';
 import { callCoordinator } from './session-store.ts';
 import type { SessionStore, SessionStoreDeps } from './session-store.ts';
-import { checkNotFrozen, checkNotMirrored } from '@relevo/controller/mirror-rules';
 
 const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
 

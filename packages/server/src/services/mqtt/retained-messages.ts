@@ -8,6 +8,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
+import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type {
   Followed,
   RetainedCalls,
@@ -22,7 +23,6 @@ import { partitionAt, partitionsOf } from './mapped-logs.ts';
 import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
 import type { Mapping } from './mapping.ts';
 import { expiresMsOf, isRetained, messageIn, packRecord, unpackRecord } from './messages.ts';
-import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 
 const RETRY_MS = 200;
 /**

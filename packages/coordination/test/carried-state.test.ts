@@ -1,0 +1,92 @@
+/** States that last only milliseconds at a source, so that simulations seldom find a moment in them. */
+import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { expect, test } from 'vitest';
+import { SESSIONS_TOPIC, RETAINED_TOPIC, unpackEntry } from '../src/carried/entries.ts';
+import { StateFold } from '../src/carried/state-fold.ts';
+import { Outbox } from '../src/mqtt/outbox.ts';
+import { Table } from '../src/mqtt/table.ts';
+import { WillIndex } from '../src/mqtt/will-index.ts';
+import { recordOf } from '../src/record-of.ts';
+import { TransactionTable } from '../src/transactions/transaction-table.ts';
+import { uuidFromBytes } from '@relevo/base/ids';
+
+const id = uuidFromBytes(new Uint8Array(16).fill(1));
+const AT = { offset: 0, timestampMs: 0, producerId: -1, producerEpoch: 0 };
+
+const changesOf = (fold: StateFold, topics = [{ id, storageName: 'orders' }]) =>
+  [...new Map(fold.changes(topics, new Map())).values()].map(
+    (value) => value && unpackEntry(value),
+  );
+
+test('an offset in a transaction counts once its commit is decided, and only in a selected topic', () => {
+  const fold = new StateFold(() => true);
+  const value = {
+    offset: 9,
+    leaderEpoch: 3,
+    metadata: 'm',
+    commitTimestamp: 0,
+    expireTimestamp: -1,
+    topicId: id,
+  };
+  const commit = recordOf(offsetCommitRecord, { group: 'g', topic: 'orders', partition: 0 }, value);
+  fold.readerOf('__consumer_offsets', 0).replay(commit, { ...AT, producerId: 7 });
+  const decide = (state) => {
+    const ids = { producerId: 7, producerEpoch: 0, previousProducerId: -1, nextProducerId: -1 };
+    const known = {
+      ...ids,
+      state,
+      timeoutMs: 1,
+      topics: [],
+      startedMs: 0,
+      updatedMs: 0,
+      version: 2,
+      former: undefined,
+    };
+    fold
+      .readerOf('__transaction_state', 0)
+      .replay(new TransactionTable().recordsFor('t', known)[0], AT);
+    fold.finishCommits();
+    return [changesOf(fold), fold.committing, fold.hasPendingOffsets];
+  };
+  expect(decide('Ongoing')).toEqual([[], [], true]);
+  expect(decide('PrepareCommit')).toMatchObject([[{ offset: 9, metadata: 'm' }], [7], false]);
+  expect([changesOf(fold), changesOf(fold, []), changesOf(fold)]).toMatchObject([
+    [],
+    [null],
+    [{ offset: 9 }],
+  ]);
+});
+
+test('a carried outbox repeats its batch as the same producer, unless the log refuses that', () => {
+  const fold = new StateFold(() => true);
+  const lane = { topic: 'orders', partition: 0 };
+  const entry = (clientId: string) => ({
+    ...lane,
+    clientId,
+    recordBytes: 1,
+    bytes: Uint8Array.of(1),
+  });
+  fold.readerOf(RETAINED_TOPIC, 0).replay(new Table('topic').write(id, { ends: {} })[0], AT);
+  for (const record of [
+    ...new Table('outbox').write('10', entry('second')),
+    ...new Table('outbox').write('9', entry('first')),
+    ...new Table('batch').write('orders-0', { id: 7, epoch: 2, count: 1 }),
+  ])
+    fold.readerOf(SESSIONS_TOPIC, 0).replay(record, AT);
+
+  const outbox = new Outbox(new WillIndex());
+  const replay = (records) =>
+    records.forEach(({ key, value }) => outbox.replay(String(Buffer.from(key)), value));
+  replay(outbox.add(entry('stale')));
+  const adoption = { entries: changesOf(fold), topics: new Map([['copy', { name: 'orders' }]]) };
+  for (let attempt = 0; attempt < 2; attempt++) replay([...outbox.adopt(adoption as never)].flat());
+  const next = (more) => {
+    const request = { lane, producer: { id: 8, epoch: 0 }, bytesMax: 100, ...more };
+    const { producer, entries } = outbox.nextBatch(request, 1 as never).replies[0].outcome.response;
+    return [producer.id, ...entries.map(({ clientId }) => clientId)];
+  };
+  const written = { id: 7, epoch: 2 };
+  expect(next({})).toEqual([7, 'first']);
+  expect(next({ written })).toEqual([8, 'second']);
+  expect(next({ written, isRefused: true })).toEqual([8, 'first', 'second']);
+});

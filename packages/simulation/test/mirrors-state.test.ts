@@ -1,0 +1,270 @@
+/** What groups, queues and MQTT sessions find at the other side of a mirror. */
+import { generate, parser } from 'mqtt-packet';
+import { expect, test } from 'vitest';
+import { numbers } from './archive-stage.ts';
+import type { Stage } from './archive-stage.ts';
+import { commit, offsetsOf, topic } from './mirror-offsets-history.ts';
+import { MirrorStage, mirrored } from './mirrors-stage.ts';
+
+const SETTINGS = { 'listener.mqtt': '0.0.0.0:1883' };
+const BOTH = { source: SETTINGS, target: SETTINGS };
+const PROMOTION = { execute: true, quietMs: 1 };
+
+const MOVES = {
+  promotion: (stage: MirrorStage) => stage.mirrors.promote('old', PROMOTION),
+  async failover(stage: MirrorStage) {
+    const join = stage.separate();
+    await stage.mirrors.failover('old', { force: true });
+    join();
+  },
+};
+const eachMove = test.each(Object.entries(MOVES));
+
+/** Lets the old site follow the new one, and returns the stage of that mirror. */
+async function rejoined({ source, target, world }: MirrorStage) {
+  const back = new MirrorStage(target, source);
+  await back.mirrors.rejoin('old', back.definition(), { execute: true });
+  await world.sleep(5000);
+  return back;
+}
+
+/** Starts a worker, which rejects the jobs that `fails`. */
+function worker({ relevo }: Stage, options = {}, fails = (_job: number): unknown => false) {
+  const queue = relevo.queue({ group: 'mailer', topics: [topic], ...options });
+  const jobs: number[] = [];
+  const ended = (async () => {
+    for await (const job of queue) {
+      const number = Number(String(job.value));
+      jobs.push(number);
+      await ((await fails(number)) ? job.reject('bad') : job.accept(`sent ${number}`));
+    }
+  })().catch((error: unknown) => error);
+  return { jobs, ended, close: () => queue.close() };
+}
+
+async function work(stage: Stage, options = {}, fails?: (job: number) => boolean) {
+  const { jobs, close } = worker(stage, options, fails);
+  await stage.world.sleep(3000);
+  await close();
+  return jobs;
+}
+
+eachMove('finished, delayed and dead jobs stay as they are after a %s', (_, move) =>
+  mirrored(
+    async (stage) => {
+      const { source, target, world } = stage;
+      for (const name of [topic, 'dead']) await source.create(name, {});
+      const [first] = await source.write(topic, 0, 1);
+      await source.write(topic, 1, 2, () => ({ deliverAt: first.timestamp + 40_000 }));
+      await source.write(topic, 2, 10);
+      await work(source, { deadLetterTopic: 'dead' }, (job) => job === 5);
+      await source.write(topic, 10, 12);
+      const { warnings } = await stage.create();
+      expect(warnings.join()).not.toContain('queue');
+      await world.sleep(6000);
+      const early = worker(target, {}, (job) => job === 11);
+      expect(await work(target, { group: 'local' })).toEqual([0, ...numbers(2, 12)]);
+      await world.sleep(10_000);
+      expect(early.jobs).toEqual([]);
+
+      await move(stage);
+      expect(await work(target, { group: 'local' })).toEqual([]);
+      expect(early.jobs).toEqual([10, 11]);
+      const { result } = await target.admin.queues.job('mailer', {
+        topic,
+        partition: 0,
+        offset: 3,
+      });
+      expect(String(result)).toBe('sent 3');
+      await world.sleep(20_000);
+      expect(early.jobs).toEqual([10, 11, 1]);
+      expect(await target.read('dead')).toEqual([5, 11]);
+      await early.close();
+    },
+    { targetBrokers: 3 },
+  ),
+);
+
+test('what the old site did beyond the fork is forgotten on the way back', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    await source.create(topic, {});
+    await source.write(topic, 0, 5);
+    await work(source);
+    await commit(source, 'billing', 2);
+    await stage.create();
+    await world.sleep(6000);
+    await MOVES.failover(stage);
+    await source.write(topic, 100, 110);
+    await work(source);
+    await commit(source, 'billing', 15);
+    await target.write(topic, 5, 8);
+    expect(await work(target)).toEqual([5, 6, 7]);
+    await target.write(topic, 8, 20);
+    const back = await rejoined(stage);
+    expect(await work(source)).toEqual([]);
+    await MOVES.promotion(back);
+    expect(await work(source)).toEqual(numbers(8, 20));
+    expect((await source.admin.describeGroup('billing')).partitions).toMatchObject([{ offset: 2 }]);
+  }));
+
+test('a failover lowers copied offsets to its moment, and cuts those of readers here', () =>
+  mirrored(async (stage) => {
+    const { source, target, world, mirrors } = stage;
+    for (const name of [topic, 'slow']) await source.create(name, {});
+    await source.write(topic, 0, 10);
+    await commit(source, 'billing', 4);
+    await stage.create({ bytesPerSecond: 100_000 });
+    await world.sleep(6000);
+    await source.write('slow', 0, 100, () => ({ value: 'x'.repeat(50_000) }));
+    await source.write(topic, 10, 20);
+    for (const group of ['billing', 'new']) await commit(source, group, 20);
+    await stage.untilCopied(topic);
+    await world.sleep(2000);
+    await commit(target, 'behind', 7);
+    await commit(target, 'ahead', 18);
+    expect(await offsetsOf(target)).toEqual({ billing: 20, new: 20, behind: 7, ahead: 18 });
+    await MOVES.failover(stage);
+    expect(await offsetsOf(target)).toEqual({ billing: 4, new: 0, behind: 7, ahead: 10 });
+    expect(JSON.stringify(await mirrors.status('old'))).toContain('orders-0 at 4');
+  }));
+
+test('copied offsets go when their group is deleted, and are named when they may have expired', () =>
+  mirrored(
+    async (stage) => {
+      const { source, target, world, mirrors } = stage;
+      await source.create(topic, {});
+      await source.write(topic, 0, 10);
+      for (const group of ['deleted', 'expired', 'moved']) await commit(source, group, 5);
+      await stage.create();
+      await world.sleep(5000);
+      await commit(target, 'moved', 8);
+      for (const group of ['deleted', 'moved']) await source.admin.deleteGroup(group);
+      await world.sleep(65_000);
+      expect([await offsetsOf(source), await offsetsOf(target)]).toEqual([
+        {},
+        { expired: 5, moved: 8 },
+      ]);
+      expect((await mirrors.promote('old', { quietMs: 1 })).warnings).toEqual([
+        expect.stringMatching(/may have expired.*: expired$/),
+      ]);
+    },
+    { source: { 'offsets.retention.minutes': '1', 'offsets.retention.check.interval.ms': '1000' } },
+  ));
+
+test('a queue of an older source keeps its start offset, and the plan says so', () =>
+  mirrored(
+    async (stage) => {
+      const { source, target } = stage;
+      await source.create(topic, {});
+      await source.write(topic, 0, 5);
+      await work(source);
+      await source.write(topic, 5, 7);
+      expect((await stage.create()).warnings.join()).toMatch(/only their start offsets.*mailer/);
+      await MOVES.promotion(stage);
+      expect(await work(target)).toEqual([5, 6]);
+    },
+    { source: { 'metadata.version.max': '16' } },
+  ));
+
+let devices = 0;
+
+/** Connects with a persistent session for a second, and returns what arrives. */
+async function visit({ world, cluster }: Stage, clientId: string, ...packets: object[]) {
+  const { sockets } = await world.boot(`device-${devices++}`);
+  const seen: string[] = [];
+  let socket;
+  const send = (packet) => socket.send([generate(packet)]);
+  const incoming = parser().on('packet', (packet) => {
+    const { cmd, messageId } = packet;
+    if (cmd === 'connack') {
+      seen.push(packet.returnCode === 0 ? (packet.sessionPresent ? 'resumed' : 'new') : 'refused');
+      packets.forEach((one, at) => send({ ...one, messageId: at + 1 }));
+    } else seen.push(cmd === 'publish' ? String(packet.payload) : cmd);
+    if (cmd === 'publish') send({ cmd: 'puback', messageId });
+  });
+  await sockets.connect(`${cluster.hosts[0]}:1883`, 1000, (opened) => {
+    socket = opened;
+    return { onBytes: (bytes) => void incoming.parse(Buffer.from(bytes)), onEnd: () => undefined };
+  });
+  send({ cmd: 'connect', clientId, clean: false });
+  await world.sleep(2500);
+  socket.destroy();
+  await world.sleep(200);
+  return seen;
+}
+
+const subscribe = (filter: string) => ({
+  cmd: 'subscribe',
+  subscriptions: [{ topic: filter, qos: 1 }],
+});
+const publish = (payload: string, more = {}) => ({
+  cmd: 'publish',
+  topic: 'door',
+  qos: 1,
+  payload,
+  ...more,
+});
+
+eachMove('MQTT sessions, shares and retained messages survive a %s, and the way back', (_, move) =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    await visit(source, 'lamp', subscribe('door'));
+    await visit(source, 'member', subscribe('$share/all/door'));
+    await visit(source, 'sensor', publish('one', { retain: true }));
+    for (const id of ['lamp', 'member'])
+      expect(await visit(source, id)).toEqual(['resumed', 'one']);
+    await visit(source, 'sensor', publish('two'));
+    await stage.create();
+    await world.sleep(6000);
+    await move(stage);
+    for (const id of ['lamp', 'member'])
+      expect(await visit(target, id)).toEqual(['resumed', 'two']);
+    expect(await visit(target, 'late', subscribe('door'))).toEqual(['new', 'suback', 'one']);
+
+    await visit(source, 'stray', publish('stranded', { retain: true }));
+    await visit(target, 'sensor', publish('three'));
+    await move(await rejoined(stage));
+    for (const id of ['lamp', 'member', 'late'])
+      expect(await visit(source, id)).toEqual(['resumed', 'three']);
+    expect(await visit(source, 'last', subscribe('door'))).toEqual(['new', 'suback', 'one']);
+  }, BOTH),
+);
+
+test('a QoS 2 message that is repeated after a promotion is in the log once', () =>
+  mirrored(async (stage) => {
+    const message = publish('1', { qos: 2 });
+    await visit(stage.source, 'sensor', message);
+    await stage.create();
+    await MOVES.promotion(stage);
+    expect(await visit(stage.target, 'sensor', message)).toEqual(['resumed', 'pubrec']);
+    expect(await stage.target.read('mqtt')).toEqual([1]);
+  }, BOTH));
+
+test('groups, queues and sessions stand still while their topic is frozen', () =>
+  mirrored(async ({ source }) => {
+    const freeze = (value: boolean) =>
+      Promise.all(
+        [topic, 'mqtt'].map((name) =>
+          source.admin.alterTopicConfig({ topic: name, set: { 'topic.frozen': value } }),
+        ),
+      );
+    await source.create(topic, {});
+    await source.write(topic, 0, 1);
+    await visit(source, 'lamp', subscribe('door'));
+    await visit(source, 'sensor', publish('1'));
+    const queue = source.relevo.queue({ group: 'mailer', topics: [topic] });
+    const { value: job } = await queue[Symbol.asyncIterator]().next();
+    await freeze(true);
+    await expect(job.accept()).rejects.toThrow('topic.frozen');
+    await queue.close();
+    expect(await commit(source, 'billing', 1)).toMatchObject([
+      { error: { code: 'POLICY_VIOLATION' } },
+    ]);
+    expect(await work(source)).toEqual([]);
+    expect(await visit(source, 'lamp')).not.toContain('1');
+    expect(await visit(source, 'sensor', publish('2', { qos: 2 }))).toEqual(['resumed']);
+    await freeze(false);
+    expect(await work(source)).toEqual([0]);
+    expect(await visit(source, 'lamp')).toEqual(['resumed', '1']);
+  }, BOTH));
