@@ -35,12 +35,19 @@ export const ownerOfPin = (key: string): string => key.slice(PINS.length, key.in
 /** The key of the second copy of the manifest pages in a range's object. */
 export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
 
+/** The folder for further copies of the page at this position, which replace lost ones. */
+export const sparesFolder = (key: string, position: number): string =>
+  `${indexCopyKey(key)}-spare-${position}/`;
+
 /** The folder for the copies of an object in `tails/` from which topics were erased. */
 export const redactedFolder = (key: string): string => `${key.replace('/tails/', '/redacted/')}/`;
 
 /** For a copy in `indexes/` or `redacted/`, the key that extents name. Other keys stay as they are. */
 export const originalKey = (key: string): string =>
-  key.replace('/indexes/', '/ranges/').replace(/\/redacted\/([^/]+)\/.*/, '/tails/$1');
+  key
+    .replace('/indexes/', '/ranges/')
+    .replace(/-spare-\d+\/.*/, '')
+    .replace(/\/redacted\/([^/]+)\/.*/, '/tails/$1');
 
 export const randomHex = (random: Random, bytes: number): string =>
   Array.from(random.bytes(bytes), (byte) => byte.toString(16).padStart(2, '0')).join('');

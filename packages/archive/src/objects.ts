@@ -7,7 +7,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partOfIndexCopy } from './index-copy.ts';
-import { indexCopyKey, redactedFolder } from './keys.ts';
+import { indexCopyKey, redactedFolder, sparesFolder } from './keys.ts';
 
 export interface ObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
   /** The node's object store. Without one, every request is refused. */
@@ -116,6 +116,16 @@ export class Objects {
     return codec.decode(await this.read(extent));
   }
 
+  /** Returns the bytes of a manifest page if exactly one of its copies is intact. */
+  async onlyCopyOf(page: Extent): Promise<Uint8Array | undefined> {
+    let only = await unlessLost(this.#readExtent(page));
+    for await (const bytes of this.#copiesOfPage(page)) {
+      if (only !== undefined) return undefined;
+      only = bytes;
+    }
+    return only;
+  }
+
   async *list(folder: string): AsyncGenerator<readonly StoredObject[]> {
     let pages: AsyncIterator<readonly StoredObject[]> | undefined;
     for (;;) {
@@ -164,9 +174,20 @@ export class Objects {
       return name === undefined ? undefined : this.#readExtent({ ...extent, key: folder + name });
     }
     if (!extent.key.includes('/ranges/')) return undefined;
-    const copy = await this.find(indexCopyKey(extent.key));
-    const bytes = copy && partOfIndexCopy(copy, extent);
-    return bytes && this.crc32c(bytes) === extent.crc ? bytes : undefined;
+    for await (const bytes of this.#copiesOfPage(extent)) return bytes;
+    return undefined;
+  }
+
+  /** Yields the intact copies of a manifest page outside of its own object. */
+  async *#copiesOfPage(page: Extent): AsyncGenerator<Uint8Array> {
+    const copy = await this.find(indexCopyKey(page.key));
+    const bytes = copy && partOfIndexCopy(copy, page);
+    if (bytes && this.crc32c(bytes) === page.crc) yield bytes;
+    const folder = sparesFolder(page.key, page.position);
+    for (const name of await this.names(folder)) {
+      const spare = await this.find(folder + name);
+      if (spare && this.crc32c(spare) === page.crc) yield spare;
+    }
   }
 
   async #get(store: ObjectStore, key: string, range?: ByteRange): Promise<Uint8Array> {

@@ -13,6 +13,8 @@ const TRIES = 3;
 
 export interface ReadBackDeps extends Partial<Pick<Ports, 'memory'>> {
   readonly objects: Objects;
+  /** It is called for each page that leads to other objects than its own. */
+  readonly onIndex?: (page: Extent) => Promise<void>;
 }
 
 export interface Span {
@@ -44,6 +46,7 @@ export async function* readBack(
     startOffset: Math.max(startOffset, entry.startOffset),
   }));
   if (entries[0]?.height !== BLOCK) {
+    if (entries.some(({ extent }) => extent?.key !== manifest.key)) await deps.onIndex?.(manifest);
     for (const entry of entries) yield* readBack(deps, entry.extent, entry);
     return;
   }

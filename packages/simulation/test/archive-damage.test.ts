@@ -84,6 +84,28 @@ test('scrubbing finds a lost only copy, which costs no other records, and stays 
     expect([await problemsOf(stage), await stage.read('t')]).toEqual(['', numbers(0, 110)]);
   }));
 
+test.each(['/indexes/', '/ranges/'])(
+  'scrubbing replaces the copy of an index in %s, so the other may be lost too',
+  (first) =>
+    staged({}, async (stage) => {
+      const { store, world, admin } = stage;
+      await stage.create('t');
+      await stage.write('t', 0, 100);
+      await stage.untilRemote('t');
+      const key = rangesOf(stage).at(-1);
+      store.objects.delete(key.replace('/ranges/', first));
+      await admin.alterBrokerSettings({ set: { 'archive.scrub.interval.ms': 1000 } });
+      await world.sleep(8000);
+      for (const folder of ['/indexes/', '/ranges/'])
+        store.objects.delete(key.replace('/ranges/', folder));
+      await world.sleep(8000);
+      expect(await problemsOf(stage)).toMatch(new RegExp(`^offsets ${offsetOf(key)} to 99 `));
+      await admin.deleteRecords({ topic: 't', before: 100 });
+      await world.sleep(15_000);
+      expect([...store.objects.keys()].filter((one) => one.includes('-spare'))).toEqual([]);
+    }),
+);
+
 test('compacted and deleted records leave the store, although their neighbours stay', () =>
   staged({ 'backup.retention.ms': '4000', 'backup.interval.ms': '1000' }, async (stage) => {
     const table = { 'cleanup.policy': 'compact', 'max.compaction.lag.ms': 100 };

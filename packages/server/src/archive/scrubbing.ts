@@ -5,42 +5,46 @@
 import { partitionsOf } from '@relevo/archive/backups';
 import { extentOf } from '@relevo/archive/manifest';
 import { unlessLost } from '@relevo/archive/objects';
-import type { Objects } from '@relevo/archive/objects';
 import { firstDamage, problemOf, readBack } from '@relevo/archive/read-back';
 import type { CheckedSpan } from '@relevo/archive/read-back';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
 import type { PartitionBackup, PartitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
+import { randomHex, sparesFolder } from '@relevo/archive/keys';
+import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 
 /** The offsets of one partition that were read. */
 export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
 
 /** Reads the uploads from `cursor` on, in the order of topic ids and partitions. */
 export async function* scrubUploads(
-  { objects, image }: ArchiveDeps,
+  deps: ArchiveDeps,
   cursor: PartitionPlace,
 ): AsyncGenerator<Scrubbed> {
+  const { image } = deps;
   const topicIds = [...image().pointers.keys()].filter((id) => id >= cursor.topicId).sort();
   for (const topicId of topicIds) {
     const first = topicId === cursor.topicId ? cursor : { partition: 0, offset: 0 };
     const count = image().storedTopics.get(topicId)?.partitions.length ?? 0;
     for (let { partition, offset } = first; partition < count; partition++, offset = 0) {
       const pointer = (): ArchivePointer => pointerOf(image(), topicId, partition);
-      for await (const checked of scrubPartition(objects, pointer, offset))
+      for await (const checked of scrubPartition(deps, pointer, offset))
         yield { ...checked, topicId, partition };
     }
   }
 }
 
 async function* scrubPartition(
-  objects: Objects,
+  deps: ArchiveDeps,
   pointer: () => ArchivePointer,
   from: number,
 ): AsyncGenerator<CheckedSpan> {
   const { manifest, startOffset, endOffset } = pointer();
   const span = { startOffset: Math.max(from, startOffset), endOffset };
-  for await (const checked of readBack({ objects }, manifest, span)) {
+  const { objects } = deps;
+  const onIndex = (page: Extent): Promise<void> => keepTwoCopies(deps, page);
+  for await (const checked of readBack({ objects, onIndex }, manifest, span)) {
     const now = pointer();
     if (checked.endOffset <= now.startOffset) continue;
     // A slow pass may outlast the objects of the manifest that it began with.
@@ -49,6 +53,20 @@ async function* scrubPartition(
       : undefined;
     yield { ...checked, problem: damage?.problem ?? '' };
   }
+}
+
+/** Replaces a lost copy of a manifest page. Readers would not notice it until the other is lost too. */
+async function keepTwoCopies(
+  { objects, random, logger }: ArchiveDeps,
+  page: Extent,
+): Promise<void> {
+  const bytes = await objects.onlyCopyOf(page);
+  if (bytes === undefined) return;
+  await objects.put({
+    key: sparesFolder(page.key, page.position) + randomHex(random, 4),
+    parts: [bytes],
+  });
+  logger.warn('scrubbing has replaced a lost copy of an index', { object: page.key });
 }
 
 /** The partitions of a point. Undefined if its head, metadata or lists are damaged. */

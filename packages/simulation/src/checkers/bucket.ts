@@ -30,7 +30,10 @@ export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
 
 /** For a copy of an index or a redacted copy, the key of the object that it was made from. */
 export const originalOf = (key: string): string =>
-  key.replace('/indexes/', '/ranges/').replace(/\/redacted\/(.+)\/\d+$/, '/tails/$1');
+  key
+    .replace('/indexes/', '/ranges/')
+    .replace(/-spare-\d+\/.*/, '')
+    .replace(/\/redacted\/(.+)\/\d+$/, '/tails/$1');
 
 /** One walk through the objects. It throws if it meets one that is missing or damaged. */
 export class BucketWalk {
