@@ -85,6 +85,27 @@ eachMove('finished, delayed and dead jobs stay as they are after a %s', (_, move
   ),
 );
 
+test.each([1, 2])('a failover under load leaves one dead letter for each job (seed %i)', (seed) =>
+  mirrored(
+    async (stage) => {
+      const { source, target, world } = stage;
+      for (const name of [topic, 'dead']) await source.create(name, {}, 4);
+      await stage.create();
+      await source.write(topic, 0, 300, (job) => ({ partition: job % 4, value: `${job}` }));
+      const busy = worker(source, { deadLetterTopic: 'dead' }, () =>
+        world.sleep(20).then(() => true),
+      );
+      await world.sleep(3500);
+      await MOVES.failover(stage);
+      await busy.close();
+      expect((await target.read('dead')).length).toBeGreaterThan(0);
+      expect((await work(target, {}, () => true)).length).toBeGreaterThan(0);
+      expect((await target.read('dead')).sort((a, b) => a - b)).toEqual(numbers(0, 300));
+    },
+    { seed },
+  ),
+);
+
 test('what the old site did beyond the fork is forgotten on the way back', () =>
   mirrored(async (stage) => {
     const { source, target, world } = stage;
