@@ -4,18 +4,19 @@ import { dirname, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
+import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorRegistry, MirrorSource, MirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import { usageError } from './exit-codes.ts';
 import { chainOf, readKeyStore } from './security/key-stores.ts';
 import type { KeyStore } from './security/key-stores.ts';
 
-const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
+const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, 'OAUTHBEARER', 'AWS_MSK_IAM'];
 const REGISTRY = 'schema.registry.';
-const OF_LIBRDKAFKA = /^\s*(sasl\.password|ssl\.(ca|key)\.location)\s*=/m;
+const OF_LIBRDKAFKA = /^\s*(sasl\.(password|oauthbearer\.method)|ssl\.(ca|key)\.location)\s*=/m;
 const OF_JAVA = /^\s*(sasl\.jaas|ssl\.truststore)\./m;
 /** It also matches comments, so that options inside them do not count. */
 const JAAS_OPTION =
-  /\/\*.*?\*\/|\/\/.*|(\w+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([\w$.-]+))(?=[\s;]|\w+=|$)/g;
+  /\/\*.*?\*\/|\/\/.*|([\w.]+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([\w$.-]+))(?=[\s;]|\w+=|$)/g;
 const ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f' };
 
 interface Properties {
@@ -37,14 +38,11 @@ export async function readClientProperties(
         'security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, without quotes',
       );
     const servers = file.get('bootstrap.servers', 'metadata.broker.list').match(/[^,\s]+/g) ?? [];
-    const source = {
+    const source = mirrorSource({
       bootstrap: servers.map((one) => one.replace(/^\w+:\/\//, '')),
-      ...(protocol.includes('SASL')
-        ? loginOf(file)
-        : { mechanism: '', username: '', password: '' }),
+      ...(protocol.includes('SASL') && (await loginOf(file))),
       tls: protocol.endsWith('SSL') ? await tlsOf(file, '') : undefined,
-      isRedacted: false,
-    };
+    });
     const registry = await registryOf(file);
     const warnings = ['sasl', 'ssl']
       .filter((kind) => has(file, `${kind}.`) && !protocol.includes(kind.toUpperCase()))
@@ -52,8 +50,6 @@ export async function readClientProperties(
     if (servers.length === 0 && !registry && !has(file, 'security.protocol'))
       warnings.push('it has neither bootstrap.servers nor security.protocol');
     if (has(file, 'ssl.crl.')) warnings.push('a mirror does not check revocation lists');
-    if (file.get(`${REGISTRY}url`).includes(','))
-      warnings.push(`only the first ${REGISTRY}url is used`);
     return { source, registry, warnings: warnings.map((one) => `${path}: ${one}`) };
   } catch (error) {
     throw usageError(`cannot use ${path}: ${messageOf(error)}`);
@@ -84,6 +80,10 @@ function propertiesIn(path: string): Properties {
     const [, name = '', value = ''] = /^([^\s=:]*)\s*[=:]?(.*)/s.exec(joined) ?? [];
     values.set(name, (isJava ? unescaped(value) : value).trim());
   }
+  return propertiesOf(dirname(path), values);
+}
+
+function propertiesOf(folder: string, values: Properties['values']): Properties {
   const get = (...names: string[]): string => {
     const name = names.find((one) => values.get(one));
     const value = name === undefined ? '' : (values.get(name) ?? '');
@@ -91,10 +91,11 @@ function propertiesIn(path: string): Properties {
       throw new Error(`${name} has a placeholder or a config provider: write the value itself`);
     return value;
   };
-  return { folder: dirname(path), values, get };
+  return { folder, values, get };
 }
 
-function loginOf({ get }: Properties): Pick<MirrorSource, 'mechanism' | 'username' | 'password'> {
+async function loginOf(file: Properties): Promise<Partial<MirrorSource>> {
+  const { get, folder } = file;
   const mechanism = get('sasl.mechanism', 'sasl.mechanisms').toUpperCase();
   const advice = `a mirror logs in with ${MECHANISMS.join(', ')} or a client certificate`;
   if (!MECHANISMS.includes(mechanism)) {
@@ -103,16 +104,70 @@ function loginOf({ get }: Properties): Pick<MirrorSource, 'mechanism' | 'usernam
       : 'invalid';
     throw new Error(`sasl.mechanism is ${name}, but ${advice}`);
   }
-  const jaas = new Map<string | undefined, string>();
-  for (const [, name, ...forms] of get('sasl.jaas.config').matchAll(JAAS_OPTION))
+  const jaas = new Map<string, string>();
+  for (const [, name = '', ...forms] of get('sasl.jaas.config').matchAll(JAAS_OPTION))
     jaas.set(name, unescaped(forms.join('')));
   if (jaas.get('tokenauth') === 'true') throw new Error(`it has a delegation token, but ${advice}`);
   const username = jaas.get('username') ?? get('sasl.username');
   const password = jaas.get('password') ?? get('sasl.password');
+  // Amazon's handler for OAUTHBEARER uses the same identity and port as AWS_MSK_IAM.
+  if (
+    mechanism === 'AWS_MSK_IAM' ||
+    get('sasl.login.callback.handler.class').includes('.msk.auth.iam.')
+  ) {
+    if (jaas.has('awsRoleArn') || jaas.has('awsProfileName'))
+      throw new Error(
+        'a mirror cannot choose a role or profile: give that identity to the brokers, or an access key as sasl.username and sasl.password',
+      );
+    return {
+      mechanism: 'AWS_MSK_IAM',
+      username,
+      password,
+      awsRegion: get('aws.region'),
+      awsSessionToken: get('aws.session.token'),
+    };
+  }
+  if (mechanism === 'OAUTHBEARER')
+    return { mechanism, ...(await oauthOf(file, propertiesOf(folder, jaas))) };
   if (username !== '' && password !== '') return { mechanism, username, password };
   throw new Error(
     `${mechanism} needs sasl.username and sasl.password, or sasl.jaas.config with username="…" password="…", in which each line but the last ends with \\`,
   );
+}
+
+async function oauthOf(
+  { get, folder }: Properties,
+  jaas: Properties,
+): Promise<Partial<MirrorSource>> {
+  const oauth = (...names: string[]): string =>
+    get(...names.map((one) => `sasl.oauthbearer.${one}`));
+  const tokenUrl = oauth('token.endpoint.url');
+  const id = oauth('client.credentials.client.id', 'client.id') || jaas.get('clientId');
+  const secret =
+    oauth('client.credentials.client.secret', 'client.secret') || jaas.get('clientSecret');
+  if (!tokenUrl || !id || !secret)
+    throw new Error(
+      'OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url, and sasl.oauthbearer.client.id and .client.secret, or sasl.jaas.config with clientId="…" clientSecret="…"',
+    );
+  const encoded = oauth('header.urlencode') === 'true' ? encodeURIComponent : String;
+  // The endpoint's CAs are among the JAAS options in Java, and in https.ca.* in librdkafka.
+  const stores = new Map(jaas.values);
+  for (const name of ['ca.location', 'ca.pem']) stores.set(`ssl.${name}`, get(`https.${name}`));
+  const { ca, key } = await tlsOf(propertiesOf(folder, stores), '');
+  if (key !== '') throw new Error('a mirror shows no client certificate to a token endpoint');
+  return {
+    username: encoded(id),
+    password: encoded(secret),
+    tokenUrl,
+    tokenScope: oauth('scope') || jaas.get('scope'),
+    tokenCa: ca,
+    extensions: [
+      ...oauth('extensions')
+        .split(/\s*,\s*/)
+        .filter(Boolean),
+      ...[...jaas.values].flatMap((pair) => /^extension_(.*)/s.exec(pair.join('='))?.[1] ?? []),
+    ],
+  };
 }
 
 async function tlsOf({ get, values, folder }: Properties, prefix: string): Promise<MirrorTls> {
@@ -170,12 +225,19 @@ async function tlsOf({ get, values, folder }: Properties, prefix: string): Promi
 
 async function registryOf(file: Properties): Promise<MirrorRegistry | undefined> {
   const get = (name: string): string => file.get(REGISTRY + name, name);
-  const [address = ''] = file.get(`${REGISTRY}url`).split(/\s*,/);
-  const [, scheme = '', inUrl = '', rest = ''] = /^(\w+:\/\/)?(?:(.*)@)?(.*)/s.exec(address) ?? [];
+  const addresses = file
+    .get(`${REGISTRY}url`)
+    .split(/\s*,\s*/)
+    .filter(Boolean)
+    .map((one) => /^(\w+:\/\/)?(?:(.*)@)?(.*)/s.exec(one) ?? []);
+  const [url = '', ...otherUrls] = addresses.map(([, scheme = '', , rest = '']) => scheme + rest);
+  const inUrl = addresses[0]?.[2] ?? '';
   if (!['', 'STATIC_TOKEN'].includes(get('bearer.auth.credentials.source')))
     throw new Error('a mirror cannot fetch tokens for a registry: use basic.auth.user.info');
   const kind = get('basic.auth.credentials.source');
-  const sasl = kind === 'SASL_INHERIT' && loginOf(file);
+  const sasl = kind === 'SASL_INHERIT' && (await loginOf(file));
+  if (sasl && !/^(PLAIN|SCRAM)/.test(sasl.mechanism ?? ''))
+    throw new Error('SASL_INHERIT needs PLAIN or SCRAM: use basic.auth.user.info');
   const given = sasl ? `${sasl.username}:${sasl.password}` : get('basic.auth.user.info');
   const login = (kind !== 'URL' && given) || decodeURIComponent(inUrl);
   const token = get('bearer.auth.token');
@@ -183,6 +245,6 @@ async function registryOf(file: Properties): Promise<MirrorRegistry | undefined>
     ? `Bearer ${token}`
     : login && `Basic ${Buffer.from(login).toString('base64')}`;
   const tls = has(file, `${REGISTRY}ssl.`) ? await tlsOf(file, REGISTRY) : undefined;
-  if (address + authorization === '' && tls === undefined) return undefined;
-  return { url: scheme + rest, tls, authorization, isRedacted: false };
+  if (url + authorization === '' && tls === undefined) return undefined;
+  return { url, otherUrls, tls, authorization, isRedacted: false };
 }

@@ -55,21 +55,18 @@ test.each([
 
 test("a login is taken out of the registry's URL, and unused settings are reported", async () => {
   expect(
-    await read('schema.registry.url=http://a:%62@one,http://two\nsasl.mechanism=PLAIN'),
+    await read('schema.registry.url=http://a:%62@one,http://a:b@two\nsasl.mechanism=PLAIN'),
   ).toMatchObject({
-    registry: { url: 'http://one', authorization: 'Basic YTpi' },
-    warnings: [
-      expect.stringContaining('sasl.* is not used'),
-      expect.stringContaining('only the first'),
-    ],
+    registry: { url: 'http://one', otherUrls: ['http://two'], authorization: 'Basic YTpi' },
+    warnings: [expect.stringContaining('sasl.* is not used')],
   });
 });
 
 test.each([
   ['security.protocol=SASL_SSL', 'GSSAPI'],
   ['security.protocol="SSL"', 'without quotes'],
-  [`${SASL}sasl.mechanism=AWS_MSK_IAM`, 'AWS_MSK_IAM, but'],
-  [`${SASL}sasl.mechanism=OAUTHBEARER`, 'OAUTHBEARER, but'],
+  [`${JAAS}awsRoleArn="hunter2";\nsasl.mechanism=AWS_MSK_IAM`, 'cannot choose a role'],
+  [`${SASL}sasl.mechanism=OAUTHBEARER`, 'token.endpoint.url'],
   ['security.protocol=SSL \\\nssl.key.password=hunter2', 'must be PLAINTEXT'],
   [`${JAAS}\npassword="hunter2";`, 'ends with \\'],
   [`${JAAS}password="hunter2" tokenauth=true;`, 'delegation token'],
@@ -109,4 +106,38 @@ test('PEM in files and inline, with encrypted keys', async () => {
     }
     await expect(read(`${trust}ssl.key.pem=${inline(own.key)}`)).rejects.toThrow('its certificate');
   }
+});
+
+const OAUTH = `${SASL}sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://login/token\n`;
+
+test.each([
+  `sasl.jaas.config=a.OAuthBearerLoginModule required clientId='ann' scope='a b' clientSecret='s//+' extension_logicalCluster='lkc-1' extension_identityPoolId='pool-2';`,
+  ...['client', 'client.credentials.client'].map((client) =>
+    [
+      `${client}.id=ann`,
+      `${client}.secret=s//+`,
+      'scope=a b',
+      'extensions=logicalCluster=lkc-1, identityPoolId=pool-2',
+    ]
+      .map((line) => `sasl.oauthbearer.${line}`)
+      .join('\n'),
+  ),
+])('the client credentials in %j', async (text) => {
+  expect((await read(OAUTH + text)).source).toMatchObject({
+    username: 'ann',
+    password: 's//+',
+    tokenUrl: 'https://login/token',
+    tokenScope: 'a b',
+    extensions: ['logicalCluster=lkc-1', 'identityPoolId=pool-2'],
+  });
+});
+
+test.each([
+  'sasl.mechanism=AWS_MSK_IAM\nsasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required;',
+  'sasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler',
+])("%j means the brokers' own AWS identity", async (text) => {
+  expect((await read(SASL + text)).source).toMatchObject({
+    mechanism: 'AWS_MSK_IAM',
+    username: '',
+  });
 });

@@ -225,7 +225,7 @@ const ruleText = ({ principal, deny, action, type, name, prefixed }: Acl): strin
 const refusal = (code: string): string =>
   `the source does not show its ACLs (${code}): it needs an authorizer, and the mirror's user the right to describe the cluster; or leave out --acls`;
 
-async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string }> {
+export async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string }> {
   const { errorCode, resources } = await source.call('any', DescribeAclsApi, () => ({
     resourceTypeFilter: ANY,
     patternTypeFilter: ANY,

@@ -14,7 +14,12 @@ export const encodeDefinition = (definition: MirrorDefinition): Uint8Array =>
   Uint8Array.from(MirrorDefinitionCodec.encode(definition));
 
 export const redacted = ({ source, registry, options }: MirrorDefinition): MirrorDefinition => ({
-  source: source && { ...withoutKey(source, source.password), password: '' },
+  source: source && {
+    ...withoutKey(source, source.password + source.awsSessionToken),
+    password: '',
+    awsSessionToken: '',
+    tokenCa: certificatesIn(source.tokenCa),
+  },
   registry: registry && { ...withoutKey(registry, registry.authorization), authorization: '' },
   options,
 });

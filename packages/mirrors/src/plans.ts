@@ -4,25 +4,35 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
-import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { Controller } from './broker-services.ts';
 import { notAdopted } from './coordinator.ts';
-import { abridged } from './copy-support.ts';
+import { abridged, finding } from './copy-support.ts';
 import { unmatched, whyHalted } from './link.ts';
 import type { Link } from './link.ts';
+import { brokerSettingsOf, settingWarnings } from './report/broker-settings.ts';
+import { topicCommand } from './report/command.ts';
+import { openResourceWarnings } from './report/open-resources.ts';
+import type { OpenResourcesDeps } from './report/open-resources.ts';
+import { protocolFindings } from './report/protocol.ts';
+import { sampleWarnings } from './report/samples.ts';
+import { idlePatterns, splitApplications } from './report/selection.ts';
 import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
 import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
 import type { SourceSettings } from './source-topics.ts';
+import type { SourcePorts } from './source/connection.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
 
 const NAMES_SHOWN = 5;
 const SHORT_TOMBSTONES_MS = 3600_000;
+/** A topic's settings for durability depend on its cluster, so the operator decides whether to keep them. */
+const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
-export interface PlansDeps extends RunningMirrorDeps {
+export interface PlansDeps extends RunningMirrorDeps, OpenResourcesDeps, SourcePorts {
   readonly controller: Controller;
 }
 
@@ -57,6 +67,10 @@ export async function planDefinition(
   await checkReadable(link, topics, ends);
   const settings = await settingsOf(source, topics);
   const warnings = topicWarnings(link, topics, settings);
+  for (const { name } of added) {
+    const wanted = settings(name).dropped.filter((one) => DURABILITY.test(one));
+    if (wanted.length > 0) warnings.push(topicCommand(name, wanted));
+  }
   const missing = unmatched(options.topics, [...metadata.topics.keys()]);
   if (missing.length > 0)
     warnings.push(`no topic of the source matches ${listed(missing)} yet; ${hidden}`);
@@ -76,23 +90,59 @@ export async function planDefinition(
       validateOnly: true,
     });
   }
-  const names = new Set(topics.map(({ name }) => name));
-  for (const part of [deps.groupOffsets, deps.schemaCopy, deps.aclCopy]) {
-    const findings = await part.check(link, names);
-    warnings.push(...findings.warnings);
-    blockers.push(...findings.blockers);
-  }
-  const groups = blockers.length > 0 ? [] : await deps.groupOffsets.read(link, names);
+  const sized = added.map((topic) => ({
+    ...topic,
+    starts: starts.get(topic.name) ?? [],
+    ends: ends.get(topic.name) ?? [],
+    lag: sum(ends.get(topic.name)) - sum(starts.get(topic.name)),
+    tiering: settings(topic.name).tiering,
+  }));
+  const rest = await planSurroundings(deps, link, metadata, topics);
   return {
-    topics: added.map(({ name, partitions }) => ({
+    topics: sized.map(({ name, partitions, lag }) => ({
       name,
       partitions: partitions.length,
-      lag: sum(ends.get(name)) - sum(starts.get(name)),
+      lag,
     })),
-    groups: groups.map(({ group }) => group),
-    warnings,
-    blockers,
+    groups: rest.groups,
+    warnings: [...warnings, ...(await sampleWarnings(deps, link, sized)), ...rest.warnings],
+    blockers: [...blockers, ...rest.blockers],
   };
+}
+
+/** Checks what the clients of the topics also rely on: groups, schemas, rights, other topics and the brokers' settings. */
+async function planSurroundings(
+  deps: PlansDeps,
+  link: Link,
+  metadata: SourceMetadata,
+  topics: readonly SourceTopic[],
+): Promise<Pick<MirrorPlan, 'groups' | 'warnings' | 'blockers'>> {
+  const image = deps.image();
+  const [names, all] = [new Set(topics.map(({ name }) => name)), [...metadata.topics.keys()]];
+  const found = [await protocolFindings(image, link, topics)];
+  for (const part of [deps.groupOffsets, deps.schemaCopy, deps.aclCopy])
+    found.push(await part.check(link, names));
+  const blockers = found.flatMap((one) => one.blockers);
+  const groups = (blockers.length > 0 ? [] : await deps.groupOffsets.read(link, names)).map(
+    ({ group }) => group,
+  );
+  const paused = topicsOfMirror(image, link.name).filter(
+    (one) =>
+      followsSource(one) && image.topicsById.has(one.topicId) && !link.selectsTopic(one.name),
+  );
+  const theirs = await brokerSettingsOf(link.source, metadata);
+  const warnings = [
+    ...finding(
+      'these topics are no longer selected, so their copies are paused and fall behind',
+      paused.map(({ name }) => name),
+    ),
+    ...(await idlePatterns(link, all)),
+    ...splitApplications(link, all, groups),
+    ...found.flatMap((one) => one.warnings),
+    ...settingWarnings(theirs, deps.localSettings),
+    ...(await openResourceWarnings(deps, link, theirs, { topic: [...names], group: groups })),
+  ];
+  return { groups, warnings, blockers };
 }
 
 /** Rejects unless the mirror's user may read the topics at the source. Only a fetch proves that. */
@@ -130,6 +180,14 @@ function topicWarnings(
         ?.push(name);
     const { config, dropped } = settings(name);
     for (const setting of dropped) warn(`the setting ${setting} does not carry over`);
+    if (!['producer', 'uncompressed', 'none', undefined].includes(config.get('compression.type')))
+      warn('compression.type has no effect here: let the producers compress');
+    const checksSchemas = [...config].some(
+      ([setting, value]) =>
+        setting.endsWith('.schema.validation') && !['off', 'false'].includes(value),
+    );
+    if (checksSchemas && link.registry === undefined)
+      warn('records are checked against schemas, which are copied only with --registry URL');
     const meant = topicSettings(config);
     if (isCompacted(meant) && meant.deleteRetentionMs < SHORT_TOMBSTONES_MS)
       warn(

@@ -91,6 +91,8 @@ interface Problem {
 export class SchemaCopy {
   readonly #deps: SchemaCopyDeps;
   readonly #progress = new Map<string, Progress>();
+  /** For each mirror, the URL of its registry that has answered last. */
+  readonly #lastUrls = new Map<string, string>();
 
   constructor(deps: SchemaCopyDeps) {
     this.#deps = deps;
@@ -101,7 +103,9 @@ export class SchemaCopy {
       const warning = 'the source may have schemas: they are copied only with --registry URL';
       return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
     }
-    const remote = await readRegistry(this.#client(link.registry), () => true).catch(asSourceError);
+    const remote = await this.#atAnyUrl(link.name, link.registry, (get) =>
+      readRegistry(get, () => true),
+    );
     const { warnings, blockers } = findingsOf(await this.#apply(link, remote, true), topics);
     const last = highest(remote.versions.map(({ id }) => id));
     const taken = [...this.#deps.image().schemas.values()]
@@ -129,7 +133,7 @@ export class SchemaCopy {
       last?.changeId === changeId ? last : { changeId, subjects: new Map(), nextTurnMs: 0 };
     this.#progress.set(link.name, progress);
     if (link.registry !== undefined)
-      await this.#round(link, this.#client(link.registry), progress).catch(asSourceError);
+      await this.#atAnyUrl(link.name, link.registry, (get) => this.#round(link, get, progress));
     // The mirror has no schema registry now, but may have had one: clear the setting that marks
     // subjects as copied by it.
     else
@@ -146,6 +150,33 @@ export class SchemaCopy {
     );
     if (blockers.length > 0) throw new SourceError(blockers.join('; '));
     return [...warnings];
+  }
+
+  /**
+   * Tries the registry's URLs in turn. All of `work` uses one URL, because the pages of a list
+   * from different servers need not fit together.
+   */
+  async #atAnyUrl<Result>(
+    mirror: string,
+    registry: MirrorRegistry,
+    work: (get: Get) => Promise<Result>,
+  ): Promise<Result> {
+    const last = this.#lastUrls.get(mirror);
+    const clients = [registry.url, ...registry.otherUrls]
+      .sort((a, b) => Number(b === last) - Number(a === last))
+      .map((url) => ({ url, get: this.#client({ ...registry, url }) }));
+    const failures: string[] = [];
+    for (const { url, get } of clients) {
+      try {
+        const result = await work(get).catch(asSourceError);
+        this.#lastUrls.set(mirror, url);
+        return result;
+      } catch (error) {
+        if (!(error instanceof SourceError)) throw error;
+        failures.push(error.message);
+      }
+    }
+    throw new SourceError(failures.join('; '));
   }
 
   async #round(link: Link, get: Get, progress: Progress): Promise<void> {

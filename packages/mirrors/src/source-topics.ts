@@ -1,7 +1,12 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
-import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirror-rules';
-import { checkTopicSetting } from '@relevo/controller/topic-config';
+import { ZERO_UUID } from '@relevo/base/ids';
+import {
+  FOLLOWED_SETTINGS,
+  FROZEN_SETTING,
+  PINNED_SETTINGS,
+} from '@relevo/controller/mirror-rules';
+import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/topic-config';
 import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
 import type { DescribeConfigsResult } from '@relevo/kafka/gen/describe-configs-response';
@@ -14,6 +19,13 @@ const TOPICS_PER_REQUEST = 500;
 const TOPIC_RESOURCE = 2;
 const SET_ON_TOPIC = 1;
 const BUILT_IN = 5;
+const UNLIMITED = '9223372036854775807';
+const OWN_DEFAULTS = new Map(
+  describeTopicSettings(new Map()).map(({ name, value }) => [name, value]),
+);
+const TIMESTAMP_DIFFERENCE = 'message.timestamp.difference.max.ms';
+/** The settings that tier a topic in Kafka, Confluent's server and Redpanda. */
+const TIERED = ['remote.storage.enable', 'confluent.tier.enable', 'redpanda.remote.write'];
 
 export const RECREATED = 'the topic was deleted and created again at the source';
 
@@ -21,6 +33,8 @@ export interface SourceSettings {
   readonly config: ReadonlyMap<string, string>;
   /** The settings of the source's topic that are not copied, as `name=value`. */
   readonly dropped: readonly string[];
+  /** The settings that would tier the copy like its source, as `name=value`. Empty if that is not tiered. */
+  readonly tiering: readonly string[];
 }
 
 export const selectedTopics = ({ selectsTopic }: Link, { topics }: SourceMetadata): SourceTopic[] =>
@@ -39,7 +53,9 @@ export function whyUnusable(
     return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it';
   if (topic.error !== 'NONE')
     return `the source answers ${topic.error}: ${ERRORS[topic.error].meaning}`;
-  return topic.id === id ? undefined : RECREATED;
+  if (topic.id === id) return undefined;
+  if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return RECREATED;
+  return 'the source has gained or lost topic ids, so this may be another topic: copy it again with "relevo mirror resync --topics"';
 }
 
 /**
@@ -97,9 +113,12 @@ export async function settingsOf(
 function followed({ resourceName, configs }: DescribeConfigsResult): SourceSettings {
   const config = new Map<string, string>();
   const dropped: string[] = [];
-  for (const { name, value, configSource } of configs) {
+  const sources = new Map(configs.map(({ name, configSource }) => [name, configSource]));
+  const values = inOwnTerms(configs);
+  for (const [name, value] of values) {
     const isPinned = PINNED_SETTINGS.includes(name);
-    if (value === null || (configSource === BUILT_IN && !isPinned)) continue;
+    const configSource = sources.get(name) ?? BUILT_IN;
+    if (configSource === BUILT_IN && !isPinned && isOwnDefault(name, value)) continue;
     try {
       if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
@@ -109,5 +128,27 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceSetti
       dropped.push(`${name}=${value}`);
     }
   }
-  return { config, dropped };
+  const local = ['local.retention.ms', 'local.retention.bytes'].flatMap((name) =>
+    Number(values.get(name)) >= 0 ? `${name}=${values.get(name)}` : [],
+  );
+  const isTiered = TIERED.some((name) => values.get(name) === 'true');
+  return { config, dropped, tiering: isTiered ? ['remote.storage.enable=true', ...local] : [] };
 }
+
+/** Returns a topic's settings with the names and values that mean the same here. */
+function inOwnTerms(configs: DescribeConfigsResult['configs']): Map<string, string> {
+  const values = new Map<string, string>();
+  for (const { name, value } of configs) if (value !== null) values.set(name, value);
+  // Redpanda describes a limit that is switched off as -1.
+  for (const name of ['delete.retention.ms', 'segment.ms'])
+    if (values.get(name) === '-1') values.set(name, UNLIMITED);
+  // Kafka 3 has one limit for both directions, which applies unless a direction has its own.
+  for (const name of ['message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'])
+    if ((values.get(name) ?? UNLIMITED) === UNLIMITED)
+      values.set(name, values.get(TIMESTAMP_DIFFERENCE) ?? UNLIMITED);
+  for (const name of [TIMESTAMP_DIFFERENCE, FROZEN_SETTING]) values.delete(name);
+  return values;
+}
+
+const isOwnDefault = (name: string, value: string): boolean =>
+  OWN_DEFAULTS.get(name) === (value === UNLIMITED ? String(Number.MAX_SAFE_INTEGER) : value);

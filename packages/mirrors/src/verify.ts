@@ -19,9 +19,10 @@ import type { Fetched, Leaders, LogOffsets } from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
 import type { Finding, Side } from './comparison/compare-logs.ts';
 import type { ComparedLog, CursorDeps } from './comparison/log-cursor.ts';
-import { isPaused } from './link.ts';
+import { offsetsText } from './leftovers.ts';
+import { isPaused, whyHalted } from './link.ts';
 import type { Link } from './link.ts';
-import { selectedTopics } from './source-topics.ts';
+import { boundsOf, selectedTopics } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourceRead, SourceTopic } from './source/source.ts';
 import { makeStorable } from './storable-batches.ts';
@@ -131,6 +132,7 @@ class Verification {
         task.fetched = {};
         report.difference ||= found?.text ?? '';
         if (report.difference === '') report.offset = report.endOffset;
+        report.difference ||= this.#leftBehind(task);
         this.current = undefined;
         if (found?.kind === 'unknown') unknown.push(`${nameOf(task)} (${found.text})`);
         else yield { ...report, isDone: true };
@@ -147,13 +149,31 @@ class Verification {
 
   /**
    * Returns the selected topics of the source that have no copy. That can happen while the mirror
-   * is paused, or if their names are taken here.
+   * is paused, or if their names are taken here. After the promotion of all topics, only those with
+   * records count.
    */
   async #neverCopied(): Promise<string[]> {
     const link = this.#link;
     const known = new Set(topicsOfMirror(this.#deps.image(), link.name).map(({ name }) => name));
     const selected = selectedTopics(link, await link.source.metadata());
-    return selected.map(({ name }) => name).filter((name) => !known.has(name));
+    const lacking = selected.filter(({ name }) => !known.has(name));
+    if (!this.#deps.image().mirrors.get(link.name)?.isClosed)
+      return lacking.map(({ name }) => name);
+    const ends = await boundsOf(link.source, lacking, 'latest');
+    return [...ends].flatMap(([name, offsets]) => (offsets.some((end) => end > 0) ? name : []));
+  }
+
+  /** Names the source's later offsets if the mirror will not copy them. Those of a paused mirror are only late. */
+  #leftBehind({ entry, report: { partition, endOffset, lag } }: Task): string {
+    if (lag === 0) return '';
+    const [image, link] = [this.#deps.image(), this.#link];
+    const text = `the copy lacks ${offsetsText(lag)} from ${endOffset} on`;
+    if (entry.phase === 'promoted')
+      return `${text}, stranded at the source by the promotion or failover`;
+    const isStopped = checkpointOf(image, entry.topicId, partition).stopReason !== '';
+    return isStopped || !link.selectsTopic(entry.name)
+      ? `${text}: ${whyHalted(image, link, entry)}`
+      : '';
   }
 
   #tasksOf(entry: MirroredTopic): Task[] {

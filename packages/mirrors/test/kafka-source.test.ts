@@ -8,11 +8,13 @@ import { fetchResponse, partitionData } from '@relevo/kafka/gen/fetch-response';
 import type { PartitionData } from '@relevo/kafka/gen/fetch-response';
 import { metadataResponse } from '@relevo/kafka/gen/metadata-response';
 import { saslAuthenticateResponse } from '@relevo/kafka/gen/sasl-authenticate-response';
-import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import { mirrorDefinition, mirrorSource, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import { signForMsk } from '@relevo/runtime/msk-signer';
 import { World } from '@relevo/simulation/world';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { AclCopy } from '#compiled/acl-copy';
+import { redacted } from '#compiled/mirror-definitions';
 import { KafkaSource } from '#compiled/source/kafka-source';
 
 const ORDERS = { topic: 'orders', topicId: 'AAAAAAAAAAAAAAAAAAAABA', leader: 1, leaderEpoch: 7 };
@@ -23,6 +25,7 @@ class Peer {
   readonly world = new World({ seed: 'source' });
   readonly sockets: Socket[] = [];
   readonly fetches: FetchRequest[] = [];
+  readonly logins: string[] = [];
   fetchVersion = 17;
   clusterId = 'old';
   throttleTimeMs = 0;
@@ -51,6 +54,9 @@ class Peer {
     serve(apis.MetadataApi, () => metadataResponse({ brokers, clusterId: this.clusterId }));
     serve(apis.SaslHandshakeApi, () => ({ errorCode: 0, mechanisms: [] }));
     serve(apis.SaslAuthenticateApi, ({ authBytes }) => {
+      this.logins.push(Buffer.from(authBytes).toString());
+      if (this.logins.at(-1)?.includes('auth=Bearer'))
+        return saslAuthenticateResponse({ sessionLifetimeMs: 1_000 });
       const nonce = /^n,,.*,r=(.*)/.exec(Buffer.from(authBytes).toString())?.[1];
       const text = nonce ? `r=${nonce}x,s=c2FsdA==,i=4096` : 'v=Z3Vlc3M=';
       return saslAuthenticateResponse({ authBytes: Buffer.from(text), sessionLifetimeMs: 10_000 });
@@ -216,8 +222,8 @@ scenario(
 );
 
 scenario('an old Kafka is refused', async (peer, source) => {
-  peer.fetchVersion = 11;
-  await expect(source.metadata()).rejects.toThrow('Kafka 2.8 or later');
+  peer.fetchVersion = 10;
+  await expect(source.metadata()).rejects.toThrow('Kafka 2.3 or later');
 });
 
 scenario(
@@ -243,4 +249,113 @@ scenario('a source without the API for ACLs is refused only with --acls', async 
   const { warnings, blockers } = await check(false);
   expect([warnings.at(-1), blockers]).toEqual([expect.stringContaining('only with --acls'), []]);
   expect((await check(true)).blockers).toEqual([expect.stringContaining('leave out --acls')]);
+});
+
+scenario(
+  'a token goes with its extensions, and is kept while its endpoint is down',
+  async (peer, _, ports) => {
+    let [status, requests] = [200, 0];
+    const postForm = async () => ({
+      status,
+      location: undefined,
+      text: `{"access_token":"t${++requests}","expires_in":"100"}`,
+    });
+    const login = {
+      ...LOGIN,
+      mechanism: 'OAUTHBEARER',
+      tokenUrl: 'https://login',
+      extensions: ['a=1', 'b=2'],
+    };
+    const source = new KafkaSource(mirrorSource({ bootstrap: ['kafka:9092'], ...login }), {
+      ...ports,
+      sourceLogins: { postForm, signForMsk },
+    });
+    const after = (ms: number) =>
+      peer.world
+        .sleep(ms)
+        .then(() => source.metadata())
+        .then(() => peer.logins.at(-1), String);
+    expect(await after(1)).toBe('n,,\u0001auth=Bearer t1\u0001a=1\u0001b=2\u0001\u0001');
+    status = 500;
+    expect(await after(85_000)).toContain('Bearer t1');
+    for (const ms of [20_000, 1]) expect(await after(ms)).toContain('HTTP 500');
+    status = 200;
+    expect(await after(6_000)).toContain('Bearer t4');
+  },
+);
+
+const KEYS = { username: 'AKIDEXAMPLE', password: 'secret', awsSessionToken: 'a/b+c=' };
+/** Amazon's aws-msk-iam-sasl-signer-js 1.0.3 gives these signed parameters for `KEYS`. */
+const SIGNED = {
+  host: 'kafka.eu-west-1.amazonaws.com',
+  action: 'kafka-cluster:Connect',
+  'x-amz-algorithm': 'AWS4-HMAC-SHA256',
+  'x-amz-credential': 'AKIDEXAMPLE/20231114/eu-west-1/kafka-cluster/aws4_request',
+  'x-amz-date': '20231114T221320Z',
+  'x-amz-expires': '900',
+  'x-amz-security-token': 'a/b+c=',
+  'x-amz-signedheaders': 'host',
+  'x-amz-signature': '52f5a34112ee70de845b90da35b0f0ba220659661f19c91ed7fa7d80fc3dc51d',
+};
+
+/** Every address leads to the simulated peer. */
+const mskSource = (
+  ports: Ports,
+  settings: Partial<MirrorSource>,
+  awsIdentityHosts: string[] = [],
+) =>
+  new KafkaSource(
+    mirrorSource({
+      bootstrap: [`${SIGNED.host}:9098`],
+      mechanism: 'AWS_MSK_IAM',
+      tls: mirrorTls(),
+      ...settings,
+    }),
+    {
+      ...ports,
+      awsIdentityHosts,
+      sockets: {
+        ...ports.sockets,
+        connect: (_, ms, connected) => ports.sockets.connect('kafka:9092', ms, connected),
+      },
+      sourceLogins: {
+        postForm: vi.fn(),
+        signForMsk: (request) => signForMsk({ ...request, wallMs: 17e11 }),
+      },
+    },
+  );
+
+scenario("a login with keys has the signature of Amazon's library", async (peer, _, ports) => {
+  await mskSource(ports, KEYS).metadata();
+  expect(JSON.parse(peer.logins[0])).toEqual({
+    ...SIGNED,
+    version: '2020_10_22',
+    'user-agent': 'relevo',
+  });
+  expect(redacted(mirrorDefinition({ source: mirrorSource(KEYS) })).source).toMatchObject({
+    password: '',
+    awsSessionToken: '',
+    isRedacted: true,
+  });
+});
+
+scenario("only listed and verified hosts get the brokers' own identity", async (peer, _, ports) => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true');
+  vi.stubEnv('AWS_PROFILE', undefined);
+  vi.stubEnv('AWS_ACCESS_KEY_ID', KEYS.username);
+  vi.stubEnv('AWS_SECRET_ACCESS_KEY', KEYS.password);
+  vi.stubEnv('AWS_SESSION_TOKEN', KEYS.awsSessionToken);
+  for (const hosts of [[], ['amazonaws.com'], ['*.west-1.amazonaws.com']])
+    await expect(mskSource(ports, {}, hosts).metadata()).rejects.toThrow(
+      'mirror.aws.identity.hosts',
+    );
+  for (const tls of [undefined, mirrorTls({ ca: 'own' }), mirrorTls({ skipsHostCheck: true })])
+    await expect(mskSource(ports, { tls }, [SIGNED.host]).metadata()).rejects.toThrow('SASL_SSL');
+  expect(peer.sockets).toEqual([]);
+  // The peer advertises a host that is not listed.
+  await expect(read(mskSource(ports, {}, ['*.eu-west-1.amazonaws.com']))).rejects.toThrow(
+    'kafka:9092 gets no login',
+  );
+  expect(peer.logins.map((one) => JSON.parse(one))).toMatchObject([SIGNED]);
 });

@@ -1,22 +1,37 @@
-/** GET requests to another schema registry. Redirects are not followed, because the login would go with them. */
-import { get as httpGet, type IncomingMessage } from 'node:http';
-import { Agent, get as httpsGet } from 'node:https';
+/** Requests to another schema registry, or to a token endpoint. Redirects are not followed, because the login would go with them. */
+import { request as httpRequest, type IncomingMessage } from 'node:http';
+import { Agent, request as httpsRequest } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RegistryAnswer, RegistryRequest } from '@relevo/base/registry-get';
+import type { RegistryAnswer, RegistryGet, RegistryRequest } from '@relevo/base/registry-get';
 
 const TIMEOUT_MS = 30_000;
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 /** Hosted registries limit the rate of requests. */
 const BUSY_STATUSES = [429, 502, 503, 504];
 const RETRY_DELAYS_MS = [200, 1_000, 3_000, 10_000];
+const REGISTRY_HEADERS = {
+  accept: 'application/vnd.schemaregistry.v1+json, application/json',
+  // Without it, Confluent's registry leaves out the GUID.
+  'confluent-accept-unknown-properties': 'true',
+};
+const FORM_HEADERS = {
+  accept: 'application/json',
+  'content-type': 'application/x-www-form-urlencoded',
+};
 
 /** Requests that check the host must not reuse these connections. */
 const anyHost = new Agent({ keepAlive: true, checkServerIdentity: () => undefined });
 
-export async function registryGet(request: RegistryRequest): Promise<RegistryAnswer> {
+export const registryGet: RegistryGet = (request) => requestWithRetries(request);
+
+/** Sends a GET, or a POST if there is a URL-encoded `form`. */
+export async function requestWithRetries(
+  request: RegistryRequest,
+  form?: string,
+): Promise<RegistryAnswer> {
   for (let attempt = 0; ; attempt++) {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    const answer = await getOnce(request, signal).catch((error: unknown) => {
+    const answer = await requestOnce(request, signal, form).catch((error: unknown) => {
       if (signal.aborted) throw new Error(`no answer in ${TIMEOUT_MS / 1000} s`);
       throw error instanceof AggregateError ? error.errors[0] : error;
     });
@@ -26,18 +41,23 @@ export async function registryGet(request: RegistryRequest): Promise<RegistryAns
   }
 }
 
-async function getOnce(request: RegistryRequest, signal: AbortSignal): Promise<RegistryAnswer> {
+async function requestOnce(
+  request: RegistryRequest,
+  signal: AbortSignal,
+  form?: string,
+): Promise<RegistryAnswer> {
   const { origin, authorization, skipsHostCheck, ...options } = request;
   const headers = {
-    accept: 'application/vnd.schemaregistry.v1+json, application/json',
-    // Without it, Confluent's registry leaves out the GUID.
-    'confluent-accept-unknown-properties': 'true',
+    ...(form === undefined ? REGISTRY_HEADERS : FORM_HEADERS),
     ...(authorization && { authorization }),
   };
-  const get = origin.startsWith('https:') ? httpsGet : httpGet;
-  const agent = get === httpsGet && skipsHostCheck === true ? anyHost : undefined;
+  const method = form === undefined ? 'GET' : 'POST';
+  const send = origin.startsWith('https:') ? httpsRequest : httpRequest;
+  const agent = send === httpsRequest && skipsHostCheck === true ? anyHost : undefined;
   const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-    get(origin, { ...options, headers, agent, signal }, resolve).on('error', reject);
+    send(origin, { ...options, method, headers, agent, signal }, resolve)
+      .on('error', reject)
+      .end(form);
   });
   let text = '';
   for await (const chunk of answer.setEncoding('utf8'))

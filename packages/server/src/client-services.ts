@@ -46,6 +46,7 @@ import type { LogDirs } from './services/core/log-dirs.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
 import type { Moves } from './services/core/moves.ts';
 import { createChunks, createMirrorServices } from './services/mirrors/create-mirror-services.ts';
+import { localSettings } from './services/mirrors/local-settings.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
@@ -411,6 +412,9 @@ function buildMirrors(
     slices: built.schemas.registry.slices,
     localState: localState({ ...built.records.coordinatorDeps, controller }),
     registryGet: node.registryGet,
+    sourceLogins: node.sourceLogins,
+    awsIdentityHosts: node.settings.configured['mirror.aws.identity.hosts'],
+    localSettings: localSettings(node.settings),
   });
   return {
     ...services,

@@ -11,6 +11,7 @@ import type { HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { registryGet } from '@relevo/runtime/registry-get';
+import { sourceLogins } from '@relevo/runtime/source-logins';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
@@ -76,7 +77,7 @@ export async function runBroker(
   const stop = stopSignal(ports);
   const node = createNode(
     config,
-    { ...ports, ...secrets, objectStore, registryGet, codecs },
+    { ...ports, ...secrets, objectStore, registryGet, sourceLogins, codecs },
     options,
   );
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));

@@ -1,6 +1,7 @@
 import type { Cipher, ObjectStore } from '@relevo/base/object-store';
 import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports';
 import type { RegistryGet } from '@relevo/base/registry-get';
+import type { SourceLogins } from '@relevo/base/source-logins';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
 /**
@@ -29,5 +30,6 @@ export interface NodeDeps extends Ports {
   readonly archiveCipher?: Cipher | undefined;
   /** The function with which mirrors read the schema registries of other clusters. */
   readonly registryGet?: RegistryGet | undefined;
+  readonly sourceLogins?: SourceLogins | undefined;
   readonly codecs: CompressionCodecs;
 }

@@ -65,7 +65,12 @@ test('verify accepts compaction and a promotion, and names what the copy lacks',
     expect(await mirrors.verify('old')).toMatchObject([
       { topic: 'again', difference: expect.stringContaining('created again') },
       { topic: 'gone', difference: 'the source lacks this topic' },
-      { topic: 'table', difference: '', endOffset: 10, records: 8 },
+      {
+        topic: 'table',
+        difference: expect.stringContaining('stranded'),
+        endOffset: 10,
+        records: 8,
+      },
       { topic: 'wider', difference: '' },
       { topic: 'wider', difference: 'the copy lacks this partition' },
     ]);

@@ -15,6 +15,7 @@ import { PromMetrics } from '@relevo/runtime/metrics';
 import { createNetwork } from '@relevo/runtime/network';
 import type { Network } from '@relevo/runtime/network';
 import { registryGet } from '@relevo/runtime/registry-get';
+import { sourceLogins } from '@relevo/runtime/source-logins';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
 import type { NodeDeps } from '@relevo/server/node-deps';
@@ -66,6 +67,10 @@ export function mortalPorts(
     tlsRefusal,
     objectStore: mortalStore(life, config),
     registryGet: (request) => life.outcome(registryGet(request)),
+    sourceLogins: {
+      postForm: (...args) => life.outcome(sourceLogins.postForm(...args)),
+      signForMsk: (request) => life.outcome(sourceLogins.signForMsk(request)),
+    },
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
 }

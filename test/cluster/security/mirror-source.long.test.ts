@@ -2,13 +2,14 @@
 import { pbkdf2Sync } from 'node:crypto';
 import { dirname } from 'node:path';
 import { AlterUserScramCredentialsApi } from '@relevo/kafka/gen/apis';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { installKafka } from '../../bench/kafka.ts';
 import { output } from '../../bench/programs.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { freePorts } from '../../lib/ports.ts';
 import { until } from '../../lib/wait.ts';
 import { PASSWORD, fill, mirrorStage, tryMistakes, write } from './mirror-source.ts';
+import { startProvider } from './mirror-tokens.ts';
 
 const PROTOCOLS = {
   PLAINTEXT: 'PLAINTEXT',
@@ -36,6 +37,10 @@ test('a mirror logs in to Kafka, or says why it cannot', { timeout: 600_000 }, a
   const listeners = Object.keys(PROTOCOLS)
     .map((name, at) => `${name}://${addresses[at]}`)
     .join();
+  const provider = await startProvider();
+  const keysUrl = provider.brokerSettings['sasl.oauthbearer.jwks.endpoint.url'];
+  vi.stubEnv('JDK_JAVA_OPTIONS', `-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=${keysUrl}`);
+  onTestFinished(() => void vi.unstubAllEnvs());
   const settings = [
     `listeners=${listeners}`,
     `advertised.listeners=${listeners.replace(astray, dead)}`,
@@ -47,7 +52,11 @@ test('a mirror logs in to Kafka, or says why it cannot', { timeout: 600_000 }, a
     ...['ssl.truststore.type=PEM', `ssl.truststore.location=${cwd}/clients.pem`],
     'ssl.principal.mapping.rules=RULE:^CN=(ann).*/$1/',
     'listener.name.mutual.ssl.client.auth=required',
-    'listener.name.login.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512',
+    'listener.name.login.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER',
+    `listener.name.login.oauthbearer.sasl.jaas.config=${MODULES}.oauthbearer.OAuthBearerLoginModule required;`,
+    `listener.name.login.oauthbearer.sasl.server.callback.handler.class=${MODULES}.oauthbearer.OAuthBearerValidatorCallbackHandler`,
+    ...Object.entries(provider.brokerSettings).map((one) => one.join('=')),
+    ...['transaction.max.timeout.ms=3600000', 'allow.everyone.if.no.acl.found=false'],
     `listener.name.login.plain.sasl.jaas.config=${MODULES}.plain.PlainLoginModule required user_ann="${PASSWORD}";`,
     ...['login.scram-sha-512', 'brief.scram-sha-256'].map(
       (one) => `listener.name.${one}.sasl.jaas.config=${MODULES}.scram.ScramLoginModule required;`,
@@ -88,6 +97,17 @@ test('a mirror logs in to Kafka, or says why it cannot', { timeout: 600_000 }, a
 
   await tryMistakes(stage, login);
   await copies(login, {});
+  await copies(login, provider.properties);
+  await refuses(/refuses the OAUTHBEARER/, login, {
+    ...provider.properties,
+    'sasl.oauthbearer.scope': 'other',
+  });
+  const report = await stage.create(plain, { 'security.protocol': 'PLAINTEXT' }, '*', [
+    '--dry-run',
+  ]);
+  expect(report.text).toMatch(
+    /timeout.ms is 3600000[^]*if the source has allow.everyone.*: topic:hidden\n/,
+  );
   await refuses(/port uses TLS/, plain, {});
   await refuses(/without SASL/, plain, { 'security.protocol': 'SASL_PLAINTEXT' });
   await refuses(/advertised.listeners/, astray, { 'security.protocol': 'PLAINTEXT' });

@@ -16,7 +16,7 @@ import type { CommandContext, Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { aclCommandLine, principalOf } from '../security/rule-options.ts';
-import { shellWord } from '../shell-words.ts';
+import { shellWord } from '@relevo/base/shell-words';
 import { count } from '../units.ts';
 
 const HOST = [

@@ -5,7 +5,12 @@ import type { MirrorStatus } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { watch } from '../live-display.ts';
-import { definitionFrom, patternList, withDefinitionOptions } from '../mirror/definition.ts';
+import {
+  definitionFrom,
+  patternList,
+  withConnection,
+  withDefinitionOptions,
+} from '../mirror/definition.ts';
 import type { DefinitionOptions } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
 import { LINE_EVERY_MS, progressOn } from '../moves/following.ts';
@@ -53,7 +58,7 @@ export function mirrorCommand(host: Host): Command {
   add('status', 'show progress, lag and time left; exit code 1 if there is a problem')
     .option('-w, --watch', 'refresh until Ctrl-C')
     .action(action(host, status));
-  addForTopics('verify', 'compare both sides; exit code 1 if records differ').action(
+  addForTopics('verify', 'compare both sides; exit code 1 if records differ or are missing').action(
     action(host, verify),
   );
   addForTopics('promote', 'copy the rest and allow writes; only checks, unless --execute is given')
@@ -106,7 +111,7 @@ function someTopics(text: string, before?: readonly string[]): readonly string[]
 }
 
 async function create(
-  { connect, out, host }: CommandContext,
+  { connect, out, host, connectionOptions }: CommandContext,
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
@@ -115,7 +120,10 @@ async function create(
   if (!parts.options?.topics?.length) throw usageError("choose topics with --topics; '*' is all");
   const { mirrors } = (await connect()).admin;
   const checked = await mirrors.create(name, parts, { validateOnly: true });
-  const plan = { ...checked, warnings: [...warnings, ...checked.warnings] };
+  const plan = {
+    ...checked,
+    warnings: [...warnings, ...withConnection(checked.warnings, connectionOptions)],
+  };
   if (!out.json) out.result(plan, (shown) => view.planText(shown, out.style));
   const created = options['dryRun'] !== true && plan.blockers.length === 0;
   if (created) await mirrors.create(name, parts);
@@ -126,7 +134,7 @@ async function create(
 }
 
 async function alter(
-  { connect, out, host }: CommandContext,
+  { connect, out, host, connectionOptions }: CommandContext,
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
@@ -135,8 +143,14 @@ async function alter(
   const { parts, warnings } = await definitionFrom(host, options, definition);
   if (!Object.values(parts).some(Boolean)) throw usageError('name what to change; see --help');
   const plan = await mirrors.alter(name, parts);
-  out.result({ name, ...plan, warnings: [...warnings, ...plan.warnings], altered: true }, (shown) =>
-    `${view.planText(shown, out.style)}\naltered mirror ${name}`.trimStart(),
+  out.result(
+    {
+      name,
+      ...plan,
+      warnings: [...warnings, ...withConnection(plan.warnings, connectionOptions)],
+      altered: true,
+    },
+    (shown) => `${view.planText(shown, out.style)}\naltered mirror ${name}`.trimStart(),
   );
 }
 
@@ -228,7 +242,7 @@ async function switchOver(
 }
 
 async function rejoin(
-  { connect, out, host }: CommandContext,
+  { connect, out, host, connectionOptions }: CommandContext,
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
@@ -247,7 +261,13 @@ async function rejoin(
   if (!out.json) out.progressDone();
   const saved = execute ? view.savedOf((await mirrors.status(name)).topics) : [];
   out.result(
-    { name, ...plan, warnings: [...warnings, ...plan.warnings], executed: execute, saved },
+    {
+      name,
+      ...plan,
+      warnings: [...warnings, ...withConnection(plan.warnings, connectionOptions)],
+      executed: execute,
+      saved,
+    },
     (shown) => [view.planText(shown, out.style), ...shown.saved.map(view.savedText)].join('\n'),
   );
   if (plan.blockers.length > 0)

@@ -10,7 +10,7 @@ import {
   type Host,
 } from '../context.ts';
 import { table } from '../output.ts';
-import { shellOption } from '../shell-words.ts';
+import { shellOption } from '@relevo/base/shell-words';
 import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';
 

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import type { SecurityOptions } from '@relevo/client';
 import { createCertificate, type Identity } from '@relevo/runtime/certificate-authority';
 import { pemIn, secretIn } from '../security/secret-input.ts';
-import { shellWord } from '../shell-words.ts';
+import { shellWord } from '@relevo/base/shell-words';
 import { makeSecretFile } from './secret-file.ts';
 
 const RENEWAL_MS = 30 * 86_400_000;

@@ -1,11 +1,13 @@
 /** The options of `relevo mirror create` and `alter`, and the definition that they make. */
 import { Option, type Command } from 'commander';
+import { COMMAND_MARK } from '@relevo/base/shell-words';
 import type { MirrorDefinition, MirrorStatus } from '@relevo/client';
 import { readClientProperties } from '../client-properties.ts';
-import { integerBetween, type Host } from '../context.ts';
+import { integerBetween, type CommandContext, type Host } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { quantityBetween } from '../quantity-options.ts';
+import { connectionWords } from '../security/rule-options.ts';
 
 const FIELDS = {
   topics: 'topics',
@@ -60,7 +62,10 @@ export const withDefinitionOptions = (command: Command): Command =>
     )
     .option('--acls', 'copy ACLs')
     .option('--no-acls', 'do not copy ACLs (the default)')
-    .option('--registry <url>', 'copy schemas from here (default: schema.registry.url in the file)')
+    .option(
+      '--registry <urls>',
+      'copy schemas from any of these (default: schema.registry.url in the file)',
+    )
     .option('--no-registry', 'do not copy schemas')
     .option('--rate <bytes>', 'read at most this much per second, such as 50MiB; 0: no limit', rate)
     .option('--replication-factor <n>', 'for new topics; 0: the default', integerBetween(0, 32_767))
@@ -92,8 +97,12 @@ export async function definitionFrom(
 
   // A new password for the source must not bring back a registry that was left out.
   const isFromFile = file?.registry && (stored === undefined || stored.registry !== undefined);
-  const address = url ?? (isFromFile ? file.registry?.url || stored?.registry?.url : undefined);
-  const registry = address ? { ...(file?.registry ?? stored?.registry), url: address } : undefined;
+  const known = isFromFile ? [file, stored].find((one) => one?.registry?.url)?.registry : undefined;
+  const [address, ...otherUrls] =
+    url === undefined ? [known?.url ?? '', ...(known?.otherUrls ?? [])] : commaList(url || '');
+  const registry = address
+    ? { ...(file?.registry ?? stored?.registry), url: address, otherUrls }
+    : undefined;
   if (registry && stored?.registry?.isRedacted && !registry.authorization && !registry.tls?.key)
     warnings.push('the registry is now read without a login');
   if (source?.isRedacted || registry?.isRedacted) {
@@ -111,3 +120,14 @@ export async function definitionFrom(
   const isRemoved = stored !== undefined && (url === false || url === '');
   return { parts: { source, registry: isRemoved ? {} : registry, options }, warnings };
 }
+
+/** Points the commands among a plan's warnings at the cluster of the running command. */
+export const withConnection = (
+  warnings: readonly string[],
+  options: CommandContext['connectionOptions'],
+): string[] =>
+  warnings.map((one) =>
+    one.startsWith(COMMAND_MARK)
+      ? one.replace(/relevo \w+ \w+/, (start) => [start, ...connectionWords(options)].join(' '))
+      : one,
+  );

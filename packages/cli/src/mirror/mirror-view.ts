@@ -1,4 +1,5 @@
 /** What `relevo mirror` prints. The arguments must be printable copies, because the source chooses much of their text. */
+import { COMMAND_MARK } from '@relevo/base/shell-words';
 import type {
   MirroredTopicStatus,
   MirrorPlan,
@@ -20,7 +21,11 @@ export function planText({ topics, groups, warnings, blockers }: MirrorPlan, sty
       ? [table(['topic', 'partitions', 'offsets to copy'], rows, style), '']
       : []),
     ...(groups.length > 0 ? [`with the offsets of ${namesText(groups, 'group')}`] : []),
-    ...warnings.map((warning) => `${style.yellow('warning:')} ${warning}`),
+    ...warnings.map((warning) =>
+      warning.startsWith(COMMAND_MARK)
+        ? `  ${warning.slice(COMMAND_MARK.length)}`
+        : `${style.yellow('warning:')} ${warning}`,
+    ),
     ...blockers.map((blocker) => `${style.red('blocked:')} ${blocker}`),
   ].join('\n');
 }

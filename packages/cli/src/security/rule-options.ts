@@ -5,7 +5,7 @@ import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { RightPattern, Tasks } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { shellOption, shellWord } from '../shell-words.ts';
+import { shellOption, shellWord } from '@relevo/base/shell-words';
 
 export interface RuleOptions extends Omit<Tasks, 'rights'> {
   readonly right?: readonly RightPattern[];
@@ -158,7 +158,7 @@ const TASKS: Readonly<Record<string, string>> = {
 
 /** A command for exactly these rights, in the cluster of the running command. */
 export function aclCommandLine(
-  { connectionOptions: { tls, ...connection } }: CommandContext,
+  { connectionOptions }: CommandContext,
   verb: string,
   { principal, host = '*' }: { readonly principal: string; readonly host?: string | undefined },
   patterns: readonly RightPattern[],
@@ -168,10 +168,18 @@ export function aclCommandLine(
     shellWord(principal.replace(/^User:(?!-|user:|role:)/i, '')),
     ...new Set(patterns.map(optionOf)),
     ...(host === '*' ? [] : [shellOption('host', host)]),
-    ...(tls === undefined ? [] : ['--tls']),
-    ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
+    ...connectionWords(connectionOptions),
   ].join(' ');
 }
+
+/** Returns the quoted options with which a printed command reaches the same cluster. */
+export const connectionWords = ({
+  tls,
+  ...connection
+}: CommandContext['connectionOptions']): string[] => [
+  ...(tls === undefined ? [] : ['--tls']),
+  ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
+];
 
 function optionOf({ action, type, name, prefixed = false }: RightPattern): string {
   const right = `${action}:${type}`;

@@ -7,9 +7,11 @@ import { MetadataApi } from '@relevo/kafka/gen/apis';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import { AccessTokens } from './access-tokens.ts';
 import { Connection, Disconnected, Oversized } from './connection.ts';
 import type { CallOptions, SourcePorts } from './connection.ts';
 import { logIn } from './login.ts';
+import { checkOwnIdentity } from './msk-login.ts';
 import { SourceError, UnsupportedApi } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
@@ -29,6 +31,7 @@ interface Queue {
 export class ConnectionPool {
   readonly #settings: MirrorSource;
   readonly #deps: SourcePorts;
+  readonly #tokens: AccessTokens;
   readonly #connections = new Map<Connection, 'idle' | 'busy'>();
   readonly #queues = new Map<string, Queue>();
   readonly #sleepers = new Set<() => void>();
@@ -38,6 +41,7 @@ export class ConnectionPool {
   constructor(settings: MirrorSource, deps: SourcePorts, clusterId: string | undefined) {
     this.#settings = settings;
     this.#deps = deps;
+    this.#tokens = new AccessTokens(settings, deps);
     this.#clusterId = clusterId;
   }
 
@@ -125,8 +129,9 @@ export class ConnectionPool {
         `needs credentials, and the mirror was restored without them; ${advice}`,
       );
     }
+    checkOwnIdentity(connection, this.#settings, this.#deps);
     await connection.open(tls);
-    if (mechanism !== '') await logIn(connection, this.#settings, this.#deps);
+    if (mechanism !== '') await logIn(connection, this.#settings, this.#tokens, this.#deps);
     const options = mechanism ? {} : { advice: 'check whether it needs SASL (security.protocol)' };
     const answer = await connection.call(
       MetadataApi,

@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { Ports, Socket, SocketEvents, SocketTls, TimerHandle } from '@relevo/base/ports';
+import type { SourceLogins } from '@relevo/base/source-logins';
 import { requestFrame } from '@relevo/kafka/frames';
 import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
@@ -26,7 +27,24 @@ const HEAD_BYTES = 8;
 const CLIENT_ID = 'relevo-mirror';
 const OTHER_PROTOCOL = 'answers in another protocol';
 
-export type SourcePorts = Pick<Ports, 'sockets' | 'timers' | 'clock' | 'random' | 'cryptography'>;
+/** A login or a token is replaced when this part of its lifetime has passed. */
+export const LIFETIME_USE = 0.8;
+
+export interface SourcePorts extends Pick<
+  Ports,
+  'sockets' | 'timers' | 'clock' | 'random' | 'cryptography'
+> {
+  readonly sourceLogins?: SourceLogins | undefined;
+  /** The setting `mirror.aws.identity.hosts`. */
+  readonly awsIdentityHosts?: readonly string[];
+}
+
+/** Whether a broker has this version of an API, or a later one. */
+export const offers = (
+  all: readonly ApiVersion[],
+  api: { readonly key: number },
+  version: number,
+): boolean => all.some((one) => one.apiKey === api.key && one.maxVersion >= version);
 
 export class Unreachable extends SourceError {}
 export class Disconnected extends SourceError {}
@@ -91,11 +109,9 @@ export class Connection {
     const advice = `check that this is a port for Kafka's protocol, and whether it needs ${need}`;
     const options = { timeoutMs: SETUP_TIMEOUT_MS, advice };
     this.#versions = (await this.call(ApiVersionsApi, () => apiVersionsRequest(), options)).apiKeys;
-    const has = (key: number, version: number): boolean =>
-      this.#versions.some((one) => one.apiKey === key && one.maxVersion >= version);
-    if (!has(FetchApi.key, 12) || !has(MetadataApi.key, 10))
+    if (!offers(this.#versions, FetchApi, 11) || !offers(this.#versions, MetadataApi, 7))
       throw this.error(
-        'lacks Fetch 12 or Metadata 10: a mirror needs a broker of Kafka 2.8 or later, not a controller',
+        'lacks Fetch 11 or Metadata 7: a mirror needs a broker of Kafka 2.3 or later, not a controller',
       );
   }
 

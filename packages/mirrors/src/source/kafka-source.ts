@@ -19,10 +19,12 @@ import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { ConnectionPool } from './connection-pool.ts';
 import { Oversized, Unreachable } from './connection.ts';
 import type { SourcePorts } from './connection.ts';
+import { TOKEN_MECHANISMS } from './login.ts';
+import { MSK_IAM } from './msk-login.ts';
 import { SourceError } from './source.ts';
 import type * as Api from './source.ts';
 
-const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
+const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, ...TOKEN_MECHANISMS];
 
 type Work<Result> = (address: string) => Promise<Result>;
 
@@ -31,7 +33,7 @@ type Work<Result> = (address: string) => Promise<Result>;
  * incomplete.
  */
 export function checkSource(settings: MirrorSource): void {
-  const { bootstrap, mechanism, username, password, tls } = settings;
+  const { bootstrap, mechanism, username, password, tls, tokenUrl, extensions } = settings;
   const need = (isMet: boolean, what: string): void => {
     if (!isMet) throw new ApiError('INVALID_REQUEST', `the source of a mirror needs ${what}`);
   };
@@ -39,17 +41,29 @@ export function checkSource(settings: MirrorSource): void {
   need(bootstrap.length > 0 && areValid, 'addresses of the form host:port, such as kafka-1:9092');
   need(!settings.isRedacted, 'its credentials again: a description leaves them out');
   need(!tls?.certificate === !tls?.key, 'a client certificate together with its key');
-  const texts = [tls?.ca, tls?.certificate, tls?.key];
+  const texts = [tls?.ca, tls?.certificate, tls?.key, settings.tokenCa];
   need(
     texts.every((one) => !one || one.includes('-----BEGIN ')),
     'certificates and keys as PEM text',
   );
-  if (mechanism + username + password === '') return;
+  if (mechanism === 'OAUTHBEARER' || tokenUrl !== '')
+    need(
+      /^https:\/\/[^@#]+$/i.test(tokenUrl) && URL.canParse(tokenUrl),
+      'an https URL without a login as its token endpoint',
+    );
+  need(
+    extensions.every((one) => /^(?!auth=)[A-Za-z]+=[ -~]+$/.test(one)),
+    'SASL extensions of the form name=value',
+  );
+  need(/^[a-z\d-]*$/.test(settings.awsRegion), 'an AWS region such as eu-west-1');
+  need(mechanism !== MSK_IAM || tls !== undefined, `TLS for ${MSK_IAM}`);
+  if (['', MSK_IAM].includes(mechanism) && username + password === '') return;
   need(MECHANISMS.includes(mechanism), `one of the SASL mechanisms ${MECHANISMS.join(', ')}`);
   need(username !== '' && password !== '', `a user name and a password for ${mechanism}`);
 }
 
 export class KafkaSource implements Api.Source {
+  readonly mechanism: string;
   readonly #bootstrap: readonly string[];
   readonly #pool: ConnectionPool;
   readonly #brokers = new Map<number, string>();
@@ -65,6 +79,7 @@ export class KafkaSource implements Api.Source {
 
   /** With `clusterId`, brokers of other clusters are refused. Default: the cluster of the first connection. */
   constructor(settings: MirrorSource, deps: SourcePorts, clusterId?: string) {
+    this.mechanism = settings.mechanism;
     this.#bootstrap = settings.bootstrap;
     this.#pool = new ConnectionPool(settings, deps, clusterId);
   }

@@ -1,4 +1,4 @@
-/** The client's side of SASL: PLAIN (RFC 4616) and SCRAM (RFC 5802). */
+/** The client's side of SASL: PLAIN (RFC 4616), SCRAM (RFC 5802), OAUTHBEARER (RFC 7628) and AWS_MSK_IAM. */
 import { Buffer } from 'node:buffer';
 import {
   ITERATIONS_MAX,
@@ -10,19 +10,32 @@ import {
 } from '@relevo/base/scram';
 import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import type { AccessTokens } from './access-tokens.ts';
+import { LIFETIME_USE } from './connection.ts';
 import type { Connection, SourcePorts } from './connection.ts';
+import { MSK_IAM, mskMessage } from './msk-login.ts';
 
-/** A connection is replaced when this part of its login's lifetime has passed. */
-const LIFETIME_USE = 0.8;
+/** The mechanisms that send a short-lived token in place of a password. */
+export const TOKEN_MECHANISMS: readonly string[] = ['OAUTHBEARER', MSK_IAM];
+
+const ADVICE: Readonly<Record<string, string>> = {
+  OAUTHBEARER: "check the token's issuer, audience and scope, and the extensions",
+  [MSK_IAM]: 'check the keys, the region, and that the IAM policy allows kafka-cluster:Connect',
+};
 
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
 
 export async function logIn(
   connection: Connection,
-  { mechanism, username, password }: MirrorSource,
-  { clock, cryptography, random }: SourcePorts,
+  settings: MirrorSource,
+  tokens: AccessTokens,
+  deps: SourcePorts,
 ): Promise<void> {
-  const options = { advice: 'check the user name, the password and sasl.mechanism' };
+  const { mechanism, username, password, extensions } = settings;
+  const { clock, cryptography, random } = deps;
+  const options = {
+    advice: ADVICE[mechanism] ?? 'check the user name, the password and sasl.mechanism',
+  };
   const offer = await connection.call(SaslHandshakeApi, () => ({ mechanism }), options);
   if (offer.errorCode !== 0) {
     const others = offer.mechanisms.join(' or ');
@@ -34,13 +47,23 @@ export async function logIn(
   const exchange = async (text: string): Promise<string> => {
     const request = { authBytes: Buffer.from(text) };
     const answer = await connection.call(SaslAuthenticateApi, () => request, options);
-    // The source's own message is left out, because it may quote what was sent.
-    if (answer.errorCode !== 0)
-      throw connection.error(`refuses the ${mechanism} login of "${username}"; ${options.advice}`);
+    // With OAUTHBEARER, any challenge is a refusal.
+    if (answer.errorCode !== 0 || (mechanism === 'OAUTHBEARER' && answer.authBytes.length > 0)) {
+      tokens.refused();
+      const who = username === '' ? 'this broker' : `"${username}"`;
+      // The source's own message is left out, because it may quote what was sent.
+      throw connection.error(`refuses the ${mechanism} login of ${who}; ${options.advice}`);
+    }
     connection.expiresMs =
       clock.monotonicMs() + LIFETIME_USE * (answer.sessionLifetimeMs || Infinity);
     return Buffer.from(answer.authBytes).toString();
   };
+  if (mechanism === MSK_IAM)
+    return void (await exchange(await mskMessage(connection, settings, deps)));
+  if (mechanism === 'OAUTHBEARER') {
+    const parts = ['n,,', `auth=Bearer ${await tokens.current()}`, ...extensions, '', ''];
+    return void (await exchange(parts.join('\u0001')));
+  }
   const scram = SCRAM_MECHANISMS.find((one) => one === mechanism);
   if (scram === undefined) return void (await exchange(`\0${username}\0${password}`));
 

@@ -20,7 +20,16 @@ export class SourceError extends ApiError {
 /** The source has no version of an API that a mirror can use. */
 export class UnsupportedApi extends SourceError {}
 
+/** Returns undefined if a call fails at the source. It is for facts that a mirror can do without. */
+export const unlessRefused = <Answer>(call: Promise<Answer>): Promise<Answer | undefined> =>
+  call.catch((error: unknown) => {
+    if (error instanceof ApiError) return undefined;
+    throw error;
+  });
+
 export interface Source {
+  /** The SASL mechanism of the login, or empty. */
+  readonly mechanism: string;
   /**
    * Reads the metadata of `topics`, by default of all that the user may describe. Creates no topic.
    */

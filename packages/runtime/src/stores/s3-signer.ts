@@ -1,31 +1,18 @@
-/** Amazon's libraries for credentials and signatures. Only a node with a bucket loads this file. */
+/** Amazon's libraries for credentials and signatures. Only a node that needs them loads this file. */
 import type { Agent } from 'node:https';
 import { defaultProvider } from '@aws-sdk/credential-provider-node';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import { Sha256 } from '@smithy/core/checksum';
 import { SignatureV4 } from '@smithy/signature-v4';
+import type { SignatureV4Init } from '@smithy/signature-v4';
 
 const CREDENTIALS_TIMEOUT_MS = 10_000;
 
 export type Signer = Pick<SignatureV4, 'sign'>;
 
-/** The signer keeps its credentials, and renews those of a role before they expire. */
 export function createSigner(region: string, httpsAgent: Agent): Signer {
-  const requestHandler = {
-    httpsAgent,
-    requestTimeout: CREDENTIALS_TIMEOUT_MS,
-    throwOnRequestTimeout: true,
-  };
-  const provider = defaultProvider({ ignoreCache: true, clientConfig: { requestHandler } });
-  const credentials = () =>
-    provider({ callerClientConfig: { region: async () => region } }).catch((error: unknown) => {
-      throw new StoreError(
-        'REFUSED',
-        `there are no credentials (${messageOf(error)}); set AWS_ACCESS_KEY_ID and ` +
-          'AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or give the machine or pod a role',
-      );
-    });
+  const credentials = ownCredentials(region, httpsAgent);
   return new SignatureV4({
     service: 's3',
     region,
@@ -33,4 +20,22 @@ export function createSigner(region: string, httpsAgent: Agent): Signer {
     sha256: Sha256,
     uriEscapePath: false,
   });
+}
+
+/** Finds and keeps this machine's credentials, and renews those of a role before they expire. */
+export function ownCredentials(region: string, httpsAgent: Agent): SignatureV4Init['credentials'] {
+  const requestHandler = {
+    httpsAgent,
+    requestTimeout: CREDENTIALS_TIMEOUT_MS,
+    throwOnRequestTimeout: true,
+  };
+  const provider = defaultProvider({ ignoreCache: true, clientConfig: { requestHandler } });
+  return () =>
+    provider({ callerClientConfig: { region: async () => region } }).catch((error: unknown) => {
+      throw new StoreError(
+        'REFUSED',
+        `there are no credentials (${messageOf(error)}); set AWS_ACCESS_KEY_ID and ` +
+          'AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or give the machine or pod a role',
+      );
+    });
 }

@@ -24,6 +24,11 @@ const VERSION_ERROR =
 const SUITE_ERROR = 'must be names of cipher suites, separated by commas';
 const RANGE_ERROR = 'must be IP addresses or ranges, for example 192.0.2.7,198.51.100.0/24';
 const range = z.union([z.ipv4(), z.ipv6(), z.cidrv4(), z.cidrv6()], { error: RANGE_ERROR });
+const HOST_ERROR = 'must be host names, for example *.shop.abc123.c2.kafka.eu-west-1.amazonaws.com';
+const host = z
+  .string()
+  .toLowerCase()
+  .regex(/^(\*\.)?[\w.-]+$/, HOST_ERROR);
 
 /**
  * The schema of a list of names. Semicolons separate them, because the subjects of certificates
@@ -97,6 +102,7 @@ export const securityFields: Fields<SecurityConfig> = {
     .default(''),
   'allow.everyone.if.no.acl.found': boolean.default(false),
   'proxy.trusted.addresses': list(range, RANGE_ERROR).default([]),
+  'mirror.aws.identity.hosts': list(host, HOST_ERROR).default([]),
 };
 
 /** The settings that are paths of files. */
@@ -207,4 +213,6 @@ export interface SecurityConfig {
    * protocol. Default: none.
    */
   readonly 'proxy.trusted.addresses': readonly string[];
+  /** The hosts of Amazon MSK at which mirrors may log in with the AWS identity of this machine. `*.` stands for any subdomain. Default: none. */
+  readonly 'mirror.aws.identity.hosts': readonly string[];
 }

@@ -292,6 +292,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Whether everybody may use a resource that no rule names. That includes the cluster itself.',
   'proxy.trusted.addresses':
     'The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only their headers of the PROXY protocol.',
+  'mirror.aws.identity.hosts':
+    'The hosts of Amazon MSK at which mirrors may log in with the AWS identity of this machine. `*.` stands for any subdomain.',
   'http.api':
     'Whether `listener.http` also serves the HTTP API and the console, which show and change data.',
   'advertised.http':

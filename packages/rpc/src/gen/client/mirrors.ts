@@ -95,12 +95,29 @@ export interface MirrorSource {
   readonly bootstrap: readonly string[];
   /** Absent: plaintext. */
   readonly tls: MirrorTls | undefined;
-  /** PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512. Empty: no SASL. */
+  /**
+   * PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, or with metadata.version 17 OAUTHBEARER or AWS_MSK_IAM. Empty: no SASL.
+   */
   readonly mechanism: string;
+  /**
+   * For OAUTHBEARER, these two are the client's id and secret. For AWS_MSK_IAM, they are an access key, or empty for
+   * the brokers' own identity.
+   */
   readonly username: string;
   readonly password: string;
   /** A password or key was left out, as in every answer. */
   readonly isRedacted: boolean;
+  /** The https endpoint that gives tokens for OAUTHBEARER. */
+  readonly tokenUrl: string;
+  readonly tokenScope: string;
+  /** The CAs of the token endpoint, as PEM text. Empty: those that Node.js trusts. */
+  readonly tokenCa: string;
+  /** The SASL extensions of OAUTHBEARER, each as name=value. */
+  readonly extensions: readonly string[];
+  /** Empty: the region in the broker's host name. */
+  readonly awsRegion: string;
+  /** The session token of a temporary access key. */
+  readonly awsSessionToken: string;
 }
 
 /** Creates a MirrorSource. Missing fields get proto3's default. */
@@ -111,6 +128,12 @@ export const mirrorSource = (init: Partial<MirrorSource> = {}): MirrorSource => 
   username: init.username ?? '',
   password: init.password ?? '',
   isRedacted: init.isRedacted ?? false,
+  tokenUrl: init.tokenUrl ?? '',
+  tokenScope: init.tokenScope ?? '',
+  tokenCa: init.tokenCa ?? '',
+  extensions: init.extensions ?? [],
+  awsRegion: init.awsRegion ?? '',
+  awsSessionToken: init.awsSessionToken ?? '',
 });
 
 export const MirrorSourceCodec: MessageCodec<MirrorSource> = messageCodec(
@@ -128,6 +151,12 @@ function sizeMirrorSource(message: MirrorSource, encoder: Encoder): number {
   if (message.username !== '') size += 1 + encoder.stringSize(message.username);
   if (message.password !== '') size += 1 + encoder.stringSize(message.password);
   if (message.isRedacted) size += 1 + 1;
+  if (message.tokenUrl !== '') size += 1 + encoder.stringSize(message.tokenUrl);
+  if (message.tokenScope !== '') size += 1 + encoder.stringSize(message.tokenScope);
+  if (message.tokenCa !== '') size += 1 + encoder.stringSize(message.tokenCa);
+  for (const item of message.extensions) size += 1 + encoder.stringSize(item);
+  if (message.awsRegion !== '') size += 1 + encoder.stringSize(message.awsRegion);
+  if (message.awsSessionToken !== '') size += 1 + encoder.stringSize(message.awsSessionToken);
   return size;
 }
 
@@ -157,6 +186,30 @@ function writeMirrorSource(message: MirrorSource, encoder: Encoder): void {
     encoder.byte(48);
     encoder.bool(message.isRedacted);
   }
+  if (message.tokenUrl !== '') {
+    encoder.byte(58);
+    encoder.string(message.tokenUrl);
+  }
+  if (message.tokenScope !== '') {
+    encoder.byte(66);
+    encoder.string(message.tokenScope);
+  }
+  if (message.tokenCa !== '') {
+    encoder.byte(74);
+    encoder.string(message.tokenCa);
+  }
+  for (const item of message.extensions) {
+    encoder.byte(82);
+    encoder.string(item);
+  }
+  if (message.awsRegion !== '') {
+    encoder.byte(90);
+    encoder.string(message.awsRegion);
+  }
+  if (message.awsSessionToken !== '') {
+    encoder.byte(98);
+    encoder.string(message.awsSessionToken);
+  }
 }
 
 function readMirrorSource(decoder: Decoder, end: number): MirrorSource {
@@ -166,6 +219,12 @@ function readMirrorSource(decoder: Decoder, end: number): MirrorSource {
   let username: string = '';
   let password: string = '';
   let isRedacted: boolean = false;
+  let tokenUrl: string = '';
+  let tokenScope: string = '';
+  let tokenCa: string = '';
+  const extensions: string[] = [];
+  let awsRegion: string = '';
+  let awsSessionToken: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -187,12 +246,43 @@ function readMirrorSource(decoder: Decoder, end: number): MirrorSource {
       case 48:
         isRedacted = decoder.bool();
         break;
+      case 58:
+        tokenUrl = decoder.string();
+        break;
+      case 66:
+        tokenScope = decoder.string();
+        break;
+      case 74:
+        tokenCa = decoder.string();
+        break;
+      case 82:
+        extensions.push(decoder.string());
+        break;
+      case 90:
+        awsRegion = decoder.string();
+        break;
+      case 98:
+        awsSessionToken = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { bootstrap, tls, mechanism, username, password, isRedacted };
+  return {
+    bootstrap,
+    tls,
+    mechanism,
+    username,
+    password,
+    isRedacted,
+    tokenUrl,
+    tokenScope,
+    tokenCa,
+    extensions,
+    awsRegion,
+    awsSessionToken,
+  };
 }
 
 /** Certificates and the key are PEM text. */
@@ -282,6 +372,8 @@ export interface MirrorRegistry {
   /** The value of the header Authorization. */
   readonly authorization: string;
   readonly isRedacted: boolean;
+  /** Further URLs of the same registry, which are tried if one fails. */
+  readonly otherUrls: readonly string[];
 }
 
 /** Creates a MirrorRegistry. Missing fields get proto3's default. */
@@ -290,6 +382,7 @@ export const mirrorRegistry = (init: Partial<MirrorRegistry> = {}): MirrorRegist
   tls: init.tls,
   authorization: init.authorization ?? '',
   isRedacted: init.isRedacted ?? false,
+  otherUrls: init.otherUrls ?? [],
 });
 
 export const MirrorRegistryCodec: MessageCodec<MirrorRegistry> = messageCodec(
@@ -305,6 +398,7 @@ function sizeMirrorRegistry(message: MirrorRegistry, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeMirrorTls(message.tls, encoder));
   if (message.authorization !== '') size += 1 + encoder.stringSize(message.authorization);
   if (message.isRedacted) size += 1 + 1;
+  for (const item of message.otherUrls) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -326,6 +420,10 @@ function writeMirrorRegistry(message: MirrorRegistry, encoder: Encoder): void {
     encoder.byte(32);
     encoder.bool(message.isRedacted);
   }
+  for (const item of message.otherUrls) {
+    encoder.byte(42);
+    encoder.string(item);
+  }
 }
 
 function readMirrorRegistry(decoder: Decoder, end: number): MirrorRegistry {
@@ -333,6 +431,7 @@ function readMirrorRegistry(decoder: Decoder, end: number): MirrorRegistry {
   let tls: MirrorTls | undefined = undefined;
   let authorization: string = '';
   let isRedacted: boolean = false;
+  const otherUrls: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -348,12 +447,15 @@ function readMirrorRegistry(decoder: Decoder, end: number): MirrorRegistry {
       case 32:
         isRedacted = decoder.bool();
         break;
+      case 42:
+        otherUrls.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { url, tls, authorization, isRedacted };
+  return { url, tls, authorization, isRedacted, otherUrls };
 }
 
 export interface MirrorOptions {
@@ -651,7 +753,9 @@ export interface MirrorPlan {
   readonly topics: readonly PlannedMirrorTopic[];
   /** These groups have offsets in the topics. */
   readonly groups: readonly string[];
-  /** What does not carry over, or needs attention. */
+  /**
+   * What does not carry over, or needs attention. One that starts with "run: " is a shell command.
+   */
   readonly warnings: readonly string[];
   /** Why it cannot be done now. */
   readonly blockers: readonly string[];

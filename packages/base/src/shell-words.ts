@@ -1,5 +1,5 @@
 /** Commands that are printed to be run by sh, bash, zsh or fish. Others may have chosen the names in them. */
-import { printable } from '@relevo/base/printable';
+import { printable } from './printable.ts';
 
 /** In fish, a backslash is special between single quotes too. */
 export const shellWord = (word: string): string =>
@@ -7,3 +7,6 @@ export const shellWord = (word: string): string =>
 
 export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${shellWord(value)}`;
+
+/** A warning in a mirror's plan that starts with this is a command, which mends what the warnings before it say. */
+export const COMMAND_MARK = 'run: ';

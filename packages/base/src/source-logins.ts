@@ -1,0 +1,23 @@
+import type { RegistryAnswer, RegistryRequest } from './registry-get.ts';
+
+/** The port with which mirrors get short-lived credentials for their sources. */
+export interface SourceLogins {
+  /** Posts a URL-encoded form to a token endpoint. Redirects are not followed. */
+  readonly postForm: (request: RegistryRequest, form: string) => Promise<RegistryAnswer>;
+  /** Signs the action `kafka-cluster:Connect`, and returns the parameters of the signed request. */
+  readonly signForMsk: (request: MskRequest) => Promise<Readonly<Record<string, unknown>>>;
+}
+
+export interface MskRequest {
+  readonly host: string;
+  readonly region: string;
+  readonly wallMs: number;
+  /** Without keys, the request is signed with the AWS identity of this machine. */
+  readonly keys: AwsKeys | undefined;
+}
+
+interface AwsKeys {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken: string;
+}

@@ -1,0 +1,59 @@
+/** Finds the topics and groups that clients use without an ACL at the source, but could not use here. */
+import { coversName } from '@relevo/base/rights';
+import { shellOption } from '@relevo/base/shell-words';
+import { readRules } from '../acl-copy.ts';
+import type { AclCopyDeps } from '../acl-copy.ts';
+import { chunksOf, finding } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import { unlessRefused } from '../source/source.ts';
+import type { BrokerSettings, LocalSettings } from './broker-settings.ts';
+import { command } from './command.ts';
+
+const OPEN = 'allow.everyone.if.no.acl.found';
+const RIGHTS_PER_COMMAND = 100;
+
+export interface OpenResourcesDeps extends Pick<AclCopyDeps, 'image' | 'acls'> {
+  readonly localSettings: LocalSettings;
+}
+
+export async function openResourceWarnings(
+  { image, acls, localSettings }: OpenResourcesDeps,
+  link: Link,
+  theirs: BrokerSettings,
+  names: Readonly<Record<'topic' | 'group', readonly string[]>>,
+): Promise<string[]> {
+  if (localSettings.textOf(OPEN) === 'true' || !(acls.isEnforced() || link.options.acls)) return [];
+  const { rules = [], code } = (await unlessRefused(readRules(link))) ?? {};
+  const hasNoAcls =
+    code === 'SECURITY_DISABLED' || (theirs.get('acl.mode') ?? 'enforce') !== 'enforce';
+  // Kafka lists the authorizer's settings only if they are set, and hides their values.
+  const mayBeOpen = theirs.size === 0 || (theirs.has(OPEN) && theirs.get(OPEN) !== 'false');
+  if (!hasNoAcls && !(code === 'NONE' && mayBeOpen)) return [];
+  const all = [...rules, ...image().acls.values()];
+  // A right on a group with the name "*" would cover all groups.
+  const open = (type: keyof typeof names): string[] =>
+    names[type]
+      .filter(
+        (name) => name !== '*' && !all.some((rule) => rule.type === type && coversName(rule, name)),
+      )
+      .map((name) => `${type}:${name}`);
+  const [topics, groups] = [open('topic'), open('group')];
+  const rights = [
+    ...topics.flatMap((one) => [`read:${one}`, `write:${one}`]),
+    ...groups.map((one) => `read:${one}`),
+  ];
+  const why = hasNoAcls
+    ? 'the source enforces no ACLs, so'
+    : theirs.get(OPEN) === 'true'
+      ? `the source has ${OPEN}=true, so`
+      : `if the source has ${OPEN}=true (it does not tell),`;
+  return [
+    ...finding(
+      `${why} everybody may use these there, but nobody here; grant them and any transactional ids to their users, or open them to all with the command`,
+      [...topics, ...groups],
+    ),
+    ...chunksOf(rights, RIGHTS_PER_COMMAND).map((some) =>
+      command("acl allow '*'", ...some.map((one) => shellOption('right', one))),
+    ),
+  ];
+}

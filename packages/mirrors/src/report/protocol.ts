@@ -1,0 +1,34 @@
+/** Says what is weaker with an old source, and refuses what this cluster's old nodes could not read. */
+import { ZERO_UUID } from '@relevo/base/ids';
+import { METADATA_VERSION, TIMELINES_LEVEL, hasTimelines } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
+import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
+import type { Findings, Link } from '../link.ts';
+import { offers } from '../source/connection.ts';
+import { TOKEN_MECHANISMS } from '../source/login.ts';
+import type { SourceTopic } from '../source/source.ts';
+
+export async function protocolFindings(
+  image: ClusterImage,
+  { source }: Link,
+  topics: readonly SourceTopic[],
+): Promise<Findings> {
+  const { apiKeys } = await source.call('any', ApiVersionsApi, () => apiVersionsRequest(), 0);
+  const checksEpochs = offers(apiKeys, FetchApi, 12);
+  const warnings: string[] = [];
+  if (topics.some(({ id }) => id === ZERO_UUID))
+    warnings.push(
+      'the source has no topic ids: a topic that is created again there is noticed only by its records, and an upgrade that brings ids needs a resync',
+    );
+  if (!checksEpochs)
+    warnings.push(
+      'the source reports no diverging epoch (Fetch 12): a log that is rewritten there is noticed only by its records, so run "relevo mirror verify" before the promotion',
+    );
+  const suitsOldNodes =
+    checksEpochs &&
+    offers(apiKeys, MetadataApi, 10) &&
+    !TOKEN_MECHANISMS.includes(source.mechanism);
+  const blocker = `this source's version or login needs ${METADATA_VERSION} ${TIMELINES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+  return { warnings, blockers: suitsOldNodes || hasTimelines(image) ? [] : [blocker] };
+}

@@ -1,0 +1,93 @@
+/**
+ * Reads a few of each topic's latest records, to learn what Kafka's protocol does not tell: whether
+ * they name schemas, and the size of a tiered topic, of which DescribeLogDirs has only the local part.
+ */
+import type { Clock } from '@relevo/base/ports';
+import { MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { endOffsetOf } from '@relevo/record/validate';
+import { finding } from '../copy-support.ts';
+import type { Link } from '../link.ts';
+import { firstSchemaUse } from '../schema-use.ts';
+import { unlessRefused } from '../source/source.ts';
+import type { SourceTopic } from '../source/source.ts';
+import type { LocalSettings } from './broker-settings.ts';
+import { topicCommand } from './command.ts';
+
+const SAMPLE_OFFSETS = 100;
+const SAMPLE_BYTES = 64 * 1024;
+/** No further topic is read after this time. */
+const SAMPLING_MS = 5_000;
+const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
+
+interface SamplesDeps {
+  readonly clock: Clock;
+  readonly codecs: CompressionCodecs;
+  readonly localSettings: LocalSettings;
+}
+
+interface SampledTopic extends SourceTopic {
+  readonly starts: readonly number[];
+  readonly ends: readonly number[];
+  /** The number of offsets in all partitions. */
+  readonly lag: number;
+  readonly tiering: readonly string[];
+}
+
+export async function sampleWarnings(
+  { clock, codecs, localSettings }: SamplesDeps,
+  link: Link,
+  topics: readonly SampledTopic[],
+): Promise<string[]> {
+  const tiered = topics.filter(({ tiering }) => tiering.length > 0).sort((a, b) => b.lag - a.lag);
+  const endMs = clock.monotonicMs() + SAMPLING_MS;
+  const typed: string[] = [];
+  let [bytes, offsets] = [0, 0];
+  for (const topic of new Set([...tiered, ...(link.registry ? [] : topics)])) {
+    const batches = clock.monotonicMs() < endMs ? await sampleOf(link, topic) : undefined;
+    if (batches === undefined) continue;
+    if (!link.registry && (await firstSchemaUse(batches, codecs)) < Infinity)
+      typed.push(topic.name);
+    if (topic.tiering.length === 0) continue;
+    bytes +=
+      (topic.lag * batches.length) /
+      Math.max((endOffsetOf(batches) ?? 0) - baseOffsetAt(batches), 1);
+    offsets += topic.lag;
+  }
+  // The topics without a sample count with the average size of the others' records.
+  const all = tiered.reduce((sum, { lag }) => sum + lag, 0);
+  const size = offsets > 0 ? `about ${sizeText((bytes * all) / offsets)}` : `${all} offsets`;
+  const hasStore = localSettings.textOf('archive.store') !== '';
+  return [
+    ...finding(
+      'the records of these topics seem to name schemas, which consumers here find only with --registry URL',
+      typed,
+    ),
+    ...finding(
+      `these topics are tiered at the source, and need room for ${size} per replica on the disks here, unless you ${hasStore ? '' : 'set archive.store and '}tier them too`,
+      tiered.map(({ name }) => name),
+    ),
+    ...(hasStore ? tiered.map(({ name, tiering }) => topicCommand(name, tiering)) : []),
+  ];
+}
+
+async function sampleOf(
+  { source }: Link,
+  { partitions, starts, ends }: SampledTopic,
+): Promise<Uint8Array | undefined> {
+  const at = ends.findIndex((end, index) => end > (starts[index] ?? 0));
+  const partition = partitions[at];
+  if (partition === undefined) return undefined;
+  const offset = Math.max(starts[at] ?? 0, (ends[at] ?? 0) - SAMPLE_OFFSETS);
+  const limits = { maxWaitMs: 0, maxBytes: SAMPLE_BYTES, partitionMaxBytes: SAMPLE_BYTES };
+  const [read] =
+    (await unlessRefused(
+      source.fetch(partition.leader, [{ ...partition, offset, lastEpoch: -1 }], limits),
+    )) ?? [];
+  return read?.kind === 'records' && read.batches[MAGIC_AT] === MAGIC ? read.batches : undefined;
+}
+
+function sizeText(bytes: number): string {
+  const power = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), UNITS.length - 1);
+  return `${Number((bytes / 1000 ** power).toPrecision(2))} ${UNITS[power]}`;
+}

@@ -1,0 +1,58 @@
+/** Finds likely mistakes in the choice of a mirror's topics and groups. */
+import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
+import { shellOption } from '@relevo/base/shell-words';
+import { finding, groupBy } from '../copy-support.ts';
+import { unmatched } from '../link.ts';
+import type { Link } from '../link.ts';
+import { listGroups } from '../source-groups.ts';
+
+const OF_STREAMS = /^([\w-]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs|streams-topology)$/;
+
+/** Names the patterns that have no effect. `topics` are all those of the source. */
+export async function idlePatterns(link: Link, topics: readonly string[]): Promise<string[]> {
+  const { excludedTopics, excludedGroups, followLogStart } = link.options;
+  const ofGroups = excludedGroups.filter((one) => one !== '*');
+  const groups =
+    ofGroups.length > 0 ? await listGroups({ ...link, selectsGroup: () => true }, []) : [];
+  const idle = (option: string, patterns: readonly string[], names: readonly string[]): string[] =>
+    finding(`these patterns of ${option} match nothing at the source`, unmatched(patterns, names));
+  return [
+    ...idle('--exclude', excludedTopics, topics),
+    ...idle(
+      '--exclude-groups',
+      ofGroups,
+      groups.map(({ group }) => group),
+    ),
+    ...idle('--follow-log-start', followLogStart, topics),
+  ];
+}
+
+/**
+ * Names the internal topics that stream applications and connectors would lack here. `topics` are
+ * all those of the source, and `groups` have offsets in the selected ones.
+ */
+export function splitApplications(
+  { selectsTopic }: Link,
+  topics: readonly string[],
+  groups: readonly string[],
+): string[] {
+  return groupBy(topics.toSorted(), groupOwning).flatMap(([group, own]) => {
+    const missing = own.filter((name) => !selectsTopic(name));
+    if (group === undefined || missing.length === 0) return [];
+    const who = group.endsWith(GROUP_SUFFIX)
+      ? `connector "${group.slice(0, -GROUP_SUFFIX.length)}"`
+      : `stream application "${group}"`;
+    const advice = `add ${shellOption('topics', missing.join())}`;
+    if (groups.includes(group) || missing.length < own.length)
+      return `${who} uses selected topics, but would lack internal topics here: ${advice}`;
+    // A source connector has no offsets that would tell which topics are its outputs.
+    return missing.some((name) => name.endsWith(POSITIONS_SUFFIX))
+      ? `if ${who} writes to selected topics, it would start from the beginning here: ${advice}`
+      : [];
+  });
+}
+
+function groupOwning(topic: string): string | undefined {
+  const suffix = [POSITIONS_SUFFIX, STATUS_SUFFIX].find((one) => topic.endsWith(one));
+  return suffix ? topic.slice(0, -suffix.length) + GROUP_SUFFIX : OF_STREAMS.exec(topic)?.[1];
+}

@@ -1,0 +1,39 @@
+/** Finds the records that name a schema, in their data or in a header. */
+import { BatchError } from '@relevo/record/batch-error';
+import { baseOffsetAt, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { openRecords } from '@relevo/record/records';
+import { SCHEMA_ID_HEADERS, schemaIdOf } from '@relevo/schema/framing';
+
+const HEADERS: readonly string[] = Object.values(SCHEMA_ID_HEADERS);
+
+/**
+ * Returns the base offset of the first batch that may need a schema, or Infinity if none does. Binary
+ * data that starts like a schema id counts, and so does a batch that cannot be read.
+ */
+export async function firstSchemaUse(
+  batches: Uint8Array,
+  codecs: CompressionCodecs,
+): Promise<number> {
+  for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
+    try {
+      if (readBatchHeader(batches, at).isControl) continue;
+      const record = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+      while (record.next())
+        if (
+          hasId(record.key) ||
+          hasId(record.value) ||
+          record.headers.some(([name]) => HEADERS.includes(name))
+        )
+          return baseOffsetAt(batches, at);
+    } catch (error) {
+      if (error instanceof BatchError) return baseOffsetAt(batches, at);
+      throw error;
+    }
+  }
+  return Infinity;
+}
+
+/** No schema has the id 0, with which small 64-bit numbers seem to start. */
+const hasId = (data: Uint8Array | null): boolean => data !== null && (schemaIdOf(data) ?? 0) !== 0;

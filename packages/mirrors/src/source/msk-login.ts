@@ -1,0 +1,66 @@
+/**
+ * The SASL mechanism AWS_MSK_IAM: one JSON message with the parameters of a signed request. Whoever
+ * receives it can use it for 15 minutes. So the brokers sign with their own identity only for hosts
+ * that their configuration lists, and that a CA of the machine vouches for.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { parseHostPort } from '@relevo/base/host-port';
+import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import type { Connection, SourcePorts } from './connection.ts';
+
+export const MSK_IAM = 'AWS_MSK_IAM';
+const REGION_IN_HOST = /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:amazonaws\.com(?:\.cn)?|api\.aws)$/;
+
+const hostOf = ({ address }: Connection): string =>
+  parseHostPort(address)?.host.toLowerCase() ?? '';
+
+/** Throws if the connection would get a login with the brokers' own identity, but must not. */
+export function checkOwnIdentity(
+  connection: Connection,
+  { mechanism, username, tls }: MirrorSource,
+  { awsIdentityHosts = [] }: SourcePorts,
+): void {
+  if (mechanism !== MSK_IAM || username !== '') return;
+  const host = hostOf(connection);
+  const refusal = "gets no login with the brokers' own AWS identity";
+  if (
+    !awsIdentityHosts.some((one) =>
+      one.startsWith('*.') ? host.endsWith(one.slice(1)) : host === one,
+    )
+  )
+    throw connection.error(
+      `${refusal}: list its host in their setting mirror.aws.identity.hosts, or give an access key as sasl.username and sasl.password`,
+    );
+  if (tls?.ca !== '' || tls.skipsHostCheck)
+    throw connection.error(
+      `${refusal}: use SASL_SSL with the check of host names, and without a trust store`,
+    );
+}
+
+export async function mskMessage(
+  connection: Connection,
+  { username, password, awsSessionToken: sessionToken, awsRegion }: MirrorSource,
+  { sourceLogins, clock }: SourcePorts,
+): Promise<string> {
+  const host = hostOf(connection);
+  const region = awsRegion || REGION_IN_HOST.exec(host)?.[1];
+  if (region === undefined) throw connection.error('has no region in its name: set aws.region');
+  if (sourceLogins === undefined)
+    throw connection.error('needs a login that this broker cannot sign');
+  const keys =
+    username === ''
+      ? undefined
+      : { accessKeyId: username, secretAccessKey: password, sessionToken };
+  const signed = await sourceLogins
+    .signForMsk({ host, region, keys, wallMs: clock.wallMs() })
+    .catch((error: unknown) => {
+      throw connection.error(`needs an AWS identity, but ${messageOf(error)}`);
+    });
+  const fields = Object.entries(signed).map(([name, value]) => [name.toLowerCase(), value]);
+  return JSON.stringify({
+    version: '2020_10_22',
+    host,
+    'user-agent': 'relevo',
+    ...Object.fromEntries(fields),
+  });
+}

@@ -1,0 +1,28 @@
+/** Signs logins to Amazon MSK with Signature Version 4. */
+import type { SourceLogins } from '@relevo/base/source-logins';
+import { Sha256 } from '@smithy/core/checksum';
+import { SignatureV4 } from '@smithy/signature-v4';
+import { ownCredentials } from './stores/s3-signer.ts';
+import { StoreAgent } from './stores/store-agent.ts';
+
+const VALID_SECONDS = 900;
+
+/** All logins share this machine's credentials, so that a role is not assumed for each connection. */
+let own: ReturnType<typeof ownCredentials> | undefined;
+
+export const signForMsk: SourceLogins['signForMsk'] = async ({ host, region, wallMs, keys }) => {
+  const credentials = keys ?? (own ??= ownCredentials(region, new StoreAgent({})));
+  const signer = new SignatureV4({ service: 'kafka-cluster', region, credentials, sha256: Sha256 });
+  const { query = {} } = await signer.presign(
+    {
+      method: 'GET',
+      protocol: 'https:',
+      hostname: host,
+      path: '/',
+      headers: { host },
+      query: { Action: 'kafka-cluster:Connect' },
+    },
+    { expiresIn: VALID_SECONDS, signingDate: new Date(wallMs) },
+  );
+  return query;
+};
