@@ -284,7 +284,7 @@ export class Mirrors {
 
   async rejoin(caller: Caller, request: api.RejoinMirrorRequest): Promise<api.MirrorPlan> {
     const { name, definition: given = NO_DEFINITION, execute } = request;
-    const { image } = this.#deps;
+    const { image, changes, random } = this.#deps;
     await this.#checkManages(caller);
     checkHasTimelines(image());
     const known = image().mirrors.get(name);
@@ -299,14 +299,16 @@ export class Mirrors {
     checkNoBlockers(plan);
     const audit = ['rejoinMirror', audited(definition)] as const;
     const update = { sourceClusterId, definition: encodeDefinition(definition), isPaused: false };
-    await this.#change(
+    const basis = await this.#change(
       caller,
       known ?? { name, changeId: '' },
       { case: 'update', value: update },
       audit,
     );
     const value = { event: 'rejoin', topics: transitions, problem: '', closes: false };
-    await this.#change(caller, mirrorNamed(image(), name), { case: 'transition', value }, audit);
+    // A second change in the caller's name would count as overtaken by the first. Its basis keeps it in order instead.
+    const id = uuidFromBytes(random.bytes(16));
+    await changes.alter({ name, basis, id, change: { case: 'transition', value } });
     await this.#untilCreated(plan.topics);
     return plan;
   }
@@ -463,20 +465,22 @@ export class Mirrors {
     return answer;
   }
 
-  #change(
+  /** Returns the id of the change. */
+  async #change(
     caller: Caller,
     { name, changeId: basis }: Pick<MirrorEntry, 'name' | 'changeId'>,
     change: MirrorChange['change'],
     [operation, details]: readonly [operation: string, details: object],
-  ): Promise<void> {
+  ): Promise<string> {
     const { access, changes, random } = this.#deps;
     const id = uuidFromBytes(random.bytes(16));
-    return access.audited(
+    await access.audited(
       caller,
       operation,
       { name, ...details },
       changes.alter({ name, basis, id, change }, caller),
     );
+    return id;
   }
 
   #untilCreated(topics: readonly { readonly name: string }[]): Promise<void> {

@@ -213,3 +213,15 @@ test('a switch needs a source that can be frozen', () =>
     await stage.create();
     await expect(stage.mirrors.switch('old', { execute: true })).rejects.toThrow(/mirror promote/);
   }, WITHOUT_MOMENTS));
+
+test('a site rejoins over a long distance', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    await source.create('t', {});
+    await stage.create();
+    await stage.mirrors.switch('old', { execute: true });
+    await target.write('t', 0, 5);
+    world.network.setDistance(source.cluster.hosts[0], target.cluster.hosts[0], 150);
+    await (await stage.rejoin()).untilCopied('t');
+    expect(await source.read('t')).toEqual(numbers(0, 5));
+  }));
