@@ -261,7 +261,7 @@ export class Fetcher {
     read: SourceRead,
     { askedMs, bytes }: { readonly askedMs: number; readonly bytes: number },
   ): Promise<void> {
-    const { copy, schemasTo: limit } = fetched;
+    const { copy } = fetched;
     fetched.throttledMs = read.kind === 'throttled' ? (fetched.throttledMs ?? askedMs) : undefined;
     // Report a partition that stays throttled: Kafka never sends a batch that is larger than its
     // quota allows in a whole window.
@@ -289,6 +289,7 @@ export class Fetcher {
       );
     }
     if (read.batches.length > 0 && this.#all.delete(copy)) this.#all.set(copy, fetched);
+    const limit = await this.#deps.schemas.limitOf(read.batches, fetched.schemasTo);
     const { problem } = copy;
     await copy.take(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;
@@ -307,8 +308,7 @@ export class Fetcher {
   async #awaitSchemas(fetched: Fetched, offset: number): Promise<void> {
     fetched.awaitsSchemas = true;
     await fetched.copy.attempt(async () => {
-      await this.#deps.schemas.next();
-      fetched.schemasTo = offset;
+      if (await this.#deps.schemas.nextInTime()) fetched.schemasTo = offset;
     });
     fetched.awaitsSchemas = false;
   }

@@ -24,7 +24,7 @@ import { isPlainName, unmatched } from './link.ts';
 import type { Findings, Link } from './link.ts';
 import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
-import { SourceError } from './source/source.ts';
+import { SourceError, UnsupportedApi } from './source/source.ts';
 import { adoptionRoute } from './state/adoptions.ts';
 import { findGaps } from './state/gaps.ts';
 import { offsetEntries, readQueues, sourceKeyOf } from './state/inexact-state.ts';
@@ -144,11 +144,15 @@ export class GroupOffsets {
           .compareOffsets(link, copies, entriesOf(found, copies))
           .catch(asWarning)),
       );
-    const { clusterAuthorizedOperations: rights } = await link.source.call(
-      'any',
-      DescribeClusterApi,
-      () => describeClusterRequest({ includeClusterAuthorizedOperations: true }),
-    );
+    const { clusterAuthorizedOperations: rights } = await link.source
+      .call('any', DescribeClusterApi, () =>
+        describeClusterRequest({ includeClusterAuthorizedOperations: true }),
+      )
+      .catch((error: unknown) => {
+        // Kafka has DescribeCluster only from 2.8 on.
+        if (error instanceof UnsupportedApi) return { clusterAuthorizedOperations: 0 };
+        throw error;
+      });
     if ((rights & (1 << actionNumber('describe'))) === 0) {
       warnings.push(
         `the mirror's user may not describe the source cluster, so groups that it may not describe are left out unnoticed; it sees ${listed.length}`,

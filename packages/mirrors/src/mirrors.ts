@@ -364,7 +364,7 @@ export class Mirrors {
           this.#deps.image().topicsById.has(one.topicId) ||
           (followsSource(one) && link.selectsTopic(one.name)),
       );
-      yield* verifyTopics(this.#deps, link, entries, topics.length === 0 && !mirror.isClosed);
+      yield* verifyTopics(this.#deps, link, entries, topics.length === 0);
     } finally {
       link.source.close();
     }

@@ -1,19 +1,22 @@
 /**
  * Decides when the schemas of a mirror are copied. Records wait for a round of copying that began
  * after they were written, so no record arrives before its schema. Each round reads the registry's
- * index, which has all schema texts, so slow rounds are followed by longer pauses.
+ * index, which has all schema texts, so slow rounds are followed by longer pauses. While
+ * rounds fail or are late, records that name no schema go ahead.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { sleepOrYield } from '@relevo/base/sleep';
+import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { CompressionCodecs } from '@relevo/record/compression';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { BrokerCalls } from './broker-services.ts';
 import { coordinatorOf } from './link.ts';
 import type { Link } from './link.ts';
 import type { SchemaCopy } from './schema-copy.ts';
+import { firstSchemaUse } from './schema-use.ts';
 
 /**
  * The pause between two rounds of copying schemas from the source's registry. It is `perRoundMs`
@@ -22,11 +25,14 @@ import type { SchemaCopy } from './schema-copy.ts';
  */
 const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
 const DEADLINE_MS = 120_000;
+/** After this wait for a round, it is worth decompressing records to see whether they need it. */
+const PATIENCE_MS = 5_000;
 
 interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
+  readonly codecs: CompressionCodecs;
   readonly schemaCopy: SchemaCopy;
 }
 
@@ -39,6 +45,8 @@ export class SchemaRounds {
   #lastTookMs = 0;
   #endedMs = -Infinity;
   #pauseMs = 0;
+  #isLate = false;
+  #isProbing = false;
 
   constructor(link: Link, deps: SchemaRoundsDeps) {
     this.#link = link;
@@ -62,6 +70,37 @@ export class SchemaRounds {
       return [];
     });
     return this.#next;
+  }
+
+  /**
+   * Waits like `next`, and returns true. If that begins to fail or take long, it returns false,
+   * and the caller should ask `limitOf` again.
+   */
+  nextInTime(): Promise<boolean> {
+    const done = this.next().then(() => true);
+    if (this.#isLate) return done;
+    const late = sleep(this.#deps.timers, PATIENCE_MS).then(() => false);
+    return Promise.race([done.catch(() => false), late]).then((isDone) => {
+      this.#isLate ||= !isDone;
+      return isDone;
+    });
+  }
+
+  /** Returns the offset up to which these batches may be appended, if the schemas of the records below `copiedTo` are here. */
+  async limitOf(batches: Uint8Array, copiedTo: number): Promise<number> {
+    if (!this.#isLate) return copiedTo;
+    if (!this.#isProbing) void this.#probe();
+    return Math.max(copiedTo, await firstSchemaUse(batches, this.#deps.codecs));
+  }
+
+  /** Finds out whether rounds work again. The mirror's coordinator reports their failures. */
+  async #probe(): Promise<void> {
+    this.#isProbing = true;
+    this.#isLate = await this.next().then(
+      () => false,
+      () => true,
+    );
+    this.#isProbing = false;
   }
 
   /**

@@ -1,5 +1,11 @@
 /** What `create`, `alter` and `verify` say about a source, and sources that are unlike today's Kafka. */
-import { ApiVersionsApi, DescribeConfigsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
+import {
+  ApiVersionsApi,
+  DescribeClusterApi,
+  DescribeConfigsApi,
+  FetchApi,
+  MetadataApi,
+} from '@relevo/kafka/gen/apis';
 import { describeConfigsResourceResult } from '@relevo/kafka/gen/describe-configs-response';
 import { afterEach, expect, test, vi } from 'vitest';
 import { commit, topic } from './mirror-offsets-history.ts';
@@ -42,7 +48,7 @@ const describeAs = (values: Record<string, string | null | undefined>) =>
   }));
 
 function offerOldVersions() {
-  const newest = { [FetchApi.key]: 11, [MetadataApi.key]: 7 };
+  const newest = { [FetchApi.key]: 11, [MetadataApi.key]: 7, [DescribeClusterApi.key]: -1 };
   rewrite(ApiVersionsApi, (answer) => ({
     ...answer,
     // Only Relevo has APIs with higher keys.

@@ -103,6 +103,8 @@ test('verify does not call a copy equal that lacks a topic, or records that the 
     expect(await mirrors.verify('old', { topics: ['t'] })).toHaveLength(1);
     await mirrors.failover('old');
     expect(await mirrors.verify('old')).toHaveLength(2);
+    await source.write('late', 0, 1);
+    expect((await mirrors.verify('old'))[0]).toMatchObject({ topic: 'late' });
     await target.admin.deleteTopic('t');
     await expect(mirrors.verify('old', { topics: ['t'] })).rejects.toThrow('nothing to compare');
   }));

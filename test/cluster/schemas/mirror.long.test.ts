@@ -166,7 +166,9 @@ test('a slow registry is spared, no record overtakes its schema, and only a brok
     id: 900,
     version: 1,
   });
-  await client.producer().send({ topic: 'shop.orders', value: 'x' });
+  await client
+    .producer()
+    .send({ topic: 'shop.orders', value: Uint8Array.of(0, 0, 0, id >> 8, id, 1) });
   await eventually(() => here.listOffsets({ topic: 'shop.orders', at: 'latest' })).toMatchObject([
     { offset: 1 },
   ]);

@@ -68,7 +68,7 @@ test('the printed commands make this cluster behave like the source', async () =
   expect(after.text).not.toMatch(/^ +relevo /m);
 });
 
-test('a registry that is down is replaced by the next one', async () => {
+test('a registry that is down is replaced by the next one, and holds up only records with schemas', async () => {
   const { cluster, client, admin } = await start({});
   const stage = await mirrorStage();
   const isUp = [false, true, true];
@@ -101,4 +101,14 @@ test('a registry that is down is replaced by the next one', async () => {
   const id = await write('int');
   await eventually(ends).toEqual([1, 1]);
   expect(await stage.admin.schemas.get({ id })).toMatchObject({ subject: 'int' });
+
+  isUp[2] = false;
+  await write('long');
+  await eventually(ends).toEqual([2, 1]);
+  await eventually(async () =>
+    (await stage.admin.mirrors.status('old')).topics.map((one) => one.problem),
+  ).toEqual(['', expect.stringContaining('cannot read the registry')]);
+  expect(await ends()).toEqual([2, 1]);
+  isUp[0] = true;
+  await eventually(ends).toEqual([2, 2]);
 });
