@@ -19,6 +19,8 @@ import type { SourceMetadata } from './source/source.ts';
 import { timelineOf } from '@relevo/base/timeline';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import { STRANDED_PREFIX } from './handover/stranded-records.ts';
+import { ApiError } from '@relevo/base/errors';
+import { describeAtSource } from './moments/ask-source.ts';
 
 /** A mirror, its connection to the source cluster, and a snapshot of that cluster's metadata. */
 export interface SourceView {
@@ -38,12 +40,30 @@ export function withoutFollowers(
   metadata: SourceMetadata,
   described: ReadonlyMap<string, DescribedTopic> | undefined,
 ): SourceMetadata {
-  const topics = [...metadata.topics].filter(([name]) => {
-    const [own, theirs] = [image.topicsByName.get(name), described?.get(name)?.timeline];
-    if (!own || !theirs || readOnlyTopic(image, own.id)) return true;
-    return ![theirs, ...theirs.ancestors].some(({ id }) => id === timelineOf(own).id);
-  });
+  const topics = [...metadata.topics].filter(([name]) => !isFollower(image, described?.get(name)));
   return { ...metadata, topics: new Map(topics) };
+}
+
+/** Throws if one of the topics has rejoined at the source, whose newer records are then not stranded. */
+export async function checkNoFollowers(
+  image: ClusterImage,
+  link: Link,
+  entries: readonly MirroredTopic[],
+): Promise<void> {
+  const promoted = entries.filter(({ phase }) => phase === 'promoted');
+  const described = promoted.length > 0 ? await describeAtSource(link.source, promoted) : undefined;
+  const { name } = promoted.find((one) => isFollower(image, described?.get(one.name))) ?? {};
+  if (name === undefined) return;
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `the source now copies topic "${name}" from here: verify its mirror, at that site`,
+  );
+}
+
+function isFollower(image: ClusterImage, topic: DescribedTopic | undefined): boolean {
+  const [own, theirs] = [topic && image.topicsByName.get(topic.name), topic?.timeline];
+  if (!own || !theirs || readOnlyTopic(image, own.id)) return false;
+  return [theirs, ...theirs.ancestors].some(({ id }) => id === timelineOf(own).id);
 }
 
 /**

@@ -33,6 +33,7 @@ import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { changeFreeze, freeze, planSwitch } from './handover/planned-switch.ts';
 import { planRejoin } from './handover/rejoin-plan.ts';
 import { savedTopicFor } from './handover/stranded-records.ts';
+import { checkNoFollowers } from './leftovers.ts';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
@@ -364,6 +365,7 @@ export class Mirrors {
           this.#deps.image().topicsById.has(one.topicId) ||
           (followsSource(one) && link.selectsTopic(one.name)),
       );
+      await checkNoFollowers(this.#deps.image(), link, entries);
       yield* verifyTopics(this.#deps, link, entries, topics.length === 0);
     } finally {
       link.source.close();

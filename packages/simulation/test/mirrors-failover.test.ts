@@ -128,6 +128,7 @@ test('an old site saves what only it has, and copies only the difference', () =>
     expect(await source.read('t')).toEqual([...numbers(0, 505), ...numbers(600, 620)]);
     expect(await source.read(handover.savedTopic)).toEqual([-1, ...numbers(505, 510)]);
     expect(back.metric('copied_bytes_total')).toBeLessThan(20_000);
+    await expect(stage.mirrors.verify('old')).rejects.toThrow(/at that site/);
     await expect(source.write('t', 0, 1)).rejects.toThrow(/read-only/);
     await world.sleep(40_000);
     for (const one of [stage, back]) expect((await one.mirrors.status('old')).problems).toEqual([]);

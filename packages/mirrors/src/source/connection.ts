@@ -13,6 +13,7 @@ import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import { Decoder } from '@relevo/kafka/wire';
 import { SourceError, UnsupportedApi } from './source.ts';
+import { MIRROR_CLIENT_ID } from '@relevo/kafka/mirror-source-api';
 
 const SETUP_TIMEOUT_MS = 5_000;
 const SILENCE_MS = 15_000;
@@ -24,7 +25,6 @@ const IDLE_MS_MAX = 120_000;
 const RESPONSE_BYTES_MAX = 100 * 1024 * 1024;
 /** A response starts with its size and its correlation id. */
 const HEAD_BYTES = 8;
-const CLIENT_ID = 'relevo-mirror';
 const OTHER_PROTOCOL = 'answers in another protocol';
 
 /** A login or a token is replaced when this part of its lifetime has passed. */
@@ -131,7 +131,10 @@ export class Connection {
         UnsupportedApi,
       );
     const header = { apiKey: api.key, version, correlationId: ++this.#correlationId };
-    const frame = requestFrame(api.request, request(version), { ...header, clientId: CLIENT_ID });
+    const frame = requestFrame(api.request, request(version), {
+      ...header,
+      clientId: MIRROR_CLIENT_ID,
+    });
     const body = await new Promise<Uint8Array>((resolve, reject) => {
       this.#pending = { ...options, resolve, reject, head: Buffer.alloc(0), filled: 0 };
       this.#activeMs = Math.max(clock.monotonicMs(), this.throttledUntilMs);
