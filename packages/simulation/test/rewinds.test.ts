@@ -151,7 +151,7 @@ test.each([
       topics: [
         {
           topicId: stage.topicId,
-          moment: { starts: [0], stables: [32], ends: [35], isReached: true },
+          moment: { starts: [0], stables: [32], ends: [35], isReached: false },
         },
       ],
     });
