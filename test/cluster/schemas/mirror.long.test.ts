@@ -248,3 +248,23 @@ test('ACLs follow, without opening other topics or removing rules of this cluste
     if (event.user === 'mirror:old') changes.push(event.operation);
   expect(changes).toEqual(expect.arrayContaining(['alterSecurity']));
 });
+
+test('a version that only the rejoined site has moves beside its saved records', async () => {
+  const { there, here, registry, create, promote } = await pair();
+  const subject = 'shop.orders-value';
+  await there.schemas.alter({ compatibility: 'NONE' });
+  await there.schemas.register(avro(subject, 'Shared'));
+  await create({ registry });
+  await promote([]);
+  const own = await here.schemas.register(avro(subject, 'Own'));
+  const { id, version } = await there.schemas.register(avro(subject, 'Theirs'));
+
+  await here.mirrors.rejoin('old', {}, { execute: true });
+  await eventually(() => here.schemas.get({ subject, version })).toMatchObject({ id });
+  const saved = (await here.schemas.list()).find((one) => one.subject !== subject).subject;
+  expect(saved).toMatch(/^stranded\..*\.shop\.orders-value$/);
+  expect(await here.schemas.get({ subject: saved, version })).toMatchObject({
+    id: own.id,
+    text: expect.stringContaining('Own'),
+  });
+});

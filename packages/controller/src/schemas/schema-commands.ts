@@ -20,6 +20,7 @@ import type {
   StoredSchema,
 } from '../parts/schemas.ts';
 import { validateRecord } from '../records.ts';
+import type { LiveTopic } from '../topic-image.ts';
 import {
   existingVersion,
   mirrorOf,
@@ -193,12 +194,15 @@ function writableMode(state: SchemasState, subject: string): string {
  * has been promoted. Mirrors do not change such subjects.
  */
 export function isLocalSubject(image: ClusterImage, subject: string): boolean {
-  const topic = image.topicsByName.get(/^(.+)-(?:key|value)$/.exec(subject)?.[1] ?? '');
+  const topic = topicOf(image, subject);
   const entry = topic && image.mirroredTopics.get(topic.id);
   return topic !== undefined && !(entry && followsSource(entry));
 }
 
-function planCopy(state: SchemasState, subject: string, copy: SubjectCopy): Plan {
+const topicOf = ({ topicsByName }: ClusterImage, subject: string): LiveTopic | undefined =>
+  topicsByName.get(/^(.+)-(?:key|value)$/.exec(subject)?.[1] ?? '');
+
+function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan {
   const { schema, version, deleted, settings, lastId } = copy;
   const records: SchemaRecord[] = [];
   for (const [name, value] of settings)
@@ -209,14 +213,32 @@ function planCopy(state: SchemasState, subject: string, copy: SubjectCopy): Plan
   const { id } = schema;
   const entry = entryFor(state, schema);
   const known = valueIn(state.subjects, subject)?.get(version);
-  if (known !== undefined && known.id !== id)
-    throw notPermitted(
-      `it has the id ${id} there, but ${known.id} here: delete this version permanently here`,
-    );
+  if (known !== undefined && known.id !== id) records.push(...strand(state, known, id));
   if (!valueIn(state.schemas, id)?.text) records.push(entry);
-  if (known?.deleted !== deleted)
+  if (known?.id !== id || known.deleted !== deleted)
     records.push({ kind: 'schemaVersion', subject, version, id, deleted, removed: false });
   return { records, response: DONE };
+}
+
+/**
+ * Frees the number of a version that the source has given to the schema `id`. If its topic has
+ * rejoined, the version moves to the subject of the saved records, which may need it to be read.
+ */
+function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaRecord[] {
+  const { subject, version } = own;
+  const topic = topicOf(image, subject);
+  const cut = topic && image.mirroredTopics.get(topic.id)?.cut;
+  if (topic && cut?.timeline && referrersOf(image, subject, new Set([version])).length === 0) {
+    const saved = cut.savedTopic + subject.slice(topic.name.length);
+    if (!valueIn(image.subjects, saved)?.has(version))
+      return [
+        { ...own, subject: saved },
+        { ...own, deleted: true, removed: true },
+      ];
+  }
+  throw notPermitted(
+    `it has the id ${id} there, but ${own.id} here: delete this version permanently here`,
+  );
 }
 
 function planAddition(
