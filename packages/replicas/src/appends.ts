@@ -53,7 +53,7 @@ import type { PartitionTable } from './partition-table.ts';
 import { ProducerChecks } from './producer-checks.ts';
 import { InvalidRecords, refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
-import { checkNotFrozen } from '@relevo/controller/mirror-rules';
+import { checkNotFrozen, isFrozen } from '@relevo/controller/mirror-rules';
 
 /**
  * The minimum timeout of an append without `acks=all`; clients usually wait this long. A request's
@@ -199,15 +199,39 @@ export class Appends {
       const { guards, replica } = roleOf(partition);
       const repeat = log.producers.checkMarker(marker);
       guards.markerArrived(marker);
+      const deadlineMs = clock.monotonicMs() + timeoutMs;
+      const isOpen = log.transactions.open.has(header.producerId);
+      if (!isOpen && isFrozen(image(), partition.topicId)) {
+        this.#omitMarker(partition, deadlineMs, done);
+        return;
+      }
       if (repeat === undefined) this.#checkTakesNew(partition, options, header);
       const result = repeat ?? log.appendAsLeader(batch, replica.leaderEpoch, wallMs);
-      const deadlineMs = clock.monotonicMs() + timeoutMs;
       this.#replicate(partition, batch, result, { acks: -1, wallMs, deadlineMs, done });
     } catch (error) {
       const refusal = this.#refusalFor(error, at);
       if (refusal === undefined) throw error;
       done(refusal);
     }
+  }
+
+  /**
+   * Confirms a marker that has nothing to end, without writing it. A frozen log must stand still,
+   * although producers go on aborting the transactions whose records it refuses. No follower confirms
+   * an omission, so this leader must be sure that no other replica has records of the transaction.
+   */
+  #omitMarker(partition: Partition, deadlineMs: number, done: Done): void {
+    const { lease } = this.#deps;
+    const role = roleOf(partition);
+    if (!lease.isCertain() || !partition.knowsLatest || role.replica.mayLackRecords) {
+      void lease.untilCertain();
+      throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(partition.name));
+    }
+    // The marker that has ended the transaction may not be committed yet.
+    const place = { baseOffset: partition.log.logEndOffset, leaderEpoch: role.replica.leaderEpoch };
+    const waiting = { ...place, logAppendTimeMs: -1, repeatedTimestampMs: undefined, done };
+    role.waitingForAll.add(place.baseOffset, deadlineMs, waiting);
+    role.answerReached();
   }
 
   /**
