@@ -61,7 +61,7 @@ export class MomentReader {
   async read(topics: readonly string[], isFinal: boolean): Promise<Moment> {
     const answer = await askSource(this.#link.source, { topics, wantsMoment: true, isFinal });
     this.warnings = answer ? whyInexact(answer) : [];
-    if (answer === undefined || this.warnings.length > 0) return this.#readInexact(topics);
+    if (answer === undefined || this.warnings.length > 0) return this.#readInexact(topics, answer);
     if (answer.topics.length === 0) throw new SourceError('the source shows none of the topics');
     if (this.#exact === undefined) this.#replaceState(new Map());
     this.#exact ??= new SourceState(this.#link, this.#deps);
@@ -75,10 +75,10 @@ export class MomentReader {
     return { timeMs: answer.timeMs, isExact, committed, topics: byName(answer.topics) };
   }
 
-  async #readInexact(names: readonly string[]): Promise<Moment> {
+  async #readInexact(names: readonly string[], answer: SourceAnswer | undefined): Promise<Moment> {
     const { source } = this.#link;
     const timeMs = this.#deps.clock.wallMs();
-    this.#replaceState(await readInexactState(this.#link, this.#deps, new Set(names)));
+    this.#replaceState(await readInexactState(this.#link, this.#deps, new Set(names), answer));
     const found = [...(await source.metadata(names)).topics.values()].filter(
       ({ error }) => error === 'NONE',
     );

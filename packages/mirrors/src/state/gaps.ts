@@ -36,7 +36,7 @@ export async function findGaps(
     denied.every((name) => name === KEYS_TOPIC || OF_MQTT.includes(name));
   if (isExact) return gapsOf(answer);
   const failures: string[] = [];
-  const { gaps } = await readQueues(link, listed, failures, topics);
+  const { gaps } = await readQueues(link, listed, failures, topics, answer !== undefined);
   gaps.push(...failures, ...(await sessionGaps(link)));
   const wouldHelp = gaps.length > 0 || denied.includes(SESSIONS_TOPIC) ? denied : [];
   return [

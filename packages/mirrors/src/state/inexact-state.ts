@@ -6,6 +6,7 @@ import type { Entry } from '@relevo/coordination/carried/entries';
 import { offsetKey } from '@relevo/coordination/carried/state-fold';
 import { packRow } from '@relevo/coordination/mqtt/table';
 import { DescribeShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
+import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { abridged, finding, groupBy, tryEach } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
@@ -19,28 +20,38 @@ interface InexactStateDeps {
   readonly groupOffsets: { knownGroups(link: Link): readonly string[] };
 }
 
-/** Rejects if the result may be incomplete. */
+/** Rejects if the result may be incomplete. The `answer` of a Relevo source adds the settings of queues. */
 export async function readInexactState(
   link: Link,
   deps: InexactStateDeps,
   topics: ReadonlySet<string>,
+  answer?: SourceAnswer,
 ): Promise<ReadonlyMap<string, Uint8Array>> {
   const failures: string[] = [];
   const listed = await listGroups(link, failures, deps.groupOffsets.knownGroups(link));
   const groups = await fetchOffsets(link, listed, failures, topics);
-  const { queues, gaps } = await readQueues(link, listed, failures, topics);
+  const { queues, gaps } = await readQueues(link, listed, failures, topics, answer !== undefined);
   if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
   const described = (await link.source.metadata([...topics])).topics;
   gaps.push(...(await sessionGaps(link)));
   const state = new Map<string, Entry>(
     gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
   );
+  if (answer) for (const [key, entry] of settingsEntries(link, answer)) state.set(key, entry);
   for (const entry of [
     ...offsetEntries(groups, (name) => sourceKeyOf(name, described.get(name)?.id)),
     ...queues,
   ])
     state.set(offsetKey(entry.topicId, entry.partition, entry.group), entry);
   return new Map([...state].map(([key, entry]) => [key, packRow(entry)]));
+}
+
+export function settingsEntries(link: Link, { groupSettings }: SourceAnswer): Map<string, Entry> {
+  const entries = new Map<string, Entry>();
+  for (const { group, settings, deadLetterOwner: owner } of groupSettings)
+    if (link.selectsGroup(group))
+      entries.set(`settings ${group}`, { type: 'settings', group, settings: [...settings], owner });
+  return entries;
 }
 
 /** Entries name a topic by its id at the source, or by its name if the source is too old for ids. */
@@ -61,6 +72,7 @@ export async function readQueues(
   listed: readonly ListedGroup[],
   failures: string[],
   topics: ReadonlySet<string>,
+  hasSettings = false,
 ): Promise<{ queues: Entry<'queue'>[]; gaps: string[] }> {
   const queues: Entry<'queue'>[] = [];
   const shares = listed.filter(({ isShare }) => isShare);
@@ -91,7 +103,10 @@ export async function readQueues(
   );
   const gaps = [
     ...finding(
-      'these share groups (queues) keep only their start offsets, so later jobs run again, and their settings are not copied',
+      'these share groups (queues) keep only their start offsets, so later jobs run again' +
+        (hasSettings
+          ? ''
+          : ', and their settings are not copied (share.isolation.level=read_committed skips aborted jobs)'),
       queues.map(({ group }) => group),
     ),
     ...finding(

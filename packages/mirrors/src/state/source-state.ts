@@ -10,6 +10,7 @@ import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsets } from '../group-offsets.ts';
 import type { Link } from '../link.ts';
 import { gapsOf } from './gaps.ts';
+import { settingsEntries } from './inexact-state.ts';
 import { ITEMS_PER_TURN, StateLogs } from './state-logs.ts';
 import type { StateLogsDeps } from './state-logs.ts';
 
@@ -82,10 +83,7 @@ export class SourceState {
 }
 
 function factsOf(link: Link, moment: SourceAnswer): Map<string, Entry> {
-  const facts = new Map<string, Entry>();
-  for (const { group, settings, deadLetterOwner: owner } of moment.groupSettings)
-    if (link.selectsGroup(group))
-      facts.set(`settings ${group}`, { type: 'settings', group, settings: [...settings], owner });
+  const facts = settingsEntries(link, moment);
   for (const [at, text] of gapsOf(moment).entries()) facts.set(`gap ${at}`, { type: 'gap', text });
   return facts;
 }

@@ -157,7 +157,7 @@ export class StateImport {
     const mqtt = ofType(entries, 'topic').some(({ rowId }) => ids.has(rowId)) ? entries : [];
     const sessions = ofType(mqtt, 'client', 'subscriptions', 'progress', 'outbox', 'batch');
     const settings = new Map(ofType(entries, 'settings').map((one) => [one.group, one]));
-    const exact = new Set(queues.flatMap(({ store, group }) => (store ? group : [])));
+    const groups = new Set(queues.map(({ group }) => group));
     const sent = await Promise.all([
       sendEntries(deps, scope, GROUPS_TOPIC, [...offsets, ...queues], byGroup),
       sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
@@ -170,7 +170,7 @@ export class StateImport {
         ofType(mqtt, 'topic', 'position', 'message'),
         () => 0,
       ),
-      ...[...exact].map((group) => this.#configure(scope, settings.get(group))),
+      ...[...groups].map((group) => this.#configure(scope, settings.get(group))),
     ]);
     return sent.flat();
   }
