@@ -1,6 +1,7 @@
 /** A source that enforces ACLs, and a mirror whose user has just the rights that the manual lists. */
 import { expect, test } from 'vitest';
 import { numbers } from './archive-stage.ts';
+import { publish, subscribe, visit } from './mirror-devices.ts';
 import { mirrored } from './mirrors-stage.ts';
 
 /** Those of docs/mirrors.md, for a mirror that copies no ACLs. */
@@ -8,11 +9,14 @@ const USUAL = ['read topic t', 'describeConfigs topic t', 'describe group g', 'd
 /** docs/failover.md adds these. */
 const STATE_TOPICS = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
 const FOR_MOMENTS = STATE_TOPICS.map((name) => `read topic ${name}`);
+const FOR_MQTT = ['read topic __relevo_mqtt_sessions', 'read topic __relevo_mqtt_retained'];
 const FOR_SWITCH = 'alterConfigs topic t';
 
 const LOGIN = { mechanism: 'SCRAM-SHA-256', username: 'mirror', password: 'a long password' };
+const MQTT = { 'listener.mqtt': 'PLAINTEXT://0.0.0.0:1883' };
 /** The test's own clients need no login. */
 const GUARDED = {
+  ...MQTT,
   'listener.kafka': 'outside://{host}:9092',
   'listener.security.protocol.map': 'default:PLAINTEXT,outside:SASL_PLAINTEXT',
   'acl.mode': 'enforce',
@@ -63,7 +67,7 @@ const withRights = (rights: string[], move) =>
       await target.write('t', 15, 20);
       expect(await work(target)).toEqual({ group: numbers(10, 20), queue: numbers(10, 20) });
     },
-    { source: GUARDED },
+    { source: GUARDED, target: MQTT },
   );
 
 test('the usual rights allow a promotion, and a switch names the right that it lacks', () =>
@@ -103,3 +107,18 @@ test.each(STATE_TOPICS)('without Read on %s, the status warns of an inexact fail
     ]);
   }),
 );
+
+test("Read on MQTT's topics keeps sessions and retained messages", () =>
+  withRights(
+    [...USUAL, 'read topic mqtt', 'describeConfigs topic mqtt', ...FOR_MOMENTS, ...FOR_MQTT],
+    async (stage) => {
+      const { source, target } = stage;
+      await visit(source, 'lamp', subscribe('door'));
+      await visit(source, 'sensor', publish('open', { retain: true }));
+      await stage.untilMoment();
+      stage.separate();
+      await stage.mirrors.failover('old');
+      expect(await visit(target, 'lamp')).toEqual(['resumed', 'open']);
+      expect(await visit(target, 'late', subscribe('door'))).toEqual(['new', 'suback', 'open']);
+    },
+  ));
