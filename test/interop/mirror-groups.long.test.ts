@@ -1,4 +1,4 @@
-/** A mirror copies group offsets and ACLs from real Kafka. */
+/** A mirror copies group offsets and ACLs from real Kafka, and a failover from it skips nothing. */
 import { Relevo } from '@relevo/client';
 import { bindingOf } from '@relevo/kafka/acl-bindings';
 import * as apis from '@relevo/kafka/gen/apis';
@@ -9,8 +9,11 @@ import { offsetCommitRequest } from '@relevo/kafka/gen/offset-commit-request';
 import { offsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
 import { txnOffsetCommitRequest } from '@relevo/kafka/gen/txn-offset-commit-request';
 import { startCluster } from '@relevo/testing';
-import { expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { createTopic } from '../bench/kafka-admin.ts';
 import { installKafka } from '../bench/kafka.ts';
+import { Fleet } from '../faults/chaos/fleet.ts';
+import { withLibrdkafka } from '../faults/chaos/programs.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 const KAFKA_SETTINGS = [
@@ -35,11 +38,12 @@ const RULES = [
 ] as const;
 const ACCEPTED = { topics: [{ partitions: [{ errorCode: 0 }] }] };
 
+beforeAll(() => kafka?.start(1), 180_000);
+afterAll(() => kafka?.stop());
+
 test.skipIf(!kafka)(
   'ACLs follow, and group offsets never have a higher leader epoch than the target (KIP-1279)',
   async () => {
-    onTestFinished(() => kafka.stop());
-    await kafka.start(1);
     await using cluster = await startCluster({ brokers: 1 });
     const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
     onTestFinished(() => relevo.close());
@@ -142,5 +146,90 @@ test.skipIf(!kafka)(
     await there.call(apis.EndTxnApi, { ...transaction, committed: true }, 3);
     await promotion;
     expect(await copied('billing')).toMatchObject({ committedOffset: 7 });
+  },
+);
+
+/** Runs librdkafka's transactional pipeline from `in` to `out` until its group is at `end`. */
+async function copyUntil(brokers: string, end: number): Promise<void> {
+  const command = () => [
+    ...withLibrdkafka('processor.py'),
+    brokers,
+    'in',
+    'out',
+    'copier',
+    '6000',
+    'copier',
+  ];
+  const fleet = new Fleet({ name: 'copier', size: 1, directory: kafka.directory, command });
+  try {
+    await fleet.ready();
+    await eventually(() => copierOffset(brokers)).toBe(end);
+  } finally {
+    await fleet.stop();
+  }
+}
+
+async function copierOffset(address: string): Promise<number | undefined> {
+  const broker = await KafkaConnection.open(address);
+  const request = offsetFetchRequest({ groupId: 'copier', topics: null });
+  const { topics } = await broker
+    .call(apis.OffsetFetchApi, request, 7)
+    .finally(() => broker.close());
+  return topics[0]?.partitions[0].committedOffset;
+}
+
+// This test kills Kafka, so it comes last.
+test.skipIf(!kafka)(
+  'a pipeline whose output lags skips nothing after a failover, which names its group',
+  async () => {
+    await using cluster = await startCluster({ brokers: 1 });
+    await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+    const { mirrors } = relevo.admin;
+    const [here] = cluster.kafkaBootstrap;
+    const write = (count: number) =>
+      kafka.tool(
+        'VerifiableProducer',
+        ...`--bootstrap-server ${kafka.bootstrap} --topic in --max-messages ${count} --value-prefix ${count}`.split(
+          ' ',
+        ),
+      );
+    const read = async (topic: string): Promise<string[]> => {
+      const [{ offset: until }] = await relevo.admin.listOffsets({
+        topic,
+        isolation: 'read_committed',
+      });
+      const values = [];
+      for await (const { value } of relevo.consumer({
+        partitions: [{ topic, partition: 0, until }],
+        from: 'earliest',
+      }))
+        values.push(String(value));
+      return values;
+    };
+    const options = { topics: ['in', 'out'], groups: ['copier'], refreshMs: 1000 };
+    for (const name of options.topics)
+      await createTopic(kafka.bootstrap, { name, numPartitions: 1, replicationFactor: 1 });
+    await write(270);
+    await copyUntil(kafka.bootstrap, 270);
+    await mirrors.create('old', { source: { bootstrap: [kafka.bootstrap] }, options });
+    await eventually(async () => (await mirrors.status('old')).moment).toBeDefined();
+
+    await mirrors.alter('old', { options: { ...options, excludedTopics: ['out'] } });
+    await write(30);
+    await copyUntil(kafka.bootstrap, 300);
+    await eventually(() => copierOffset(here)).toBe(300);
+    expect(await read('out')).toHaveLength(270);
+    await kafka.stop();
+
+    const [{ handover }] = await mirrors.failover('old');
+    expect(await copierOffset(here)).toBe(270);
+    expect(handover).toMatchObject({
+      moment: { isExact: false },
+      notes: [expect.stringMatching(/copier.*repeat.*270/)],
+    });
+    await copyUntil(here, 300);
+    const inputs = await read('in');
+    expect(inputs).toHaveLength(300);
+    await eventually(() => read('out')).toEqual(inputs);
   },
 );
