@@ -21,6 +21,7 @@ export const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boo
   ['archive', () => import('./archive.ts')],
   ['schemas', () => import('./schemas.ts')],
   ['mirror', () => import('./mirror.ts')],
+  ['failover', () => import('./failover.ts')],
   ['http', () => import('./http.ts')],
   ['mqtt', () => import('./mqtt/mqtt.ts')],
   ['connectors', () => import('./connectors/connectors.ts')],

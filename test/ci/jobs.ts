@@ -216,6 +216,7 @@ const FULL: readonly Job[] = [
   chaos('busy', [25, 1], '--busy --loops 8 --seconds 10'),
   chaos('zones', [165, 1], '--zones', ['java']),
   { ...chaos('mirror', [475, 1.3], '--mirror', ['java']), whyLong: 'It is one move between two clusters of three brokers, with three applications, and each step builds on the last.' },
+  chaos('failover', [75, 1.5], '--failover'),
   program('injuries', [115, 0.6], 'npm run injuries -- --count 8 --restarts 4 --seed $FRESH_SEED', 'test/faults/injuries', { needs: ['python'] }),
   program('disks', [345, 0.4], 'python3 -B test/faults/disks/fuse/test_disk.py && npm run disks -- --only ignored-syncs,power-cuts,failing,full --cuts 4 --faults 1', 'test/faults/disks', { needs: ['python', 'fuse'], whyLong: 'Most of the time it waits for brokers to notice a disk and to recover, which holds up no other job.' }),
   program('disks-tiered', [810, 0.6], 'npm run disks -- --only tiered', 'test/faults/disks', { needs: ['python', 'fuse', 'java', 'kcat'], whyLong: 'The topic must outgrow the disks tenfold: 5 GiB, which three clients read.' }),
@@ -234,6 +235,7 @@ const FULL: readonly Job[] = [
   benchmarks('log', [185, 0.9], 'throughput scale compaction recovery sdk archive testing chart', ['java']),
   benchmarks('features', [180, 0.9], 'groups delays schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),
   benchmarks('streams', [75, 0.8], 'streams streams-state streams-merge', ['java']),
+  benchmarks('failover', [60, 1.5], 'failover'),
   benchmarks('kafka', [90, 1], 'peers mirror', ['java']),
 
   program('tour', [300, 0.5], 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),

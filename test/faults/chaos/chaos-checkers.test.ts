@@ -1,8 +1,9 @@
-/** The checkers of `npm run chaos -- --transactions`, `--queues`, `--archive` and `--mirror` find each anomaly, and allow what faults may cause. */
+/** The checkers of `npm run chaos -- --transactions`, `--queues`, `--archive`, `--mirror` and `--failover` find each anomaly, and allow what faults may cause. */
 import { describe, expect, test } from 'vitest';
 import { judge } from '../../lib/figures.ts';
 import { checkCopy } from './copy-checker.ts';
 import { deliveriesOf } from './deliveries.ts';
+import { checkBooks } from './failover-checker.ts';
 import { anomalyFigures, bars } from './figures.ts';
 import { checkJobs, checkLedger } from './ledger-checker.ts';
 import { cashOf, entriesOf, transferOf } from './ledger.ts';
@@ -200,5 +201,34 @@ describe('a mirror', () => {
   ])('with the counts %s has the anomalies %j', (output, expected) => {
     const anomalies = checkCounts(records('0,k,aax 1,k,aay'), records(output));
     expect(failing('transaction', anomalies)).toEqual(expected);
+  });
+});
+
+describe('books with one acknowledged transfer, whose debit the clerks have done', () => {
+  const entries = (text = '') =>
+    text
+      .split(',')
+      .filter(Boolean)
+      .map((value, offset) => ({ partition: 0, offset, value }));
+
+  test.each([
+    [{}, []],
+    [{ ledger: '', statements: '', saved: 'a -1,a 1' }, []],
+    [{ ledger: '', statements: '', saved: 'a -1' }, ['lost']],
+    [{ ledger: 'a -1', saved: 'a 1' }, ['unbalanced']],
+    [{ ledger: 'a -1,a 1,a -1,a 1' }, ['duplicated']],
+    [{ saved: 'a 1' }, ['duplicated']],
+    [{ ledger: 'a -1,a 1,aborted -2,aborted 2' }, ['abortedVisible']],
+    [{ statements: '' }, ['unlikeOffsets']],
+    [{ statements: 'a -1,a 1' }, ['unlikeOffsets']],
+  ])('%j has the anomalies %j', (change: Record<string, string>, expected) => {
+    const { ledger = 'a -1,a 1', statements = 'a -1', saved } = change;
+    const books = {
+      ledger: entries(ledger),
+      statements: entries(statements),
+      offsets: new Map([[0, 1]]),
+    };
+    const found = Object.entries(checkBooks(books, ['a -1', 'a 1'], entries(saved)));
+    expect(found.flatMap(([name, cases]) => (cases.length > 0 ? name : []))).toEqual(expected);
   });
 });

@@ -1,13 +1,13 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy | --zones | --mirror] [--client NAME]
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy | --zones | --mirror | --failover] [--client NAME]
  * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N] [--points N]
  * [--loops N] [--seconds N] [--one-session] [--peers] [--store minio|azurite]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale`, `--busy`, `--zones` and `--mirror`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale`, `--busy`, `--zones`, `--mirror` and `--failover`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -200,6 +200,15 @@ async function chosenSuite(): Promise<Suite> {
       settings: { ...LONG_TIMEOUTS, ...MIRROR_SETTINGS },
       cluster: { ownSessions: true },
       bars: MIRROR_BARS,
+    };
+  }
+  if (values.failover) {
+    const { failover, FAILOVER_BARS } = await import('./failover.ts');
+    return {
+      scenarios: { failover },
+      settings: LONG_TIMEOUTS,
+      cluster: { ownSessions: true },
+      bars: FAILOVER_BARS,
     };
   }
   if (values.groups) {

@@ -3,8 +3,7 @@
  * and during the promotion. Kafka's Java consumer compares the sides, the applications go on, and `verify` must find a forgery.
  */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { appendFileSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { LOG_OVERHEAD, writeCrc } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
@@ -16,6 +15,7 @@ import { checkCopy } from './copy-checker.ts';
 import { anomalyFigures, type Context } from './figures.ts';
 import { checkCounts, compareLogs, recordsOf, type Logs } from './mirror-checker.ts';
 import { APPLICATIONS, SESSION_MS, Shop } from './mirror-shop.ts';
+import { relevoCommand } from './relevo-command.ts';
 
 const MIRROR = 'old';
 const WAIT = { deadlineMs: 180_000, everyMs: 1000 };
@@ -241,18 +241,8 @@ function forge(directory: string, value: string): void {
   writeFileSync(file, bytes);
 }
 
-/** Runs `relevo mirror`, which must end with `exitCode`. Returns what it has printed. */
 function command({ cluster }: Move, [verb, ...flags]: string[], exitCode = 0): Promise<string> {
-  const args = [cluster.cli, 'mirror', verb, MIRROR, ...flags, '-b', cluster.bootstrap.join()];
-  return new Promise((resolve, reject) => {
-    execFile(process.execPath, args, { timeout: 2 * WAIT.deadlineMs }, (error, out, errors) => {
-      const code = error === null ? 0 : error.code;
-      const report = `${args.slice(1).join(' ')} exited with ${code}:\n${out}${errors}\n`;
-      appendFileSync(join(cluster.directory, 'commands.log'), report);
-      if (code === exitCode) resolve(flags.includes('--json') ? out : out + errors);
-      else reject(new Error(report));
-    });
-  });
+  return relevoCommand(cluster, ['mirror', verb, MIRROR, ...flags], exitCode);
 }
 
 function crashKafka({ kafka, say }: Move, id: number): Promise<void> {

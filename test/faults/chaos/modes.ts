@@ -14,6 +14,7 @@ export const CLIENTS_OF = {
   busy: [],
   zones: [],
   mirror: [],
+  failover: [],
 } as const;
 
 export const MODES = Object.keys(CLIENTS_OF) as (keyof typeof CLIENTS_OF)[];
