@@ -368,6 +368,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'segment.bytes': 'A new segment starts when the current one has this size.',
   'segment.ms':
     'A new segment starts when the current one has this age. Less than 1,000 means 1,000.',
+  'topic.frozen':
+    'The topic takes no more records, committed offsets or results of jobs. `relevo mirror switch` sets it at the source.',
   'unclean.leader.election.enable':
     'Allows a replica that is not in sync to lead if there is no other.',
   'value.schema.validation':
