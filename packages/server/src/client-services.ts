@@ -45,7 +45,8 @@ import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/core/log-dirs.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
 import type { Moves } from './services/core/moves.ts';
-import { createChunks, createMirrorServices } from './services/mirrors/create-mirror-services.ts';
+import { createChunks } from './services/mirrors/create-chunks.ts';
+import { createMirrorServices } from './services/mirrors/create-mirror-services.ts';
 import { localSettings } from './services/mirrors/local-settings.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
@@ -392,7 +393,7 @@ function buildMirrors(
   const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
   const { groups } = built.coordinators;
-  const chunks = createChunks(config, built.records.coordinatorDeps);
+  const { chunks, component: store } = createChunks(config, built.records.coordinatorDeps);
   const services = createMirrorServices({
     ...withLimitedLog(env),
     chunks,
@@ -418,7 +419,7 @@ function buildMirrors(
   });
   return {
     ...services,
-    store: { name: "the state of mirrors' sources", stop: () => chunks.stop() },
+    store,
   };
 }
 

@@ -21,7 +21,7 @@ interface ChunkId {
 
 export interface ChunkCalls {
   /** Returns no bytes. */
-  write: [ChunkId & { readonly bytes: Uint8Array }, Uint8Array];
+  write: [ChunkId & { readonly content: Uint8Array }, Uint8Array];
   /** An unknown chunk has no bytes. */
   read: [ChunkId, Uint8Array];
 }
@@ -40,7 +40,7 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
 
   handle({ kind, request }: RequestOf<ChunkCalls>, to: CallId): ChunkDecision {
     const key = `${request.mirror} ${request.stateId} ${request.number}`;
-    const records = kind === 'write' ? [{ key: utf8Encode(key), value: request.bytes }] : [];
+    const records = kind === 'write' ? [{ key: utf8Encode(key), value: request.content }] : [];
     const response = (kind === 'read' ? this.#chunks.get(key) : undefined) ?? NO_BYTES;
     return { records, replies: [{ to, outcome: { response } }], notices: [] };
   }

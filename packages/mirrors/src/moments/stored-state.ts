@@ -61,7 +61,12 @@ export class StateWriter {
     const { stateId } = base;
     let number = base.stateChunks;
     for (let at = 0; at < bytes.length; at += CHUNK_BYTES, number++)
-      await chunks.write({ mirror, stateId, number, bytes: bytes.subarray(at, at + CHUNK_BYTES) });
+      await chunks.write({
+        mirror,
+        stateId,
+        number,
+        content: bytes.subarray(at, at + CHUNK_BYTES),
+      });
     this.#written = { stateId, stateChunks: number };
     return this.#written;
   }

@@ -862,6 +862,84 @@ function readSavedRecords(decoder: Decoder, end: number): SavedRecords {
   return { topicId, partition, baseOffset, batch };
 }
 
+export interface StoredChunk {
+  readonly mirror: string;
+  readonly stateId: string;
+  readonly number: number;
+  /** A part of encoded StateEntries. */
+  readonly content: Uint8Array;
+}
+
+/** Creates a StoredChunk. Missing fields get proto3's default. */
+export const storedChunk = (init: Partial<StoredChunk> = {}): StoredChunk => ({
+  mirror: init.mirror ?? '',
+  stateId: init.stateId ?? '',
+  number: init.number ?? 0,
+  content: init.content ?? NO_BYTES,
+});
+
+export const StoredChunkCodec: MessageCodec<StoredChunk> = messageCodec(
+  sizeStoredChunk,
+  writeStoredChunk,
+  readStoredChunk,
+);
+
+function sizeStoredChunk(message: StoredChunk, encoder: Encoder): number {
+  let size = 0;
+  if (message.mirror !== '') size += 1 + encoder.stringSize(message.mirror);
+  if (message.stateId !== '') size += 1 + encoder.stringSize(message.stateId);
+  if (message.number !== 0) size += 1 + int32Size(message.number);
+  if (message.content.length > 0) size += 1 + bytesSize(message.content);
+  return size;
+}
+
+function writeStoredChunk(message: StoredChunk, encoder: Encoder): void {
+  if (message.mirror !== '') {
+    encoder.byte(10);
+    encoder.string(message.mirror);
+  }
+  if (message.stateId !== '') {
+    encoder.byte(18);
+    encoder.string(message.stateId);
+  }
+  if (message.number !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.number);
+  }
+  if (message.content.length > 0) {
+    encoder.byte(34);
+    encoder.bytes(message.content);
+  }
+}
+
+function readStoredChunk(decoder: Decoder, end: number): StoredChunk {
+  let mirror: string = '';
+  let stateId: string = '';
+  let number: number = 0;
+  let content: Uint8Array = NO_BYTES;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        mirror = decoder.string();
+        break;
+      case 18:
+        stateId = decoder.string();
+        break;
+      case 24:
+        number = decoder.int32();
+        break;
+      case 34:
+        content = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { mirror, stateId, number, content };
+}
+
 /**
  * The stored state of a mirror's source. A later entry replaces an earlier one with its key.
  */
@@ -978,6 +1056,9 @@ export interface MirrorPeersService {
   readonly copyOffsets: Method<OffsetCopies, OffsetCopyOutcome, 'unary'>;
   /** Appends to a topic for stranded records, at its leader. Needs metadata.version 17. */
   readonly saveRecords: Method<SavedRecords, MirrorName, 'unary'>;
+  /** These two go to the leader of __relevo_mirror_state. They need metadata.version 17. */
+  readonly writeChunk: Method<StoredChunk, StoredChunk, 'unary'>;
+  readonly readChunk: Method<StoredChunk, StoredChunk, 'unary'>;
 }
 export const MirrorPeersService: MirrorPeersService = {
   getMirrorProgress: {
@@ -1014,5 +1095,19 @@ export const MirrorPeersService: MirrorPeersService = {
     audience: 'cluster',
     request: SavedRecordsCodec,
     response: MirrorNameCodec,
+  },
+  writeChunk: {
+    path: '/relevo.cluster.v1.MirrorPeers/WriteChunk',
+    kind: 'unary',
+    audience: 'cluster',
+    request: StoredChunkCodec,
+    response: StoredChunkCodec,
+  },
+  readChunk: {
+    path: '/relevo.cluster.v1.MirrorPeers/ReadChunk',
+    kind: 'unary',
+    audience: 'cluster',
+    request: StoredChunkCodec,
+    response: StoredChunkCodec,
   },
 };

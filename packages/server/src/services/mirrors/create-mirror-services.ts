@@ -13,42 +13,25 @@ import { loadFormats } from '../schemas/parsed-schemas.ts';
 import { checkSubject } from '../schemas/schemas.ts';
 import type { SecurityAdmin } from '../security/security-admin.ts';
 import { aclRecord } from '../security/security-records.ts';
-import { TIMELINES_LEVEL } from '@relevo/controller/features';
-import { isObsoleteState } from '@relevo/controller/mirror-moments';
-import { ChunkShard } from '@relevo/coordination/mirrors/chunk-shard';
-import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
-import type { NodeConfig } from '../../config/node-config.ts';
-import { Coordinators } from '../../coordinators/coordinators.ts';
-import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
-import { CHUNK_SHARDS } from '../../peers/calls/mirrors.ts';
 import { listTransactions } from '../../transactions/transaction-coordinators.ts';
 import type { TransactionCoordinators } from '../../transactions/transaction-coordinators.ts';
-import { brokerId } from '@relevo/base/ids';
 
 export type Mirrors = MirrorServices['mirrors'];
 export type SourceMoments = MirrorServices['sourceMoments'];
 
 type Adapted =
-  | 'callerFor'
-  | 'controller'
-  | 'groups'
-  | 'offsets'
-  | 'acls'
-  | 'schemaParser'
-  | 'chunks'
-  | 'abortTransactions';
+  'callerFor' | 'controller' | 'groups' | 'offsets' | 'acls' | 'schemaParser' | 'abortTransactions';
 
 interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
   readonly controller: ControllerAdminClient;
   readonly groups: Groups;
-  readonly chunks: Coordinators<ChunkCalls>;
   readonly transactions: TransactionCoordinators;
   readonly offsets: LogOffsets;
   readonly securityAdmin: SecurityAdmin;
 }
 
 export function createMirrorServices(deps: Deps): MirrorServices {
-  const { controller, groups, offsets, securityAdmin, chunks, transactions, ...common } = deps;
+  const { controller, groups, offsets, securityAdmin, transactions, ...common } = deps;
   return createMirrors({
     ...common,
     callerFor,
@@ -70,10 +53,6 @@ export function createMirrorServices(deps: Deps): MirrorServices {
     offsets: {
       find: (topic, partition, which) =>
         offsets.find(topic, partition, which === 'earliest' ? EARLIEST : LATEST),
-    },
-    chunks: {
-      read: (chunk) => chunks.call(chunk.mirror, 'read', chunk),
-      write: (chunk) => chunks.call(chunk.mirror, 'write', chunk),
     },
     abortTransactions: async (producerIds) => {
       const open = await listTransactions(transactions, { producerIds, states: ['Ongoing'] });
@@ -98,21 +77,5 @@ export function createMirrorServices(deps: Deps): MirrorServices {
         return candidate.toStored(deps.cryptography);
       },
     },
-  });
-}
-
-/** Runs the coordinator that stores the state of mirrors' sources. */
-export function createChunks(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<ChunkCalls> {
-  const replicationSetting = 'offsets.topic.replication.factor';
-  return new Coordinators<ChunkCalls>(deps, {
-    call: CHUNK_SHARDS,
-    brokerId: brokerId(config['node.id']),
-    level: TIMELINES_LEVEL,
-    partitions: 1,
-    replicationFactor: config[replicationSetting],
-    segmentBytes: config['offsets.topic.segment.bytes'],
-    names: { feature: "mirrors' moments", key: 'mirror', replicationSetting },
-    newShard: () =>
-      new ChunkShard((mirror, stateId) => isObsoleteState(deps.image(), mirror, stateId)),
   });
 }

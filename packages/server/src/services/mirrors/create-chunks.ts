@@ -1,0 +1,57 @@
+/** Runs the coordinator that stores the state of mirrors' sources, and calls it from any broker. */
+import { brokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import { TIMELINES_LEVEL } from '@relevo/controller/features';
+import { isObsoleteState } from '@relevo/controller/mirror-moments';
+import { CHUNKS_TOPIC, ChunkShard } from '@relevo/coordination/mirrors/chunk-shard';
+import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
+import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
+import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { Component } from '../../component.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { Coordinators } from '../../coordinators/coordinators.ts';
+import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
+import { shardCall } from '../../peers/calls/shard-call.ts';
+
+const DEADLINE_MS = 10_000;
+const METHODS = { read: methods.readChunk, write: methods.writeChunk };
+
+export function createChunks(
+  config: NodeConfig,
+  deps: CoordinatorsDeps,
+): Pick<CreateMirrorsDeps, 'chunks'> & { readonly component: Component } {
+  const replicationSetting = 'offsets.topic.replication.factor';
+  const coordinators = new Coordinators<ChunkCalls>(deps, {
+    call: shardCall<ChunkCalls>(CHUNKS_TOPIC, { read: 'local', write: 'local' }),
+    brokerId: brokerId(config['node.id']),
+    level: TIMELINES_LEVEL,
+    partitions: 1,
+    replicationFactor: config[replicationSetting],
+    segmentBytes: config['offsets.topic.segment.bytes'],
+    names: { feature: "mirrors' moments", key: 'mirror', replicationSetting },
+    newShard: () =>
+      new ChunkShard((mirror, stateId) => isObsoleteState(deps.image(), mirror, stateId)),
+  });
+  const call = async (
+    kind: keyof ChunkCalls,
+    chunk: ChunkCalls['read'][0],
+  ): Promise<Uint8Array> => {
+    const { brokerId: broker } = await coordinators.locate(chunk.mirror);
+    return (await deps.brokerCalls.call(broker, METHODS[kind], storedChunk(chunk), DEADLINE_MS))
+      .content;
+  };
+  return {
+    chunks: { read: (chunk) => call('read', chunk), write: (chunk) => call('write', chunk) },
+    component: {
+      name: "the state of mirrors' sources",
+      routes: () =>
+        (['read', 'write'] as const).map((kind) =>
+          route(METHODS[kind], async (chunk) => ({
+            ...chunk,
+            content: await coordinators.callHere(chunk.mirror, kind, chunk),
+          })),
+        ),
+      stop: () => coordinators.stop(),
+    },
+  };
+}
