@@ -13,6 +13,8 @@ import type {
   MirrorStatus,
   MirroredPartitionStatus,
   MirroredTopicStatus,
+  FailoverMoment,
+  MirrorHandover,
 } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { abridged, finding } from './copy-support.ts';
@@ -20,7 +22,6 @@ import { offsetsText } from './leftovers.ts';
 import { isPaused, resyncAdvice } from './link.ts';
 import type { Link } from './link.ts';
 import { definitionOf, redacted } from './mirror-definitions.ts';
-import type { FailoverMoment, MirrorHandover } from '@relevo/rpc/gen/client/mirrors';
 
 export interface ClusterProgress {
   readonly reports: readonly MirrorProgress[];

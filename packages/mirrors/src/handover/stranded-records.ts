@@ -65,8 +65,9 @@ export function savedTopicFor(
   { name, topicId }: { readonly name: string; readonly topicId: string },
   { clock, random }: Pick<Ports, 'clock' | 'random'>,
 ): string {
+  // oxlint-disable-next-line no-restricted-globals -- it only formats the clock's time
   const time = new Date(clock.wallMs()).toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
-  const unique = Buffer.from(random.bytes(2)).toString('hex');
+  const unique = Math.floor(random.float() * 0x10000).toString(16);
   return `${STRANDED_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
 }
 

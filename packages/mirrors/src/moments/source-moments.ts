@@ -138,8 +138,13 @@ export class SourceMoments {
         leaders.map((id) => brokerCalls.call(id, method, step, overDistance(this.#deps, STEP_MS))),
       );
     let answers = await askAll(methods.prepareMoment);
-    if (holds)
-      answers = await askAll(methods.holdMoment).finally(() => askAll(methods.releaseMoment));
+    if (holds) {
+      try {
+        answers = await askAll(methods.holdMoment);
+      } finally {
+        await askAll(methods.releaseMoment);
+      }
+    }
     const all = answers.flatMap(({ marks }) => marks).sort((a, b) => a.partition - b.partition);
     const marks = new Map(groupBy(all, ({ topicId }) => topicId));
 

@@ -9,10 +9,13 @@ import { firstDamage, problemOf, readBack } from '@relevo/archive/read-back';
 import type { CheckedSpan } from '@relevo/archive/read-back';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
-import type { PartitionBackup, PartitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  Extent,
+  PartitionBackup,
+  PartitionPlace,
+} from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { randomHex, sparesFolder } from '@relevo/archive/keys';
-import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 
 /** The offsets of one partition that were read. */
 export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
