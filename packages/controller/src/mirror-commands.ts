@@ -197,8 +197,18 @@ function transition(
       ...rewindOf(image, topic, wanted.ends),
     ];
   });
-  if (event === 'rejoin')
-    return [{ ...mirror, isClosed: false }, ...selectionChanged(image, mirror.name), ...changed];
+  if (event === 'rejoin') {
+    // Without its entry, a promoted topic that was deleted here is copied again.
+    const forgotten = topicsOfMirror(image, mirror.name)
+      .filter(({ name, phase }) => phase === 'promoted' && !image.topicsByName.has(name))
+      .map((entry) => ({ ...entry, removed: true }));
+    return [
+      { ...mirror, isClosed: false },
+      ...selectionChanged(image, mirror.name),
+      ...forgotten,
+      ...changed,
+    ];
+  }
   const isCancelled = event === 'cancel' && changed.length > 0;
   return [{ ...mirror, isClosed: closes || (mirror.isClosed && !isCancelled) }, ...changed];
 }

@@ -183,6 +183,16 @@ function plan(
     ...missing.map((rule) => acls.recordOf(rule, link.name)),
   ].filter((rule) => !isFrozen(rule));
   changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed));
+  // A topic that has rejoined keeps its old rights, also those that the new site has revoked since.
+  const rejoined = new Set(
+    topicsOfMirror(image, link.name).flatMap((one) =>
+      followsSource(one) && one.cut ? one.name : [],
+    ),
+  );
+  const theirs = new Set(rules.map(aclKey));
+  const outdated = [...image.acls.values()].filter(
+    (rule) => rule.mirror !== link.name && covers(rule, rejoined) && !theirs.has(aclKey(rule)),
+  );
   return {
     changes: [...kept, ...changes],
     warnings: [
@@ -201,6 +211,10 @@ function plan(
       ...finding(
         'these ACLs of the source are not copied, because their topics are promoted',
         missing.filter(isFrozen).map(ruleText),
+      ),
+      ...finding(
+        'the source lacks these ACLs of rejoined topics; if it has revoked them, remove them here too',
+        outdated.map(ruleText),
       ),
     ],
   };

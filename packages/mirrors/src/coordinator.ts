@@ -25,7 +25,7 @@ import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import type { ClusterProgress } from './status.ts';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
-import { timelineOf } from '@relevo/base/timeline';
+import { forkBetween, timelineOf } from '@relevo/base/timeline';
 import type { Timeline } from '@relevo/base/timeline';
 import { hasTimelines } from '@relevo/controller/features';
 import { abridged, finding } from './copy-support.ts';
@@ -36,7 +36,15 @@ import { MomentKeeper } from './moments/moment-keeper.ts';
 import type { MomentKeeperDeps } from './moments/moment-keeper.ts';
 import { SourceError } from './source/source.ts';
 import type { LiveTopic } from '@relevo/controller/topic-image';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import type { LocalState } from './state/adoptions.ts';
 
+/**
+ * These internal topics are first needed in a failover, and could not be created then if a broker
+ * were down. So a standby site creates those that its source has.
+ */
+const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, SESSIONS_TOPIC, RETAINED_TOPIC];
 const REFRESH_MS = 5_000;
 const PROMOTION_POLL_MS = 100;
 const PROBLEMS_MAX = 20;
@@ -47,6 +55,7 @@ export interface CoordinatorDeps
   readonly changes: MetadataChanges;
   readonly groupOffsets: GroupOffsets;
   readonly aclCopy: AclCopy;
+  readonly localState: LocalState;
   readonly schemas: SchemaRounds;
   readonly progress: () => Promise<ClusterProgress>;
 }
@@ -212,14 +221,15 @@ export class Coordinator {
 
   /**
    * Returns the timeline that a copy must change to, if any. It follows a source that was itself
-   * promoted or restored, unless it has records that the source has lost by that.
+   * promoted, restored or rejoined, unless it has records that the source has lost by that.
    */
   async #timelineFor(
     copy: LiveTopic | undefined,
     theirs: Timeline | undefined,
   ): Promise<Timeline | undefined> {
     if (copy === undefined) return theirs;
-    if (!theirs?.ancestors.some(({ id }) => id === copy.timeline?.id)) return undefined;
+    const own = copy.timeline;
+    if (!own || !theirs || own.id === theirs.id || !forkBetween(own, theirs)) return undefined;
     const { partitionAt } = await this.#deps.progress();
     return copy.partitions.every((_, number) => partitionAt(copy.id, number)?.isChecked)
       ? theirs
@@ -253,6 +263,12 @@ export class Coordinator {
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
       warnings.push(...((await schemas.recent().catch(note)) ?? []));
       warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
+      for (const name of STANDBY_TOPICS.filter((one) => metadata.topics.has(one)))
+        this.#deps.localState.create(name).catch((error: unknown) =>
+          this.#deps.logger.warn('a failover would lack an internal topic; will retry', {
+            why: messageOf(error),
+          }),
+        );
       // Copy no group offsets for a topic that has diverged or was created again at the source:
       // they would point to different records here.
       const topics = this.#topics().filter(

@@ -58,6 +58,11 @@ export type MirrorsDeps = PlansDeps &
     readonly host: MirrorHost;
   };
 
+interface Probe {
+  readonly isPromotable: boolean;
+  readonly gone: readonly MirroredTopic[];
+}
+
 export class Mirrors {
   readonly #deps: MirrorsDeps;
 
@@ -321,7 +326,7 @@ export class Mirrors {
     const mirror = await this.#managed(caller, request.name);
     const all = this.#topics(mirror.name, request.topics);
     const entries = all.filter(followsSource);
-    const isPromotable = entries.length > 0 && (await this.#isPromotable(mirror, entries));
+    const { isPromotable, gone } = await this.#probe(mirror, entries);
     if (isPromotable && !request.force) {
       throw new ApiError(
         'POLICY_VIOLATION',
@@ -330,8 +335,11 @@ export class Mirrors {
     }
     const { image } = this.#deps;
     const closes = request.topics.length === 0;
-    // Whoever names only stopped topics wants to keep them as they are.
-    const areStopped = !closes && entries.every((one) => stopReasonOf(image(), one) !== undefined);
+    // Whoever names only stopped topics, or those that the source has deleted, wants to keep them
+    // as they are.
+    const areStopped =
+      !closes &&
+      entries.every((one) => gone.includes(one) || stopReasonOf(image(), one) !== undefined);
     const keepsAll = request.asCopied || areStopped || !hasTimelines(image());
     if (!request.asCopied) checkRejoined(all);
     if (isPromotable && !keepsAll) await this.#untilFreshMoment(mirror);
@@ -435,21 +443,31 @@ export class Mirrors {
     );
   }
 
-  async #isPromotable({ name }: MirrorEntry, entries: readonly MirroredTopic[]): Promise<boolean> {
+  /** Asks the source briefly whether the topics could be promoted, and which of them it has no more. */
+  async #probe({ name }: MirrorEntry, entries: readonly MirroredTopic[]): Promise<Probe> {
     const { image, host, timers } = this.#deps;
     const { link } = host.running(name);
-    if (entries.some((one) => whyHalted(image(), link, one))) return false;
-    const probe = async (): Promise<boolean> => {
+    const unknown = { isPromotable: false, gone: [] };
+    if (entries.length === 0 || entries.some((one) => whyHalted(image(), link, one)))
+      return unknown;
+    const probe = async (): Promise<Probe> => {
       try {
         const { topics } = await link.source.metadata(entries.map((one) => one.name));
         await boundsOf(link.source, [...topics.values()], 'latest');
-        return !entries.some((one) => whyUnusable(topics.get(one.name), one.sourceTopicId));
+        return {
+          isPromotable: !entries.some((one) =>
+            whyUnusable(topics.get(one.name), one.sourceTopicId),
+          ),
+          gone: entries.filter(
+            (one) => topics.get(one.name)?.error === 'UNKNOWN_TOPIC_OR_PARTITION',
+          ),
+        };
       } catch (error) {
-        if (error instanceof SourceError) return false;
+        if (error instanceof SourceError) return unknown;
         throw error;
       }
     };
-    return Promise.race([probe(), sleep(timers, PROBE_MS).then(() => false)]);
+    return Promise.race([probe(), sleep(timers, PROBE_MS).then(() => unknown)]);
   }
 
   async #remove(

@@ -250,16 +250,7 @@ export async function planPromotion(
   );
   const warnings = reports.flatMap((report) => [...report.problems, ...report.warnings]);
   warnings.push(...(await deps.groupOffsets.check(link, planned)).warnings);
-  for (const { name, topicId, phase } of isAll ? topicsOfMirror(image, link.name) : [])
-    if (
-      phase !== 'promoted' &&
-      link.selectsTopic(name) &&
-      metadata.topics.has(name) &&
-      !image.topicsById.has(topicId)
-    )
-      warnings.push(
-        `topic "${name}" is left out, because its copy was deleted: "relevo mirror resync --topics" copies it again`,
-      );
+  if (isAll) warnings.push(...deletedCopies(deps, link, metadata));
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))
       blockers.push(`group "${group}" still commits at the source: stop its consumers`);
@@ -276,6 +267,20 @@ export async function planPromotion(
   });
   return { topics, groups: groups.map(({ group }) => group), warnings, blockers, ends };
 }
+
+/** Warns of the selected topics that stay behind when all others move. */
+export const deletedCopies = (
+  { image }: RunningMirrorDeps,
+  link: Link,
+  { topics }: SourceMetadata,
+): string[] =>
+  topicsOfMirror(image(), link.name)
+    .filter(({ topicId, phase }) => phase !== 'promoted' && !image().topicsById.has(topicId))
+    .filter(({ name }) => link.selectsTopic(name) && topics.has(name))
+    .map(
+      ({ name }) =>
+        `topic "${name}" is left out, because its copy was deleted: "relevo mirror resync --topics" copies it again`,
+    );
 
 function isFollowed({ image }: PlansDeps, name: string): boolean {
   const topic = image().topicsByName.get(name);

@@ -13,6 +13,7 @@ import { finding } from '../copy-support.ts';
 import { whyHalted } from '../link.ts';
 import type { Link } from '../link.ts';
 import { askSource, describeAtSource, NEEDS_RELEVO } from '../moments/ask-source.ts';
+import { deletedCopies } from '../plans.ts';
 import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
 import { boundsOf, selectedTopics, whyUnusable } from '../source-topics.ts';
 import { SourceError } from '../source/source.ts';
@@ -93,6 +94,7 @@ export async function planSwitch(
       ),
     );
     const reported = reports.flatMap((report) => [...report.problems, ...report.warnings]);
+    if (isAll) reported.push(...deletedCopies(deps, link, metadata));
     return { topics, groups, blockers, warnings: [...new Set([...warnings, ...reported])] };
   }
 }

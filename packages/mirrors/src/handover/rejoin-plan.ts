@@ -38,9 +38,22 @@ export async function planRejoin(
   const own = [...image.topicsById.values()].filter(
     ({ id, name, internal }) => !internal && link.selectsTopic(name) && !readOnlyTopic(image, id),
   );
-  const usual = await planDefinition(deps, link, metadata);
-  const expected = new Set(own.map(({ name }) => notAdopted(name)));
+  // The topics that were promoted here get the checks of new ones, before any log is cut.
+  const mirroredTopics = new Map(
+    [...image.mirroredTopics].filter(([, { phase }]) => phase !== 'promoted'),
+  );
+  const usual = await planDefinition(
+    { ...deps, image: () => ({ ...image, mirroredTopics }) },
+    link,
+    metadata,
+  );
+  const expected = new Set(selected.map(({ name }) => notAdopted(name)));
   const blockers = usual.blockers.filter((one) => !expected.has(one));
+  for (const { name, topicId, mirror } of mirroredTopics.values())
+    if (mirror !== link.name && described.has(name) && image.topicsById.has(topicId))
+      blockers.push(
+        `topic "${name}" still follows another source: first run "relevo mirror failover ${mirror}", or use --exclude`,
+      );
   const alone = own
     .map(({ name }) => name)
     .filter((name) => !described.has(name) && !name.startsWith(STRANDED_PREFIX));
@@ -55,7 +68,7 @@ export async function planRejoin(
     const { id: topicId, name } = topic;
     const [successor, ends = []] = [described.get(name), sourceEnds.get(name)];
     if (successor === undefined) continue;
-    const cut = cutBetween(topic, successor, ends.length);
+    const cut = cutBetween(topic, successor, ends.length, image.mirroredTopics.get(topicId)?.cut);
     if (typeof cut === 'string') {
       blockers.push(`topic "${name}": ${cut}`);
       continue;
@@ -86,7 +99,12 @@ export async function planRejoin(
 }
 
 /** Returns where the topic must be cut to follow `successor`, or why it cannot. */
-function cutBetween(topic: LiveTopic, successor: DescribedTopic, partitions: number): Cut | string {
+function cutBetween(
+  topic: LiveTopic,
+  successor: DescribedTopic,
+  partitions: number,
+  lastCut: Cut | undefined,
+): Cut | string {
   const [own, timeline] = [timelineOf(topic), timelineOf(successor)];
   if (successor.isMirrored || own.id === timeline.id)
     return 'it is not promoted at the source: switch or fail over there first';
@@ -97,6 +115,13 @@ function cutBetween(topic: LiveTopic, successor: DescribedTopic, partitions: num
     return 'it shares no history with the topic at the source: delete it here, or use --exclude';
   if (topic.partitions.length > partitions)
     return `it has ${topic.partitions.length} partitions here: first add as many at the source`;
-  const timeMs = timeline.ancestors.at(-1)?.id === own.id ? successor.promotedMs : -1;
+  let timeMs = timeline.ancestors.at(-1)?.id === own.id ? successor.promotedMs : -1;
+  // After a drill, this site knows when it last had all records, unless a restore has moved the fork.
+  if (
+    own.ancestors.at(-1)?.id === timeline.id &&
+    lastCut?.isConsistent === true &&
+    lastCut.ends.join() === fork.ends.join()
+  )
+    timeMs = lastCut.timeMs;
   return { ...NO_CUT, ...fork, timeMs, timeline };
 }

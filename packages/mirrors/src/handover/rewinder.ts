@@ -17,7 +17,7 @@ import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { abridged } from '../copy-support.ts';
+import { abridged, finding } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { readState } from '../moments/stored-state.ts';
@@ -98,7 +98,17 @@ export class Rewinder {
     await allEnded(
       toCut.map(async (one) => results.set(one, await this.#prepare(one, logsOf(one.topic)))),
     );
-    const entries = all.map(({ entry }) => entry);
+    // An unclean election here may have lost records of the moment. No group may point beyond the rest.
+    const short = new Set<string>();
+    const entries = all.map(({ entry, cut }) => {
+      const ends = cut.ends.map((end, at) =>
+        Math.min(end, partitionAt(entry.topicId, at)?.endOffset ?? 0),
+      );
+      if (phase === 'rewinding' && ends.join() !== cut.ends.join()) short.add(entry.name);
+      return { ...entry, cut: { ...cut, ends } };
+    });
+    for (const note of finding('these copies have lost records of the moment', [...short]))
+      this.#notes.add(note);
     const moment = image.mirrorMoments.get(name);
     if (phase === 'rejoining') await stateImport.forget(this.#link, entries);
     else {
@@ -110,7 +120,9 @@ export class Rewinder {
       const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
       // A topic that was deleted and restored in between gets the state of a later moment.
       const isConsistent =
-        one.cut.isConsistent && (phase === 'rejoining' || one.cut.timeMs === moment?.timeMs);
+        one.cut.isConsistent &&
+        short.size === 0 &&
+        (phase === 'rejoining' || one.cut.timeMs === moment?.timeMs);
       return topicEnds({
         topicId: one.topic.id,
         ends,
@@ -136,7 +148,9 @@ export class Rewinder {
     const stranded = new StrandedRecords(topic, cut, this.#deps);
     const counts = await allEnded(logs.map((log) => this.#slots.run(() => stranded.save(log))));
     const ends =
-      entry.phase === 'rejoining' ? await this.#slots.run(() => this.#resumable(one)) : cut.ends;
+      entry.phase === 'rejoining'
+        ? await this.#slots.run(() => this.#resumable(one, logs))
+        : cut.ends;
     const wanted = logs.map(({ partition, endOffset }) => {
       const end = ends[partition] ?? 0;
       return end < endOffset ? end : -1;
@@ -149,17 +163,31 @@ export class Rewinder {
 
   /**
    * Returns the offsets from which a rejoining topic can follow its source. That is the cut, or 0
-   * if the source may have lost records or tombstones that came after it.
+   * if the source may have lost records or tombstones that came after it, or if this site has
+   * deleted records before it that the source still has and that have not expired.
    */
-  async #resumable({ topic: { name }, cut }: Rewound): Promise<readonly number[]> {
+  async #resumable(
+    { topic: { name }, cut }: Rewound,
+    logs: readonly PartitionProgress[],
+  ): Promise<readonly number[]> {
     const { source } = this.#link;
     const found = [...(await source.metadata([name])).topics.values()];
+    // A topic that the source has deleted must not hold up the others. Its copy reports that later.
+    if (found.every(({ error }) => error === 'UNKNOWN_TOPIC_OR_PARTITION')) return cut.ends;
     const settings = topicSettings((await settingsOf(source, found))(name).config);
     const awayMs = this.#deps.clock.wallMs() - cut.timeMs;
     // The other half of the time is left for the copy to catch up.
     if (isCompacted(settings) && awayMs > settings.deleteRetentionMs / 2) return [];
     const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
-    return cut.ends.map((end, partition) => ((starts[partition] ?? 0) > end ? 0 : end));
+    const expires = !isCompacted(settings) && settings.retentionMs >= 0;
+    const expiredMs = Math.floor(this.#deps.clock.wallMs() - settings.retentionMs);
+    const needed =
+      expires && expiredMs > 0 ? (await boundsOf(source, found, expiredMs)).get(name) : starts;
+    return logs.map(({ partition, startOffset }) => {
+      const end = cut.ends[partition] ?? 0;
+      const lacksHead = Math.min(startOffset, end) > (needed?.[partition] ?? 0);
+      return lacksHead || (starts[partition] ?? 0) > end ? 0 : end;
+    });
   }
 }
 

@@ -109,7 +109,7 @@ export class KafkaSource implements Api.Source {
         (one) => ({
           partitionIndex: one.partition,
           currentLeaderEpoch: one.leaderEpoch,
-          timestamp: which === 'earliest' ? -2 : -1,
+          timestamp: typeof which === 'number' ? which : which === 'earliest' ? -2 : -1,
         }),
       ).map(({ topic, partitions }) => ({ name: topic, partitions }));
       const isolationLevel = which === 'stable' ? 1 : 0;
@@ -123,6 +123,7 @@ export class KafkaSource implements Api.Source {
     return all.map((one) => {
       const answer = found.get(`${one.topic}-${one.partition}`);
       if (answer?.errorCode === 0 && answer.offset >= 0) return answer.offset;
+      if (answer?.errorCode === 0 && typeof which === 'number') return Infinity;
       const number = answer?.errorCode || ERRORS.LEADER_NOT_AVAILABLE.number;
       throw new SourceError(this.#refusal(one, number).message);
     });

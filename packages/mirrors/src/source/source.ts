@@ -83,8 +83,11 @@ export interface SourcePartition {
   readonly leaderEpoch: number;
 }
 
-/** Which offset to look up: the log start, the last stable offset or the high watermark. */
-export type SourceBound = 'earliest' | 'stable' | 'latest';
+/**
+ * Which offset to look up: the log start, the last stable offset, the high watermark, or the first
+ * record from a wall time on, which gives Infinity if there is none.
+ */
+export type SourceBound = 'earliest' | 'stable' | 'latest' | number;
 
 export interface SourcePosition extends SourcePartition {
   readonly offset: number;
