@@ -45,6 +45,57 @@ export const timelineOf = (topic: {
   readonly timeline?: Timeline | undefined;
 }): Timeline => topic.timeline ?? { id: topic.id, ancestors: [] };
 
+/** A topic as a client sees it. */
+export interface TopicHistory {
+  readonly topicId: string;
+  readonly timeline: Timeline;
+}
+
+/** A reader has taken all committed records before `offset`, on the timeline with this id. */
+export interface TimelinePosition {
+  readonly id: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/**
+ * - `shared`: the topic has all that the reader has taken.
+ * - `forked`: it may lack what the reader has taken since `from`. Its new records begin at `resumeAt`.
+ * - `unrelated`: the position is from another topic, or from a timeline that this one does not know.
+ */
+export type Standing =
+  | { readonly kind: 'shared' | 'unrelated' }
+  | { readonly kind: 'forked'; readonly from: number; readonly resumeAt: number };
+
+/** Says what a stored position means in the topic as it is now. */
+export function standingOf(
+  topic: TopicHistory,
+  { id, partition, offset }: TimelinePosition,
+): Standing {
+  const forks = forksSince(topic, id);
+  if (forks?.[0] === undefined) return { kind: forks ? 'shared' : 'unrelated' };
+  const [from = 0, end = 0] = [forks[0].stables[partition], forks[0].ends[partition]];
+  return offset <= from
+    ? { kind: 'shared' }
+    : { kind: 'forked', from, resumeAt: Math.min(offset, end) };
+}
+
+/** Returns the forks that the topic has taken since it was known by `id`, or undefined if it never was. */
+export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[] | undefined {
+  const at = idsOf(topic).indexOf(id);
+  return at < 0 ? undefined : topic.timeline.ancestors.slice(at);
+}
+
+/**
+ * Returns the ids by which readers may know the topic, the oldest first. The topic's own id is among
+ * them, because programs that know no timelines store that.
+ */
+export function idsOf({ topicId, timeline }: TopicHistory): string[] {
+  const earlier = new Set([...timeline.ancestors.map(({ id }) => id), topicId]);
+  earlier.delete(timeline.id);
+  return [...earlier, timeline.id];
+}
+
 /** Returns a new timeline with this id, which leaves `parent` at `fork`. */
 export function branch(parent: Timeline, id: string, fork: Fork): Timeline {
   const { ends, stables, committed, isConsistent } = fork;

@@ -23,7 +23,17 @@ export function topicText(topic: DescribedTopic, style: Style): string {
   );
   const count = plural(topic.partitions.length, 'partition');
   const title = `${style.bold(topic.topic)} (id ${topic.topicId}, ${count})`;
-  return `${title}\n\n${settingsTable(topic, style)}\n\n${partitions}`;
+  return `${title}${timelineText(topic)}\n\n${settingsTable(topic, style)}\n\n${partitions}`;
+}
+
+/** A topic's first timeline has the id that the title shows already. */
+function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic): string {
+  if (id === topicId && ancestors.length === 0) return '';
+  const forks = ancestors.map(
+    (fork) =>
+      `\n  left ${fork.id} at offsets ${listed(fork.ends)}${fork.isConsistent ? '' : ' (not one moment)'}`,
+  );
+  return `\ntimeline ${id}${forks.toReversed().join('')}`;
 }
 
 /** Those of the topic come first, then those of the brokers' configuration. */

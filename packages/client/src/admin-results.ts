@@ -1,6 +1,7 @@
 /** The results of admin calls for topics and the cluster. */
 import type { DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
 import type { RelevoError } from './errors.ts';
+import type { Timeline } from '@relevo/base/timeline';
 
 export interface CreatedTopic {
   readonly topic: string;
@@ -40,6 +41,11 @@ export interface DescribedPartition {
 export interface DescribedTopic {
   readonly topic: string;
   readonly topicId: string;
+  /**
+   * The history that the topic's offsets belong to. A mirror's copy has that of its source. A promotion, a failover or a
+   * restore starts a new one. Store its id with any offset that you keep outside of the cluster.
+   */
+  readonly timeline: Timeline;
   readonly partitions: readonly DescribedPartition[];
   readonly config: readonly {
     readonly name: string;

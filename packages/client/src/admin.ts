@@ -100,6 +100,7 @@ import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
+import { timelineOf } from '@relevo/base/timeline';
 
 export interface AdminDeps {
   readonly ports: ClientPorts;
@@ -143,7 +144,11 @@ export class Admin {
     this.#calls = new AdminCalls(deps);
     const call = this.#calls.anywhere;
     this.#groups = new GroupsAdmin(call);
-    this.queues = new QueuesAdmin(call, { ...deps, listOffsets: (at) => this.listOffsets(at) });
+    this.queues = new QueuesAdmin(call, {
+      ...deps,
+      listOffsets: (at) => this.listOffsets(at),
+      describeTopic: (...args) => this.describeTopic(...args),
+    });
     const callsTo = (ability: string): ControllerCalls => ({
       ports: deps.ports,
       call: (...args) =>
@@ -648,7 +653,8 @@ function describedTopic(
     }))
     .sort((a, b) => a.partition - b.partition);
   const { name, topicId } = topic;
-  return { topic: name, topicId, partitions, config: description.config };
+  const timeline = timelineOf({ id: topicId, timeline: description.timeline });
+  return { topic: name, topicId, timeline, partitions, config: description.config };
 }
 
 const isTyped = (options: NewTopic | NewTypedTopic): options is NewTypedTopic =>

@@ -14,6 +14,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { errorIdOf } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
+import { idsOf, timelineOf } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/base/timeline';
 
 export const MARKS_SEPARATOR = ';';
 
@@ -40,12 +42,21 @@ export class RedrivePosition {
   #filters = new Map<ErrorFilter, number>();
   #hasStoredMarks = false;
 
-  /** A position in an earlier topic with the same name is ignored. */
-  constructor(topicId: string, { offset, metadata }: StoredPosition = { offset: 0, metadata: '' }) {
-    this.#topicId = topicId;
-    if (metadata !== '' && !metadata.startsWith(topicId)) return;
+  /**
+   * A position in an earlier topic with the same name is ignored. One from an earlier timeline holds, because a group's
+   * offsets move and are restored together with the records.
+   */
+  constructor(
+    topicId: string,
+    { offset, metadata }: StoredPosition = { offset: 0, metadata: '' },
+    timeline: Timeline = timelineOf({ id: topicId }),
+  ) {
+    // Older clients know only the topic's id, and other clusters only the ids of its timelines.
+    this.#topicId = timeline.ancestors.some(({ id }) => id === topicId) ? topicId : timeline.id;
+    const storedId = metadata && idsOf({ topicId, timeline }).find((id) => metadata.startsWith(id));
+    if (storedId === undefined) return;
     this.#offset = offset;
-    const marks = metadata.slice(topicId.length + MARKS_SEPARATOR.length);
+    const marks = metadata.slice(storedId.length + MARKS_SEPARATOR.length);
     if (marks === '') return;
     const [runs, filters] = parseMarks(marks);
     for (let at = 0, end = 0; at < runs.length; at += 2) {

@@ -8,6 +8,7 @@ import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Isolation } from '../isolation.ts';
 import { bounded, deferred } from '../waiting.ts';
 import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
+import type { TopicHistory } from '@relevo/base/timeline';
 
 /** The default of all admin calls. */
 export const TIMEOUT_MS = 30_000;
@@ -18,6 +19,7 @@ export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
 type Reading = AdminCallOptions & { readonly isolation: Isolation };
 
 export interface RecordsDeps extends LinkDeps {
+  readonly describeTopic: (topic: string, options: AdminCallOptions) => Promise<TopicHistory>;
   readonly listOffsets: (query: OffsetsQuery) => Promise<readonly Omit<JobReceipt, 'topic'>[]>;
 }
 

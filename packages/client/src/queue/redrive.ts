@@ -38,14 +38,14 @@ export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<Red
   const reading = { ...options, isolation: 'read_committed' } as const;
   const ends = await deps.listOffsets({ ...reading, topic });
   const total = { deadLetterTopic: topic, redriven: 0, skipped: 0 };
-  const topicId = deps.metadata.view.topic(topic)?.topicId ?? '';
+  const { topicId, timeline } = await deps.describeTopic(topic, options);
   const writer = new RedriveWriter(task.group, options, deps);
   try {
     if (!dryRun) await writer.fenceOthers();
     const positions = await writer.positions(!dryRun);
     for (const { partition, offset: until } of ends) {
       const stored = positions.find((one) => one.topic === topic && one.partition === partition);
-      const position = new RedrivePosition(topicId, stored);
+      const position = new RedrivePosition(topicId, stored, timeline);
       const { offset } = position;
       if (offset >= until || total.redriven === limit) continue;
       const letters = readRange(deps, { topic, partition, offset, until }, reading);

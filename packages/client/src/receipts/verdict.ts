@@ -10,7 +10,7 @@ import type { ReceiptFinding } from '@relevo/rpc/gen/client/admin';
  * - `aborted`: its transaction was aborted.
  * - `removed`: compaction, retention or `deleteRecords` has removed its offset.
  * - `lost`: the leader has no record or another one there.
- * - `no-topic`: the cluster has no such partition with this topic id.
+ * - `no-topic`: the cluster has no such partition in this topic or in a copy of it.
  * - `invalid`: the token is mistyped, or there is none.
  */
 export type ReceiptVerdict =

@@ -2,9 +2,10 @@
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
-import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
+import { INVALID_TOKEN, formatToken, parseToken } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
-import type { ReceiptFinding } from '@relevo/rpc/gen/client/admin';
+import { AdminService } from '@relevo/rpc/gen/client/admin';
+import type { ReceiptFinding, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { Metadata } from '../metadata.ts';
@@ -13,6 +14,7 @@ import { askReplica } from './ask-replica.ts';
 import type { Asking } from './ask-replica.ts';
 import { copiesOf, judge } from './verdict.ts';
 import type { Judgement, ReceiptCheck } from './verdict.ts';
+import { judgeMoved, localClaim } from './moved-receipts.ts';
 
 /** Receipts handled at a time. A metadata request has room for all their topics. */
 const RECEIPTS_PER_ROUND = 10_000;
@@ -66,12 +68,17 @@ async function verifyRound(deps: VerifyDeps, tokens: readonly string[]): Promise
 async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise<ReceiptCheck[]> {
   const topics = [...new Set(inquiries.map(({ claim }) => claim.topic))];
   let places = await placesOf(deps, topics);
-  if (inquiries.some(({ claim }) => places.of(claim) === undefined)) {
+  if (inquiries.some(({ claim }) => !places.isLocal(claim))) {
     places = await placesOf(deps, [...topics, ABSENT_TOPIC]);
   }
+  const moved = await movedClaims(deps, places, inquiries);
+  const asked = (claim: ReceiptClaim): ReceiptClaim => {
+    const description = moved.get(claim);
+    return description ? localClaim(claim, description) : claim;
+  };
   const byBroker = new Map<number, Inquiry[]>();
   for (const inquiry of inquiries) {
-    for (const id of holdersOf(places.of(inquiry.claim))) {
+    for (const id of holdersOf(places.of(asked(inquiry.claim)))) {
       const own = byBroker.get(id) ?? [];
       byBroker.set(id, own);
       own.push(inquiry);
@@ -79,22 +86,45 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   }
   await Promise.all(
     [...byBroker].map(async ([id, own]) => {
-      const tokens = own.map(({ token }) => token);
+      const tokens = own.map(({ token, claim }) =>
+        moved.has(claim) ? formatToken(asked(claim)) : token,
+      );
       const found = await askReplica(deps, { id, address: places.addressOf(id) }, tokens);
       own.forEach(({ findings }, index) => findings.set(id, defined(found[index], 'a finding')));
     }),
   );
   return inquiries.map(({ token, claim, findings }) => {
     const { topic, partition, offset } = claim;
-    const place = places.of(claim);
-    const judgement = place ? judge(findings, place.leader) : places.whyAbsent(claim);
+    const [place, description] = [places.of(asked(claim)), moved.get(claim)];
+    const replicas = copiesOf(findings);
+    const local = place && judge(findings, place.leader);
+    const judgement =
+      local && description ? judgeMoved(claim, description, local, replicas) : local;
     return {
       token,
       record: { topic, partition, offset },
-      ...judgement,
-      replicas: copiesOf(findings),
+      ...(judgement ?? places.whyAbsent(claim)),
+      replicas: judgement ? replicas : [],
     };
   });
+}
+
+/** Finds the claims that may be from another cluster or timeline, and describes their topics. */
+async function movedClaims(
+  deps: VerifyDeps,
+  places: Places,
+  inquiries: readonly Inquiry[],
+): Promise<ReadonlyMap<ReceiptClaim, TopicDescription | undefined>> {
+  const claims = inquiries.map(({ claim }) => claim).filter((claim) => places.mayHaveMoved(claim));
+  if (claims.length === 0) return new Map();
+  const request = { topics: [...new Set(claims.map(({ topic }) => topic))] };
+  const { topics } = await deps.metadata.anyBroker.call(
+    AdminService.describeTopics,
+    request,
+    lookup(deps),
+  );
+  const byName = new Map(topics.filter((one) => one.timeline).map((one) => [one.topic?.name, one]));
+  return new Map(claims.map((claim) => [claim, byName.get(claim.topic)]));
 }
 
 /** A replica that a move is still filling need not have the record. */
@@ -102,15 +132,16 @@ const holdersOf = (place: PartitionMetadata | undefined): readonly number[] =>
   place?.replicas.filter((id) => !place.adding.includes(id) || place.isr.includes(id)) ?? [];
 
 async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<Places> {
-  const { metadata, timeoutMs, signal } = deps;
-  const call = {
-    what: 'finding the replicas of receipts',
-    timeoutMs,
-    attemptMs: ATTEMPT_MS,
-    signal,
-  };
-  return new Places(await metadata.anyBroker.call(MetadataService.getMetadata, { topics }, call));
+  const { anyBroker } = deps.metadata;
+  return new Places(await anyBroker.call(MetadataService.getMetadata, { topics }, lookup(deps)));
 }
+
+const lookup = ({ timeoutMs, signal }: Asking): Parameters<Metadata['anyBroker']['call']>[2] => ({
+  what: 'finding the replicas of receipts',
+  timeoutMs,
+  attemptMs: ATTEMPT_MS,
+  signal,
+});
 
 /** Where the partitions of receipts are. */
 class Places {
@@ -135,6 +166,15 @@ class Places {
 
   of({ topic, topicId, partition }: ReceiptClaim): PartitionMetadata | undefined {
     return this.#partitions.get(`${topic}:${topicId}:${partition}`);
+  }
+
+  /** Whether the partition is here, and has reached the claim's leader epoch. A restore goes back to earlier epochs. */
+  isLocal(claim: ReceiptClaim): boolean {
+    return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
+  }
+
+  mayHaveMoved(claim: ReceiptClaim): boolean {
+    return this.#isCurrent && this.#topicIds.has(claim.topic) && !this.isLocal(claim);
   }
 
   /** Empty if it is not known. */

@@ -15,9 +15,7 @@ export interface AuditQuery extends AdminCallOptions {
   readonly follow?: boolean;
 }
 
-export interface AuditDeps extends RecordsDeps {
-  readonly describeTopic: (topic: string, options: AdminCallOptions) => Promise<unknown>;
-}
+export type AuditDeps = RecordsDeps;
 
 const POLL_MS = 250;
 /** A repeat follows its original closely: a node writes one batch at a time. */

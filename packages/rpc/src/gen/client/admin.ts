@@ -19,6 +19,7 @@ import {
   writeMapEntry,
 } from '../../wire.ts';
 import { type TopicMetadata, TopicMetadataCodec } from '../client/metadata.ts';
+import { type Timeline, TimelineCodec } from '../common/timelines.ts';
 import type { Method } from '@relevo/base/ports';
 
 /** What a replica has at the offset of a receipt. */
@@ -1697,12 +1698,18 @@ function readTopicConfigEntry(decoder: Decoder, end: number): TopicConfigEntry {
 export interface TopicDescription {
   readonly topic: TopicMetadata | undefined;
   readonly config: readonly TopicConfigEntry[];
+  /** Absent: the topic is on its first timeline, which has the id of the topic. */
+  readonly timeline: Timeline | undefined;
+  /** It is a mirror's copy, and not promoted. */
+  readonly isMirrored: boolean;
 }
 
 /** Creates a TopicDescription. Missing fields get proto3's default. */
 export const topicDescription = (init: Partial<TopicDescription> = {}): TopicDescription => ({
   topic: init.topic,
   config: init.config ?? [],
+  timeline: init.timeline,
+  isMirrored: init.isMirrored ?? false,
 });
 
 export const TopicDescriptionCodec: MessageCodec<TopicDescription> = messageCodec(
@@ -1717,6 +1724,9 @@ function sizeTopicDescription(message: TopicDescription, encoder: Encoder): numb
     size += 1 + encoder.close(encoder.open(), TopicMetadataCodec.size(message.topic, encoder));
   for (const item of message.config)
     size += 1 + encoder.close(encoder.open(), sizeTopicConfigEntry(item, encoder));
+  if (message.timeline !== undefined)
+    size += 1 + encoder.close(encoder.open(), TimelineCodec.size(message.timeline, encoder));
+  if (message.isMirrored) size += 1 + 1;
   return size;
 }
 
@@ -1731,11 +1741,22 @@ function writeTopicDescription(message: TopicDescription, encoder: Encoder): voi
     encoder.nested();
     writeTopicConfigEntry(item, encoder);
   }
+  if (message.timeline !== undefined) {
+    encoder.byte(26);
+    encoder.nested();
+    TimelineCodec.write(message.timeline, encoder);
+  }
+  if (message.isMirrored) {
+    encoder.byte(32);
+    encoder.bool(message.isMirrored);
+  }
 }
 
 function readTopicDescription(decoder: Decoder, end: number): TopicDescription {
   let topic: TopicMetadata | undefined = undefined;
   const config: TopicConfigEntry[] = [];
+  let timeline: Timeline | undefined = undefined;
+  let isMirrored: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1745,12 +1766,18 @@ function readTopicDescription(decoder: Decoder, end: number): TopicDescription {
       case 18:
         config.push(readTopicConfigEntry(decoder, decoder.end()));
         break;
+      case 26:
+        timeline = TimelineCodec.read(decoder, decoder.end());
+        break;
+      case 32:
+        isMirrored = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, config };
+  return { topic, config, timeline, isMirrored };
 }
 
 export interface DescribeTopicsResponse {

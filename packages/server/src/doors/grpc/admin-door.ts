@@ -64,8 +64,10 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
   route(methods.describeTopics, async ({ topics }, context) => {
     const described = await admin.describeTopics(grpcCaller(context), topics);
     return {
-      topics: described.map(({ topic, config }) => ({
+      topics: described.map(({ topic, config, isMirrored }) => ({
         topic: viewTopic(topic),
+        timeline: topic.timeline,
+        isMirrored,
         // A setting that has no effect (it has a `note`) is listed only if the user has set it.
         // `compression.type` is always listed, because programs rely on it.
         config: config.filter(

@@ -42,6 +42,7 @@ import type { NodeDescription, NodeState } from './node-description.ts';
 import type { Operation } from './operations.ts';
 import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
 import type { PresentSettings, WholeValues } from './setting-changes.ts';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 
 export type { ElectionOutcome } from '@relevo/controller/commands';
 export type { ClusterDescription };
@@ -110,6 +111,7 @@ export interface CreatedTopic extends CreateTopicAnswer {
 
 export interface DescribedTopic {
   readonly topic: LiveTopic;
+  readonly isMirrored: boolean;
   /** The settings of the topic. The list is empty if the caller may not see them. */
   readonly config: readonly DescribedSetting[];
 }
@@ -316,7 +318,11 @@ export class Admin {
         : wanted.map((name) => topicNamed(image, name));
     return topics
       .filter(({ name }) => access.allows(caller, 'describeTopic', 'topic', name))
-      .map((topic) => ({ topic, config: this.#visibleSettings(caller, topic) ?? [] }));
+      .map((topic) => ({
+        topic,
+        config: this.#visibleSettings(caller, topic) ?? [],
+        isMirrored: readOnlyTopic(image, topic.id) !== undefined,
+      }));
   }
 
   async topicSettings(caller: Caller, name: string): Promise<readonly DescribedSetting[]> {

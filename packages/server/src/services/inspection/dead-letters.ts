@@ -217,7 +217,10 @@ export class DeadLetters {
     const positions = new Map(
       offsets
         .filter(({ group }) => isRedriveId(group))
-        .map((at) => [`${at.partition} ${at.group}`, new RedrivePosition(topic.id, at)]),
+        .map((at) => [
+          `${at.partition} ${at.group}`,
+          new RedrivePosition(topic.id, at, topic.timeline),
+        ]),
     );
     return {
       scans: await this.#wholeTopic(topic),

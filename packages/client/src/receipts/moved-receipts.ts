@@ -1,0 +1,49 @@
+/**
+ * Receipts from before a mirror, a failover or a restore. Topic ids and leader epochs belong to one cluster, but offsets and
+ * checksums move with the records. So the replicas are asked for the content alone, and the timeline says what that proves.
+ *
+ * A token names no timeline, and a topic keeps its id through a restore and on the way back. So an offset beyond the fork of
+ * that id may be a lost record or a later one. Only the producer's own batch tells them apart.
+ */
+import { standingOf, timelineOf } from '@relevo/base/timeline';
+import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
+import type { Judgement, ReplicaCopy } from './verdict.ts';
+
+/** Returns the claim that this cluster's replicas can check. */
+export const localClaim = (claim: ReceiptClaim, { topic }: TopicDescription): ReceiptClaim => ({
+  ...claim,
+  topicId: topic?.topicId ?? '',
+  leaderEpoch: -1,
+});
+
+/** Corrects the judgement on the local claim. Returns undefined if the receipt is from an unrelated topic. */
+export function judgeMoved(
+  { topicId: id, partition, offset }: ReceiptClaim,
+  { topic, timeline, isMirrored, config }: TopicDescription,
+  local: Judgement,
+  copies: readonly ReplicaCopy[],
+): Judgement | undefined {
+  const has = (wanted: ReplicaCopy['state']): boolean =>
+    copies.some(({ state }) => state === wanted);
+  const topicId = topic?.topicId ?? '';
+  const history = { topicId, timeline: timelineOf({ id: topicId, timeline }) };
+  const standing = standingOf(history, { id, partition, offset: offset + 1 });
+  if (has('identical') || local.verdict === 'unknown') return local;
+  // The timelines do not list the id that the topic had in a cluster where it was promoted.
+  if (standing.kind === 'unrelated' && history.timeline.ancestors.length === 0) return undefined;
+  if (isMirrored && local.verdict === 'lost' && !has('different'))
+    return {
+      verdict: 'unknown',
+      message: 'the mirror has not copied this offset: try again later',
+    };
+  if (standing.kind === 'shared' || (standing.kind === 'forked' && offset < standing.resumeAt))
+    return local;
+  const fork = 'the topic has changed its timeline';
+  const keepsBatches = config.some(
+    ({ name, value }) => name === 'cleanup.policy' && value === 'delete',
+  );
+  return local.verdict === 'lost' || (has('equal') && keepsBatches)
+    ? { verdict: 'lost', message: `${fork}, and does not have the record` }
+    : { verdict: 'unknown', message: `${fork}, and the batch that would prove the record is gone` };
+}
