@@ -37,6 +37,8 @@ export interface StoredTopology {
   readonly internalTopics: readonly string[];
   /** Of the topics that its offsets and its state belong to. A topic that is created again has another id. */
   readonly topicIds?: readonly (readonly [topic: string, id: string])[];
+  /** The timeline that each of its topics was on at the last start. */
+  readonly timelines?: readonly (readonly [topic: string, id: string])[];
   /** The epoch of this topology's version. Default: 0. */
   readonly epoch?: number;
   /** The versions that ran last, beginning with this one. */
@@ -82,7 +84,7 @@ export function parseTopology(json: string): StoredTopology | undefined {
     values.every((value) => typeof value === 'string');
   try {
     const topology: StoredTopology = JSON.parse(json);
-    const { version, id, steps, stores, internalTopics, topicIds = [] } = topology;
+    const { version, id, steps, stores, internalTopics, topicIds = [], timelines = [] } = topology;
     const { versions, firstStores = [] } = topology;
     const isValid =
       version === 1 &&
@@ -91,7 +93,10 @@ export function parseTopology(json: string): StoredTopology | undefined {
       (versions ?? []).every(({ hash, epoch }) => areTexts(hash) && Number.isInteger(epoch)) &&
       firstStores.every((name) => areTexts(name)) &&
       internalTopics.every((topic) => areTexts(topic)) &&
-      topicIds.every((pair) => Array.isArray(pair) && areTexts(pair[0], pair[1])) &&
+      [topicIds, timelines].every(Array.isArray) &&
+      [...topicIds, ...timelines].every(
+        (pair) => Array.isArray(pair) && areTexts(pair[0], pair[1]),
+      ) &&
       stores.every(
         ({ name, kind, changelog, partitions, sources }) =>
           areTexts(name, kind, changelog) &&

@@ -26,6 +26,8 @@ export interface StreamsOptions {
   readonly deadLetterTopics?: readonly string[];
   /** For records that were deleted before they were read, if their topic feeds a store. Default: stop. */
   readonly onExpired?: 'stop' | 'skip';
+  /** Goes on after a failover or restore that was not one moment. The error at the start gives the value. */
+  readonly acceptFork?: string;
   /** With `memory`, each start reads the whole changelog. Default: disk. */
   readonly state?: 'disk' | 'memory';
   /** Instances can share it. Default: `relevo-state` in the working directory. */
@@ -47,7 +49,7 @@ export interface StreamsOptions {
 export interface Settings extends Required<
   Pick<
     StreamsOptions,
-    'id' | 'onError' | 'onExpired' | 'state' | 'stateDir' | 'address' | 'retired'
+    'id' | 'onError' | 'onExpired' | 'acceptFork' | 'state' | 'stateDir' | 'address' | 'retired'
   >
 > {
   readonly deadLetterTopics: readonly string[];
@@ -61,6 +63,7 @@ const NAMES: NamesOf<StreamsOptions> = {
   id: true,
   onError: true,
   onExpired: true,
+  acceptFork: true,
   deadLetterTopics: true,
   state: true,
   stateDir: true,
@@ -97,6 +100,7 @@ export function settingsOf(options: StreamsOptions): Settings {
       .map((topic) => text('a dead-letter topic', topic))
       .concat(typeof onError === 'object' ? onError.deadLetterTopic : []),
     address,
+    acceptFork: options.acceptFork ?? '',
     onExpired: oneOf('onExpired', options.onExpired ?? 'stop', ['stop', 'skip']),
     state: oneOf('state', options.state ?? 'disk', ['disk', 'memory']),
     stateDir: text('stateDir', options.stateDir ?? 'relevo-state'),

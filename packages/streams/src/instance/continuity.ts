@@ -25,6 +25,7 @@ export class Continuity {
   readonly #id: string;
   readonly #inputsTopic: string;
   readonly #topicIds: ReadonlyMap<string, string>;
+  readonly #topics: Deployment['topics'];
   readonly #plan: Deployment['plan'];
   /** The names of the stores that each topic feeds. */
   readonly #fedStores = new Map<string, readonly string[]>();
@@ -32,7 +33,8 @@ export class Continuity {
   /** This version's stores, as an offset's metadata lists them. */
   readonly #storeList: string | undefined;
 
-  constructor(relevo: Relevo, { plan, topology }: Deployment) {
+  constructor(relevo: Relevo, { plan, topics, topology }: Deployment) {
+    this.#topics = topics;
     this.#relevo = relevo;
     this.#plan = plan;
     this.#id = topology.id;
@@ -64,6 +66,9 @@ export class Continuity {
         `"${topic}" was deleted and created again while this instance ran; restart it after relevo streams reset ${this.#id}`,
       );
     }
+    for (const { topic, timeline } of described)
+      if (timeline.id !== this.#topics.get(topic)?.timelineId)
+        throw mistake(`"${topic}" was moved or restored while this instance ran; restart it`);
   }
 
   /** Says what to do if state and offsets do not fit. The answer only holds if nobody else has got the partitions meanwhile. */

@@ -11,6 +11,7 @@ import { Plan } from '../topology/plan.ts';
 import { abandonedTopics, knownVersion, successor } from '../topology/versions.ts';
 import { configOf, deployedTopic, topicProblem, topicWarnings } from './topic-settings.ts';
 import type { DeployedTopic } from './topic-settings.ts';
+import { historyProblems, leftBehindProblems } from './history.ts';
 
 export interface Deployment {
   readonly plan: Plan;
@@ -28,6 +29,7 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   const plan = new Plan(graph, (topic) => existing.get(topic)?.partitions);
   const previous = existing.has(graph.topologyTopic) ? await readTopology(relevo, id) : undefined;
   if (previous !== undefined) refuse(id, await problemsOf(plan, previous, existing, relevo));
+  else refuse(id, await leftBehindProblems(plan, relevo.admin));
   const described = plan.describe();
   const internalTopics = [...described.internalTopics];
   if (described.stores.length > 0) internalTopics.push(graph.inputsTopic);
@@ -42,7 +44,10 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   const topicIds = boundTopics(plan).map(
     (topic) => [topic, topics.get(topic)?.topicId ?? ''] as const,
   );
-  const next = { ...described, internalTopics, topicIds };
+  const timelines = [...new Set(names)].map(
+    (topic) => [topic, topics.get(topic)?.timelineId ?? ''] as const,
+  );
+  const next = { ...described, internalTopics, topicIds, timelines };
   const topology = successor(previous ?? next, next);
   // An older version may only stand by, so it is stored when it takes over.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
@@ -151,14 +156,16 @@ async function problemsOf(
   const present = stored.internalTopics.every((topic) => existing.has(topic))
     ? existing
     : await listTopics(relevo);
-  const bound = boundTopics(plan);
-  for (const [topic, topicId] of stored.topicIds ?? []) {
-    if (bound.includes(topic) && (present.get(topic)?.topicId ?? topicId) !== topicId)
-      problems.push(`"${topic}" was deleted and created again: use another id`);
-  }
+  const used = new Set([plan.graph.topologyTopic, ...boundTopics(plan), ...plan.topics.keys()]);
+  const described = await Promise.all(
+    [...used]
+      .filter((topic) => present.has(topic))
+      .map((topic) => relevo.admin.describeTopic(topic)),
+  );
+  problems.push(...historyProblems(plan.graph, stored, described, boundTopics(plan)));
   for (const topic of stored.internalTopics) {
     if (plan.topics.has(topic) && !present.has(topic))
-      problems.push(`its topic "${topic}" was deleted`);
+      problems.push(`its topic "${topic}" was deleted, or a mirror or restore has left it out`);
   }
   const dropped = isKnown
     ? abandonedTopics(stored, next)

@@ -8,7 +8,8 @@ import type { Plan } from '../topology/plan.ts';
 
 export interface DeployedTopic extends TopicLimits {
   readonly topicId: string;
-  /** Short, because it begins each key of a local store. */
+  readonly timelineId: string;
+  /** It begins each key of a local store, so it is short. It changes with the timeline, because a store may be beyond the fork. */
   readonly id: string;
   readonly partitions: number;
   readonly tombstoneRetentionMs: number;
@@ -40,7 +41,12 @@ const CONFIGS = {
 /** The settings of a topic that the application creates. */
 export const configOf = (plan: Plan, topic: string): TopicConfig => CONFIGS[contentOf(plan, topic)];
 
-export function deployedTopic({ topicId, partitions, config }: DescribedTopic): DeployedTopic {
+export function deployedTopic({
+  topicId,
+  timeline,
+  partitions,
+  config,
+}: DescribedTopic): DeployedTopic {
   const settings = new Map(config.map(({ name, value }) => [name, value]));
   const limit = (name: string, otherwise = Infinity): number =>
     Number(settings.get(name) ?? -1) >= 0 ? Number(settings.get(name)) : otherwise;
@@ -49,7 +55,8 @@ export function deployedTopic({ topicId, partitions, config }: DescribedTopic): 
   const keepsTimestamps = settings.get('message.timestamp.type') !== 'LogAppendTime';
   return {
     topicId,
-    id: topicId.slice(-10),
+    timelineId: timeline.id,
+    id: timeline.id.slice(-10),
     partitions: partitions.length,
     bytesMax: Math.min(limit('max.message.bytes', DEFAULT_LIMITS.bytesMax), BATCH_BYTES_MAX),
     needsKey: policy.includes('compact'),

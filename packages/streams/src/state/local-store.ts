@@ -37,7 +37,7 @@ export type ReadableStore = Pick<LocalStore, 'get' | 'keys' | 'keysInMemoryMax'>
 export interface Storage {
   /** Stays as long as the stores do. */
   readonly id: string;
-  /** `changelogId` differs for a topic that was deleted and created again. */
+  /** `changelogId` differs for each timeline of a topic. */
   open(changelogId: string, partition: number): LocalStore;
   /** The partition has gone to another instance. */
   release(changelogId: string, partition: number): void;

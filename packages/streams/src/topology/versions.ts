@@ -27,6 +27,7 @@ export function successor(stored: StoredTopology, next: StoredTopology): StoredT
     ...next,
     internalTopics: [...new Set([...stored.internalTopics, ...next.internalTopics])],
     topicIds: [...new Map([...(stored.topicIds ?? []), ...(next.topicIds ?? [])])],
+    timelines: [...new Map([...(stored.timelines ?? []), ...(next.timelines ?? [])])],
     epoch: version.epoch,
     versions: [version, ...versions.filter(({ hash }) => hash !== version.hash)].slice(
       0,

@@ -1,0 +1,63 @@
+/**
+ * Decides whether an application can go on after its topics were mirrored or restored. Its offsets, changelogs and results
+ * are committed together, so they still fit each other if all of them have left their timelines at one moment.
+ */
+import type { StoredTopology } from '@relevo/base/stream-topology';
+import { forksSince, idsOf } from '@relevo/base/timeline';
+import { RelevoError } from '@relevo/client';
+import type { Admin, DescribedTopic } from '@relevo/client';
+import { inputTopicsOf } from '../topology/graph.ts';
+import type { Graph } from '../topology/graph.ts';
+import type { Plan } from '../topology/plan.ts';
+
+/** Compares the topics with those of the last start. The offsets and the state belong to the `bound` ones. */
+export function historyProblems(
+  { topologyTopic, settings }: Graph,
+  { topicIds = [], timelines = [], internalTopics }: StoredTopology,
+  described: readonly DescribedTopic[],
+  bound: readonly string[],
+): string[] {
+  const storedIds = new Map([...topicIds, ...timelines]);
+  const topics = described.map((one) => {
+    const id = storedIds.get(one.topic);
+    return { ...one, forks: id === undefined ? one.timeline.ancestors : forksSince(one, id) };
+  });
+  const replaced = topics.filter(
+    ({ topic, forks }) =>
+      !forks && bound.includes(topic) && topicIds.some(([name]) => name === topic),
+  );
+  if (replaced.length > 0)
+    return replaced.map(({ topic }) => `"${topic}" was deleted and created again: use another id`);
+  const moved = topics.find(({ topic, forks }) => internalTopics.includes(topic) && forks?.length);
+  // If only an input has forked, its reader notices by the leader epoch whether it was beyond the fork.
+  if (moved === undefined || moved.timeline.id === settings.acceptFork) return [];
+  const unfit = topics.filter(({ topic, forks = [] }) =>
+    forks.length === 0
+      ? topic === topologyTopic || internalTopics.includes(topic)
+      : forks.some(({ isConsistent }) => !isConsistent),
+  );
+  if (unfit.length === 0) return [];
+  return [
+    `its topics were not all promoted or restored at one moment (${unfit.map(({ topic }) => topic).join(', ')}), so records could count twice or not at all: to go on with the state as it is, set acceptFork: '${moved.timeline.id}'`,
+  ];
+}
+
+/** Without a stored topology an application looks new. But its offsets may have come here without its own topics. */
+export async function leftBehindProblems(plan: Plan, admin: Admin): Promise<string[]> {
+  const { id, internalTopics } = plan.describe();
+  if (internalTopics.length === 0) return [];
+  const inputs = await Promise.all(
+    [...inputTopicsOf(plan.graph.steps)].map((topic) => admin.describeTopic(topic)),
+  );
+  if (inputs.every((input) => idsOf(input).length === 1)) return [];
+  const group = await admin.describeGroup(id).catch((error: unknown) => {
+    if (!(error instanceof RelevoError) || error.code !== 'GROUP_ID_NOT_FOUND') throw error;
+  });
+  // An application commits a JSON object with each offset, which tools and Kafka Streams do not.
+  if (!group?.partitions.some(({ metadata }) => metadata?.startsWith('{'))) return [];
+  // Another instance may have started a moment ago.
+  if ((await admin.listTopics()).some(({ topic }) => topic === plan.graph.topologyTopic)) return [];
+  return [
+    `its offsets were mirrored or restored without its state: also bring the topics whose names begin with "${id}."`,
+  ];
+}
