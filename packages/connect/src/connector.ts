@@ -125,8 +125,13 @@ export interface SinkRecord {
 
 export interface SinkPartition {
   readonly topic: string;
-  /** Another one for a topic that was deleted and created again. */
+  /**
+   * The id of the topic's timeline, under which a target stores its offsets. It changes when the topic is created again,
+   * promoted or restored. The worker then opens the earlier timelines once, without writing, to learn their `offset`.
+   */
   readonly topicId: string;
+  /** Returns the id of the timeline on which a record was written. It names the record alike in every cluster. */
+  readonly timelineAt?: (offset: number) => string;
   readonly partition: number;
   /** All records before it are committed. */
   readonly offset: number;
@@ -151,6 +156,10 @@ export interface SinkWriter<Row = unknown> {
   checkpoint?(): Promise<string>;
   /** After each commit. If the worker dies before, the next `open` gets the same checkpoint. */
   committed?(checkpoint: string): Promise<void>;
+  /** For an earlier timeline, if the target stores no `offset`: finds the offset after the last record that it has. */
+  recover?(): Promise<number>;
+  /** For an earlier timeline: makes its other writers fail. From now on, each `open` of it gives `mark` as its `offset`. */
+  seal?(mark: number): Promise<void>;
   close?(): Promise<void>;
 }
 
@@ -174,6 +183,8 @@ export interface DeliveredRange extends Pick<SinkPartition, 'topic' | 'topicId' 
   readonly from: number;
   /** The committed offset. */
   readonly until: number;
+  /** Each `topicId` under which records may have been delivered, with the offset from which the topic lacks them. */
+  readonly timelineEnds?: ReadonlyMap<string, number>;
 }
 
 export interface SinkVerification<Row> extends Verification {

@@ -1,6 +1,7 @@
 /** Reads records outside the pipeline's group. */
 import type { Relevo } from '@relevo/client';
 import type { DeliveredRange, SinkRecord } from './connector.ts';
+import { idsOf, standingOf } from '@relevo/base/timeline';
 
 /** All that the topic has now. */
 export async function* readTopic(
@@ -23,10 +24,15 @@ export async function* readRange(
 }
 
 export async function rangesOf({ admin }: Relevo, topic: string): Promise<DeliveredRange[]> {
-  const { topicId } = await admin.describeTopic(topic);
+  const history = await admin.describeTopic(topic);
   const starts = await admin.listOffsets({ topic, at: 'earliest' });
   return (await admin.listOffsets({ topic })).map(({ partition, offset: until }) => {
     const from = starts.find((start) => start.partition === partition)?.offset ?? 0;
-    return { topic, topicId, partition, from, until };
+    const timelineEnds = new Map<string, number>();
+    for (const id of idsOf(history)) {
+      const standing = standingOf(history, { id, partition, offset: Infinity });
+      timelineEnds.set(id, standing.kind === 'forked' ? standing.resumeAt : Infinity);
+    }
+    return { topic, topicId: history.timeline.id, partition, from, until, timelineEnds };
   });
 }

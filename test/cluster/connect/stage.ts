@@ -9,7 +9,7 @@ import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
 import { until } from '../../lib/wait.ts';
 
-export function connectStage() {
+export function connectStage(settings = {}) {
   let cluster;
   const lines: string[] = [];
   const log = (event, fields) => void lines.push(`${event} ${JSON.stringify(fields)}`);
@@ -18,6 +18,9 @@ export function connectStage() {
     relevo: undefined as unknown as Relevo,
     get bootstrap() {
       return cluster.bootstrap;
+    },
+    get kafkaBootstrap() {
+      return cluster.kafkaBootstrap;
     },
     directory: mkdtempSync(join(tmpdir(), 'relevo-connect-')),
     /** What the pipelines have logged. */
@@ -57,7 +60,7 @@ export function connectStage() {
       }),
   };
   beforeAll(async () => {
-    cluster = await startCluster({ brokers: 1 });
+    cluster = await startCluster({ brokers: 1, settings });
     stage.relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   });
   afterAll(async () => {

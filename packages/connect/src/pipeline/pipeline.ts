@@ -23,6 +23,8 @@ interface Common {
   readonly transform: Transform | undefined;
   /** Undefined: a refused record stops the pipeline. */
   readonly deadLetterTopic: string | undefined;
+  /** The ids of the timelines on which it goes on although their fork does not fit what it has copied. */
+  readonly acceptFork?: readonly string[] | undefined;
   readonly logger: PipelineLogger;
 }
 
@@ -78,6 +80,7 @@ const ENCODE = z.union(
 const COMMON = {
   name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
   transform: z.string().optional(),
+  acceptFork: oneOrMore(z.string()).optional(),
   onError: z
     .union(
       [z.literal('stop'), z.strictObject({ deadLetterTopic: topicName })],
@@ -124,6 +127,7 @@ export async function buildPipeline(
     };
     const common = {
       name,
+      acceptFork: settings.acceptFork,
       logger: context.logger,
       deadLetterTopic: onError === 'stop' ? undefined : onError.deadLetterTopic,
       transform: transform

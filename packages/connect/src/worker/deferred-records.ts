@@ -43,6 +43,21 @@ export interface DeferredDeps {
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
+/** Moves a partition's deferred records before `offset` to the store of a new timeline, and drops its later ones. */
+export async function moveDeferred(
+  { from, to }: Readonly<Record<'from' | 'to', DeferredStore>>,
+  { partition, offset }: Pick<SinkRecord, 'partition' | 'offset'>,
+): Promise<void> {
+  const all = await from.ids();
+  const stored = all.length === 0 ? [] : await from.read(all);
+  const own = stored.filter(({ bytes }) => recordOf(bytes).partition === partition);
+  if (own.length === 0) return;
+  const moved = new Set(await to.ids());
+  const kept = own.filter(({ id, bytes }) => !moved.has(id) && recordOf(bytes).offset < offset);
+  await to.write([], kept, offset);
+  await from.apply([{ ids: [...new Set(own.map(({ id }) => id))], rows: [] }], { vacate: false });
+}
+
 export class DeferredRecords {
   readonly #partition: number;
   readonly #deps: DeferredDeps;

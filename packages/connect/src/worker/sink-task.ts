@@ -14,6 +14,7 @@ import type { Converted } from './conversion.ts';
 import { deadLetterOf } from './dead-letters.ts';
 import { TableDelivery } from './table-delivery.ts';
 import type { Task } from './task.ts';
+import { findPosition, requireUnsealed } from './sink-position.ts';
 
 const BATCH_RECORDS = 2_000;
 const BATCH_BYTES = 1024 * 1024;
@@ -21,6 +22,7 @@ const COMMIT_INTERVAL_MS = 1_000;
 
 /** What one opening of the partition works with. */
 interface Target {
+  readonly from: SinkPartition;
   readonly writer: SinkWriter;
   readonly converter: Converter;
   readonly table?: TableDelivery;
@@ -33,6 +35,8 @@ export class SinkTask {
   readonly #relevo: Relevo;
   /** The uncommitted offsets that have a dead letter, so that retries do not repeat it. */
   readonly #deadLetters = new Set<number>();
+  /** The records of this leader epoch are known to be on the timeline that is open. */
+  #checkedEpoch: number | undefined;
 
   constructor(pipeline: SinkPipeline, task: Task, producer: Producer, relevo: Relevo) {
     this.#relevo = relevo;
@@ -43,15 +47,15 @@ export class SinkTask {
 
   readonly attempt = async (signal: AbortSignal): Promise<void> => {
     const owned = this.#task.partition;
-    const { topic, topicId, partition, offset: committed } = owned.progress('').offset;
-    // An offset that never expires can outlive its topic, if that is deleted and created again at once.
-    const [, committedId = topicId, stored = ''] =
-      /^(\S{22}) (.*)/s.exec(owned.metadata ?? '') ?? [];
-    const [offset, checkpoint] = committedId === topicId ? [committed, stored] : [0, ''];
-    const from = { topic, topicId, partition, offset, checkpoint, signal };
+    const committed = owned.progress('').offset.offset;
+    const deps = { pipeline: this.#pipeline, task: this.#task, admin: this.#relevo.admin };
+    const from = await findPosition(deps, signal);
+    const { offset } = from;
+    this.#checkedEpoch = undefined;
     for (let isMoved = false; ;) {
       const target = await this.#open(from);
       try {
+        requireUnsealed(target.writer, from);
         await target.table?.start();
         const start = target.writer.offset ?? offset;
         if (isMoved || start !== committed) this.#task.deps.member.seek(owned, start);
@@ -71,7 +75,7 @@ export class SinkTask {
     const { connector } = pipeline;
     const newConverter = (): Converter => new Converter(relevo, pipeline, from.signal);
     const converter = newConverter();
-    if (!isTableSink(connector)) return { converter, writer: await connector.open(from) };
+    if (!isTableSink(connector)) return { from, converter, writer: await connector.open(from) };
     const writer = await connector.open(from);
     const table = new TableDelivery(connector.tableOptions, {
       relevo,
@@ -83,7 +87,7 @@ export class SinkTask {
         (await this.#convert(newConverter(), records)).filter(converter.isChange),
       refuse: (record, error) => this.#refuse(record, error),
     });
-    return { converter, writer, table };
+    return { from, converter, writer, table };
   }
 
   async #copy(target: Target, start: number | undefined, signal: AbortSignal): Promise<void> {
@@ -94,7 +98,7 @@ export class SinkTask {
     let committed = { offset: start, atMs: Date.now() };
     const commit = async (): Promise<void> => {
       const { offset } = written.offset;
-      if (offset !== committed.offset && !signal.aborted) await this.#commit(writer, written);
+      if (offset !== committed.offset && !signal.aborted) await this.#commit(target, written);
       committed = { offset, atMs: Date.now() };
     };
     while (!finishing.aborted) {
@@ -105,13 +109,11 @@ export class SinkTask {
         if (partition.lag === 0) report.state = 'running';
         await task.idle();
       } else {
-        await this.#deliver(target, records, reached.offset.offset).catch(
-          async (error: unknown) => {
-            // Otherwise a target that fails often would get the same records for ever.
-            if (writer.checkpoint === undefined) await commit();
-            throw error;
-          },
-        );
+        await this.#deliver(target, records, reached.offset).catch(async (error: unknown) => {
+          // Otherwise a target that fails often would get the same records for ever.
+          if (writer.checkpoint === undefined) await commit();
+          throw error;
+        });
         written = reached;
         await nextTurn();
       }
@@ -123,9 +125,9 @@ export class SinkTask {
     await commit();
   }
 
-  async #commit(writer: SinkWriter, written: Progress): Promise<void> {
+  async #commit({ from, writer }: Target, written: Progress): Promise<void> {
     const checkpoint = (await writer.checkpoint?.()) ?? '';
-    const metadata = `${written.offset.topicId} ${checkpoint}`;
+    const metadata = `${from.topicId} ${checkpoint}`;
     await this.#task.deps.committer.commit({ ...written, offset: { ...written.offset, metadata } });
     await writer.committed?.(checkpoint);
     for (const offset of this.#deadLetters)
@@ -151,9 +153,11 @@ export class SinkTask {
   async #deliver(
     target: Target,
     records: readonly SinkRecord[],
-    nextOffset: number,
+    { offset: nextOffset, leaderEpoch = -1 }: Progress['offset'],
   ): Promise<void> {
-    const { converter, table } = target;
+    const { from, converter, table } = target;
+    if (leaderEpoch !== this.#checkedEpoch) await this.#checkTimeline(from);
+    this.#checkedEpoch = leaderEpoch;
     if (records[0] !== undefined) await converter.lookBehind(records[0]);
     const rows = await this.#convert(converter, records);
     let start = 0;
@@ -164,6 +168,14 @@ export class SinkTask {
       start = at + 1;
     }
     await this.#write(target, rows.slice(start), nextOffset);
+  }
+
+  /** A topic can change its timeline while it is read. The first records of the new one have a new leader epoch. */
+  async #checkTimeline({ topic, topicId, signal }: SinkPartition): Promise<void> {
+    const { timeline } = await this.#relevo.admin.describeTopic(topic, { signal });
+    if (timeline.id === topicId) return;
+    this.#deadLetters.clear();
+    throw new Error(`"${topic}" has changed its timeline`);
   }
 
   async #convert(converter: Converter, records: readonly SinkRecord[]): Promise<Converted[]> {

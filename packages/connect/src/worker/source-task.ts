@@ -14,6 +14,7 @@ import { bufferOf } from '../values.ts';
 import { SourceOutput } from './source-output.ts';
 import { sourceTopics } from './source-topics.ts';
 import type { Task } from './task.ts';
+import { checkSourceTimeline } from './forks.ts';
 
 /** With this much for the next transaction, the source waits. */
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
@@ -30,6 +31,7 @@ export async function runSource(
   relevo: Relevo,
 ): Promise<void> {
   const { admin } = relevo;
+  const timelineId = await checkSourceTimeline(pipeline, task.partition, admin);
   const positions = await restore(task, admin);
   const output = new SourceOutput(pipeline, admin);
   const reading = new AbortController();
@@ -46,7 +48,7 @@ export async function runSource(
     });
     ended = begun.then(() => {
       [pendingBytes, startedMs] = [0, performance.now()];
-      return commit(pipeline, task, pending.splice(0));
+      return commit(pipeline, task, pending.splice(0), timelineId);
     });
     ended.catch(() => reading.abort());
   };
@@ -71,6 +73,7 @@ async function commit(
   { deadLetterTopic }: SourcePipeline,
   task: Task,
   batches: readonly Pending[],
+  timelineId: string,
 ): Promise<void> {
   const { partition, report } = task;
   const records = batches.flatMap((batch) => batch.records);
@@ -89,7 +92,7 @@ async function commit(
   });
   readPositions(partition);
   if (records.length + stored.length > 0)
-    await task.deps.committer.commit(partition.progress(''), records.concat(stored));
+    await task.deps.committer.commit(partition.progress(timelineId), records.concat(stored));
   for (const { committed, position = report.position, lag = report.lag, progress } of batches) {
     committed?.();
     Object.assign(report, { position, lag, progress });

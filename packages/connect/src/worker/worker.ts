@@ -185,6 +185,6 @@ const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
 
 function explained(error: RelevoError, { id }: Pipeline): Error {
   if (error.code !== 'OFFSET_OUT_OF_RANGE') return error;
-  const advice = `"relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again`;
+  const advice = `"relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again. If a failover has rewound the topic, set the group ${id + GROUP_SUFFIX} to the fork with "relevo group reset-offsets" instead`;
   return new FatalError(`records that it needs are gone (${error.message}). ${advice}`);
 }

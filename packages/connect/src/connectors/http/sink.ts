@@ -51,18 +51,21 @@ const SETTINGS = z
     'put a status into only one of deliveredStatuses and refusedStatuses',
   );
 
+type IdOf = (offset: number) => string;
+
 export const create: ConnectorFactory<Sink<SinkRecord>> = (given, { name }) => {
   const { batch, ...settings } = checked(SETTINGS, given);
   const endpoint = new Endpoint(settings);
   return {
     batchRecords: batch ?? 1,
     convert: (record) => record,
-    open: ({ topicId, partition, signal }) => ({
+    open: ({ topicId, timelineAt, partition, signal }) => ({
       async write(records) {
-        const prefix = `${name}:${topicId}:${partition}:`;
+        const idOf: IdOf = (offset) =>
+          `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
         if (batch === undefined)
-          for (const record of records) await endpoint.send(single(record, prefix), signal);
-        else if (records.length > 0) await sendBatch(endpoint, records, prefix, signal);
+          for (const record of records) await endpoint.send(single(record, idOf), signal);
+        else if (records.length > 0) await sendBatch(endpoint, records, idOf, signal);
       },
     }),
     check: async (signal) => [await endpoint.check(signal)],
@@ -73,23 +76,23 @@ export const create: ConnectorFactory<Sink<SinkRecord>> = (given, { name }) => {
 async function sendBatch(
   endpoint: Endpoint,
   records: readonly SinkRecord[],
-  idPrefix: string,
+  idOf: IdOf,
   signal: AbortSignal,
 ): Promise<void> {
-  const status = await endpoint.send(several(records, idPrefix), signal);
+  const status = await endpoint.send(several(records, idOf), signal);
   if (status < 400 || records.length === 1) return;
   // A repeat may be cut elsewhere, so a conflict may concern only some of its records.
   const half = records.length >> 1;
-  await sendBatch(endpoint, records.slice(0, half), idPrefix, signal);
-  await sendBatch(endpoint, records.slice(half), idPrefix, signal);
+  await sendBatch(endpoint, records.slice(0, half), idOf, signal);
+  await sendBatch(endpoint, records.slice(half), idOf, signal);
 }
 
-function single(record: SinkRecord, idPrefix: string): Message {
+function single(record: SinkRecord, idOf: IdOf): Message {
   const { topic, partition, offset, timestamp, key, value } = record;
   return {
     body: value ?? '',
     headers: {
-      'idempotency-key': `${idPrefix}${offset}`,
+      'idempotency-key': idOf(offset),
       'relevo-topic': topic,
       'relevo-partition': partition,
       'relevo-offset': offset,
@@ -100,9 +103,9 @@ function single(record: SinkRecord, idPrefix: string): Message {
   };
 }
 
-function several(records: readonly SinkRecord[], idPrefix: string): Message {
+function several(records: readonly SinkRecord[], idOf: IdOf): Message {
   const items = records.map(({ topic, partition, offset, timestamp, key, value }) => ({
-    id: `${idPrefix}${offset}`,
+    id: idOf(offset),
     topic,
     partition,
     offset,

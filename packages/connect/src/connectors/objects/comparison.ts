@@ -10,6 +10,8 @@ import type { StoredFile } from './store.ts';
 import type { Target } from './writer.ts';
 
 type Published = StoredFile & FileName;
+/** A file's records from `timelineEnd` on are not those of the topic. */
+type OwnFile = Published & { readonly timelineEnd: number };
 
 export async function compare(target: Target, verification: SinkVerification<Row>): Promise<void> {
   const { ranges, signal } = verification;
@@ -23,14 +25,17 @@ export async function compare(target: Target, verification: SinkVerification<Row
       else if (!/^[._]/.test(name)) verification.differs('extra', `the file ${file.path}`);
     }
     for (const range of ranges.filter((each) => each.topic === topic)) {
-      const origin = originOf(target.pipeline, range.topicId);
-      const own = files.filter(
-        (file) =>
-          file.origin === origin &&
-          file.partition === range.partition &&
-          file.last >= range.from &&
-          file.first < range.until,
-      );
+      const { timelineEnds = new Map([[range.topicId, Infinity]]) } = range;
+      const own = [...timelineEnds].flatMap(([id, timelineEnd]) => {
+        const origin = originOf(target.pipeline, id);
+        return files
+          .filter((file) => file.origin === origin && file.partition === range.partition)
+          .filter(
+            ({ first, last }) =>
+              last >= range.from && (first < range.until || first >= timelineEnd),
+          )
+          .map((file) => ({ ...file, timelineEnd }));
+      });
       const readers = own
         .sort((a, b) => b.first - a.first)
         .map((file) => new Reader(file, range, target, verification));
@@ -79,7 +84,7 @@ interface Line {
 }
 
 class Reader {
-  readonly file: Published;
+  readonly file: OwnFile;
   /** Lines without offsets are matched by counting, which needs all their records. */
   readonly isComparable: boolean;
   readonly #range: DeliveredRange;
@@ -90,7 +95,7 @@ class Reader {
   #count = 0;
 
   constructor(
-    file: Published,
+    file: OwnFile,
     range: DeliveredRange,
     { store, format }: Target,
     verification: SinkVerification<Row>,
@@ -106,6 +111,7 @@ class Reader {
   }
 
   mayHave({ offset, folder }: Row): boolean {
+    if (offset >= this.file.timelineEnd) return false;
     if (this.#offsetPattern) return (this.#ahead?.offset ?? offset) <= offset;
     return posix.dirname(this.file.path) === posix.join(this.#range.topic, folder);
   }

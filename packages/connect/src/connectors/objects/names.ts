@@ -1,6 +1,7 @@
 /**
  * A published file is `TOPIC/FOLDER/PARTITION-FIRST-LAST-ORIGIN-UNIQUE.EXTENSION`, with the offsets of its records. Before,
  * it is `_staging/ORIGIN-PARTITION/START-UNIQUE~FOLDER~NAME.tmp`, where START-UNIQUE is the id of its checkpoint.
+ * The file `sealed-MARK` in that folder says that the pipeline has gone on with another timeline.
  */
 import { createHash } from 'node:crypto';
 
@@ -26,6 +27,8 @@ export function parseFileName(name: string): FileName | undefined {
     ? { partition: Number(partition), first: Number(first), last: Number(last), origin }
     : undefined;
 }
+
+export const SEAL_PREFIX = 'sealed-';
 
 export const stagingFolder = (origin: string, partition: number): string =>
   `_staging/${origin}-${partition}`;

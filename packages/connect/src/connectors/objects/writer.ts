@@ -12,7 +12,15 @@ import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
 import type { SinkPartition, SinkWriter } from '../../connector.ts';
 import type { Format } from './formats.ts';
-import { fileName, originOf, parseStagedName, stagedName, stagingFolder } from './names.ts';
+import {
+  SEAL_PREFIX,
+  fileName,
+  originOf,
+  parseFileName,
+  parseStagedName,
+  stagedName,
+  stagingFolder,
+} from './names.ts';
 import { Spool } from './spool.ts';
 import type { Row } from './spool.ts';
 import type { Store } from './store.ts';
@@ -28,6 +36,8 @@ export interface Target {
 }
 
 export class FileWriter implements SinkWriter<Row> {
+  /** Only a sealed timeline has one, which is the mark of its seal. */
+  offset: number | undefined;
   readonly #target: Target;
   readonly #partition: SinkPartition;
   readonly #origin: string;
@@ -80,21 +90,58 @@ export class FileWriter implements SinkWriter<Row> {
     return id;
   }
 
-  committed(checkpoint: string): Promise<void> {
+  async committed(checkpoint: string): Promise<void> {
     this.#committedOffset = this.#nextOffset;
-    return this.publish(checkpoint);
+    await this.publish(checkpoint);
+    if (this.offset !== undefined) throw new Error('another cluster has taken the partition over');
   }
 
   async publish(committed: string): Promise<void> {
     const { store } = this.#target;
     const { topic, signal } = this.#partition;
-    for await (const { path } of store.list(this.#staging, signal)) {
-      const { checkpoint, start, target } = parseStagedName(posix.basename(path));
-      // Without a checkpoint, the offset is only where reading begins.
-      if (committed === '') return;
+    const names = await this.#staged();
+    const seal = names.find((name) => name.startsWith(SEAL_PREFIX));
+    if (seal !== undefined) this.offset = parseInt(seal.slice(SEAL_PREFIX.length));
+    // Without a checkpoint, the offset is only where reading begins.
+    if (seal !== undefined || committed === '') return;
+    for (const name of names) {
+      const { checkpoint, start, target } = parseStagedName(name);
+      const path = `${this.#staging}/${name}`;
       if (checkpoint === committed) await store.move(path, `${topic}/${target}`, signal);
       else if (start < this.#committedOffset) await store.remove(path, signal);
     }
+  }
+
+  /** The group may have lost commits. One published file proves its checkpoint, so the rest of that is published too. */
+  async recover(): Promise<number> {
+    const { topic, partition, offset, signal } = this.#partition;
+    let newest = { last: offset - 1, path: '' };
+    for await (const { path } of this.#target.store.list(topic, signal)) {
+      const file = parseFileName(posix.basename(path));
+      if (file?.origin === this.#origin && file.partition === partition && file.last > newest.last)
+        newest = { last: file.last, path };
+    }
+    const rest = (await this.#staged())
+      .map(parseStagedName)
+      .find(({ checkpoint }) => newest.path.includes(`-${checkpoint.split('-')[1]}.`));
+    if (rest === undefined || this.offset !== undefined) return newest.last + 1;
+    await this.publish(rest.checkpoint);
+    return this.recover();
+  }
+
+  async seal(mark: number): Promise<void> {
+    const [{ store }, { signal }] = [this.#target, this.#partition];
+    const seal = `${SEAL_PREFIX}${mark}`;
+    await store.put(`${this.#staging}/${seal}`, [Buffer.from('\n')], signal);
+    for (const name of await this.#staged())
+      if (name !== seal) await store.remove(`${this.#staging}/${name}`, signal);
+  }
+
+  async #staged(): Promise<string[]> {
+    const names: string[] = [];
+    for await (const { path } of this.#target.store.list(this.#staging, this.#partition.signal))
+      names.push(posix.basename(path));
+    return names;
   }
 
   async close(): Promise<void> {

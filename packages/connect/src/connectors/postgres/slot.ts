@@ -54,7 +54,9 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
   if (!slot?.confirmed) throw lost('is gone', ifRestored);
   if (slot.isLost) throw lost('was invalidated (see max_slot_wal_keep_size)');
   if (parseLsn(slot.confirmed) > parseLsn(lsn))
-    throw lost(`was advanced to ${slot.confirmed} by another program`);
+    throw lost(
+      `was advanced to ${slot.confirmed} by another program, or by this pipeline before a failover or restore of Relevo`,
+    );
   if (parseLsn(slot.logEnd) < parseLsn(lsn))
     throw lost('is in an older copy of the database', ifRestored);
 }

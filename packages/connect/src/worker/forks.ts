@@ -1,0 +1,57 @@
+/** What a pipeline does when a promotion, a failover or a restore has put its topics on new timelines. */
+import { forksSince } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/base/timeline';
+import type { Admin } from '@relevo/client';
+import type { OwnedPartition } from '@relevo/client/internal';
+import { FatalError } from '../errors.ts';
+import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
+
+/** Stops the pipeline, unless its file accepts this timeline. `outcome` completes "To …". */
+export function requireAccepted(
+  { acceptFork = [], logger }: Pipeline,
+  { id }: Timeline,
+  { problem, outcome }: Readonly<Record<'problem' | 'outcome', string>>,
+): void {
+  if (acceptFork.includes(id)) return logger.warn('going on after a fork', { why: problem });
+  const ids = JSON.stringify([...acceptFork, id]);
+  throw new FatalError(
+    `${problem}. To ${outcome}, put this into the pipeline's file: acceptFork: ${ids}`,
+  );
+}
+
+/** Checks that a source's positions fit its records. Returns the id of their timeline, to be committed with them. */
+export async function checkSourceTimeline(
+  pipeline: SourcePipeline,
+  { topic, metadata }: OwnedPartition,
+  admin: Admin,
+): Promise<string> {
+  const history = await admin.describeTopic(topic);
+  const { timeline } = history;
+  const forks = forksSince(history, metadata ?? '') ?? timeline.ancestors;
+  if (forks.length === 0 && metadata !== undefined) return timeline.id;
+  // A source that names topics of its own may have no right to describe this one.
+  const listed = (await admin.listTopics()).find(
+    (one) => one.topic === (pipeline.topic ?? pipeline.name),
+  );
+  const output = listed && (await admin.describeTopic(listed.topic));
+  const outputForks = output?.timeline.ancestors ?? [];
+  if (forks.length === 0) {
+    if (outputForks.length > 0)
+      pipeline.logger.warn(
+        'it begins anew in a topic that was moved or restored; if it ran before, its positions were left behind',
+        { topic },
+      );
+  } else if (
+    [...forks, ...outputForks.slice(-forks.length)].some(({ isConsistent }) => !isConsistent)
+  )
+    requireAccepted(pipeline, timeline, {
+      problem: `"${topic}" and its records were not failed over or restored at one moment, so records may be missing or come twice. "relevo connect reset" copies everything again`,
+      outcome: 'go on from these positions',
+    });
+  else
+    pipeline.logger.warn(
+      'its positions were moved or restored; if it had read further, what the other system has deleted since is lost',
+      { timeline: timeline.id },
+    );
+  return timeline.id;
+}

@@ -1,0 +1,183 @@
+/**
+ * Finds where a sink goes on in a partition. The group's offset has the metadata `TIMELINE CHECKPOINT`, and the target keeps
+ * a position for each timeline. The first task on a new timeline takes the position over:
+ *
+ * 1. It opens the earlier timelines in the target, which may be ahead of the group. It stops if one is beyond its fork.
+ * 2. It commits that offset, still under the earlier timeline.
+ * 3. It seals the earlier timelines: their offsets become a mark that names the new one. That stops workers at the old site.
+ * 4. It opens the new timeline, moves the deferred records there, and commits under its id.
+ *
+ * After a crash the steps are repeated. A timeline that is sealed already leaves the group's offset as it is.
+ */
+import { createHash } from 'node:crypto';
+import { partitionName } from '@relevo/base/ids';
+import { idsOf, standingOf } from '@relevo/base/timeline';
+import type { TopicHistory } from '@relevo/base/timeline';
+import type { Admin } from '@relevo/client';
+import type { SinkPartition, SinkWriter } from '../connector.ts';
+import { FatalError } from '../errors.ts';
+import type { SinkPipeline } from '../pipeline/pipeline.ts';
+import { unlessMissing } from '../status.ts';
+import { isTableSink } from '../table-sink.ts';
+import type { TableWriter } from '../table-sink.ts';
+import { moveDeferred } from './deferred-records.ts';
+import { requireAccepted } from './forks.ts';
+import type { Task } from './task.ts';
+
+/** The marks of seals are beyond all real offsets, so they also stop a worker that knows no timelines. */
+const MARK_MIN = 2 ** 52;
+
+interface Deps {
+  readonly pipeline: SinkPipeline;
+  readonly task: Task;
+  readonly admin: Admin;
+}
+
+type Writer = SinkWriter & Pick<TableWriter, 'deferred'>;
+
+/** Returns the partition as the connector must open it. */
+export async function findPosition(deps: Deps, signal: AbortSignal): Promise<SinkPartition> {
+  const owned = deps.task.partition;
+  const { topic, topicId, partition, offset } = owned.progress('').offset;
+  const history = await deps.admin.describeTopic(topic, { signal });
+  if (history.topicId !== topicId) throw new Error(`"${topic}" was deleted and created again`);
+  const { id, ancestors } = history.timeline;
+  const timelineAt = (at: number): string =>
+    ancestors.find(({ ends }) => at < (ends[partition] ?? 0))?.id ?? id;
+  const [, committedId, checkpoint = ''] = /^(\S{22}) (.*)/s.exec(owned.metadata ?? '') ?? [];
+  const from = { topic, topicId: id, timelineAt, partition, offset, checkpoint, signal };
+  const ids = idsOf(history);
+  if (committedId !== undefined && !ids.includes(committedId)) {
+    // An offset that never expires can outlive its topic, if that is deleted and created again at once.
+    if (ids.length > 1)
+      requireAccepted(deps.pipeline, history.timeline, {
+        problem: `its offset ${offset} in ${partitionName(topic, partition)} is from the timeline ${committedId}, which the topic does not know`,
+        outcome: 'copy the partition again from its start',
+      });
+    return { ...from, offset: 0, checkpoint: '' };
+  }
+  if (committedId === id || ids.length === 1) return from;
+  return { ...from, offset: await new TakeOver(from, history, deps).run(committedId) };
+}
+
+/** Throws if the pipeline has gone on with another timeline than the one that `writer` has opened. */
+export function requireUnsealed(writer: SinkWriter, { topic, partition }: SinkPartition): void {
+  if (!isSealed(writer)) return;
+  throw new FatalError(
+    `a promoted or restored copy of ${partitionName(topic, partition)} has taken the target over; run the pipeline at that cluster, or give it a new name to copy everything again from here`,
+  );
+}
+
+class TakeOver {
+  readonly #from: SinkPartition;
+  readonly #history: TopicHistory;
+  readonly #deps: Deps;
+  readonly #writers: Writer[] = [];
+  #isForked = false;
+
+  constructor(from: SinkPartition, history: TopicHistory, deps: Deps) {
+    this.#from = from;
+    this.#history = history;
+    this.#deps = deps;
+  }
+
+  /** Returns the offset at which the new timeline goes on. */
+  async run(committedId: string | undefined): Promise<number> {
+    let { offset } = this.#from;
+    try {
+      for (const id of await this.#earlierIds(committedId)) {
+        const reached = await this.#reachedOn(id, id === committedId);
+        if (reached !== undefined) await this.#commit(id, (offset = reached));
+      }
+      await this.#handOver(offset);
+      await this.#commit(this.#from.topicId, offset);
+      return offset;
+    } finally {
+      await Promise.allSettled(this.#writers.map(async (writer) => writer.close?.()));
+    }
+  }
+
+  async #earlierIds(committedId: string | undefined): Promise<string[]> {
+    const { pipeline, task, admin } = this.#deps;
+    const ids = idsOf(this.#history).slice(0, -1);
+    if (committedId !== undefined) return ids.slice(ids.indexOf(committedId));
+    // A copy that was restored under another name must leave the position of its original alone.
+    const read = (await task.deps.member.groupOffsets()).map(({ topic }) => topic);
+    const others = [...new Set([...pipeline.topics, ...read])].filter(
+      (one) => one !== this.#from.topic,
+    );
+    const described = await Promise.all(
+      others.map((one) => admin.describeTopic(one).catch(unlessMissing)),
+    );
+    const taken = new Set(described.flatMap((one) => (one ? idsOf(one) : [])));
+    return ids.filter((id) => !taken.has(id));
+  }
+
+  /** Returns the offset that follows what was delivered on an earlier timeline, or undefined if that tells nothing. */
+  async #reachedOn(id: string, isCommitted: boolean): Promise<number | undefined> {
+    const [from, history, { pipeline }] = [this.#from, this.#history, this.#deps];
+    const name = partitionName(from.topic, from.partition);
+    const writer = await this.#open({
+      topicId: id,
+      ...(!isCommitted && { offset: 0, checkpoint: '' }),
+    });
+    if (isSealed(writer)) {
+      if (!idsOf(history).some((known) => markOf(known) === writer.offset))
+        requireAccepted(pipeline, history.timeline, {
+          problem: `another promoted or restored copy of ${name} has written to the target, which may have records that this topic lacks`,
+          outcome: `go on at offset ${from.offset}, which may repeat records`,
+        });
+      return undefined;
+    }
+    const stored = writer.offset ?? (await writer.recover?.());
+    if (!isCommitted && !stored) return undefined;
+    if (stored === undefined)
+      pipeline.logger.warn(
+        'the topic was moved or restored, and the target cannot tell whether it has got later records that the topic lacks',
+        { partition: name, offset: from.offset },
+      );
+    const offset = stored ?? from.offset;
+    const standing = standingOf(history, { id, partition: from.partition, offset });
+    if (standing.kind !== 'forked') return offset;
+    requireAccepted(pipeline, history.timeline, {
+      problem: `the target has got the offsets ${standing.from} to ${offset - 1} of ${name} before a failover or restore, and the topic does not have all of those records any more. Keep or remove them in the target`,
+      outcome: `go on with the new records from offset ${standing.resumeAt}`,
+    });
+    this.#isForked = true;
+    return standing.resumeAt;
+  }
+
+  async #handOver(offset: number): Promise<void> {
+    const { topicId, partition } = this.#from;
+    const isTable = isTableSink(this.#deps.pipeline.connector);
+    const earlier = [...this.#writers];
+    const mark = markOf(topicId);
+    for (const writer of earlier.filter((one) => one.offset !== mark))
+      await (isTable ? writer.write([], mark) : writer.seal?.(mark));
+    const { offset: stored = offset, deferred: to } = await this.#open({ offset });
+    if (stored > offset && this.#isForked && !isTable)
+      throw new FatalError(
+        `the connector would skip to offset ${stored}; let it store offsets by topicId, or set its offset of partition ${partition} to ${offset}`,
+      );
+    // A truncation in another partition has moved this one, and has made its deferred records void.
+    if (stored !== offset) return;
+    for (const { deferred: from } of earlier)
+      if (from && to) await moveDeferred({ from, to }, { partition, offset });
+  }
+
+  async #open(changes: Partial<SinkPartition>): Promise<Writer> {
+    const writer = await this.#deps.pipeline.connector.open({ ...this.#from, ...changes });
+    this.#writers.push(writer);
+    return writer;
+  }
+
+  #commit(id: string, offset: number): Promise<void> {
+    const { partition, deps } = this.#deps.task;
+    return deps.committer.commit(partition.progress(`${id} ${this.#from.checkpoint}`, offset));
+  }
+}
+
+const isSealed = ({ offset = 0 }: SinkWriter): boolean => offset >= MARK_MIN;
+
+const markOf = (timelineId: string): number =>
+  MARK_MIN + createHash('sha256').update(timelineId).digest().readUIntBE(0, 6);
