@@ -463,7 +463,7 @@ function levelNeeded(name: string, value: string): number {
   // An older leader would accept all records without checking their schemas.
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
     return SCHEMAS_LEVEL;
-  if (name === 'topic.frozen') return TIMELINES_LEVEL;
+  if (name === 'topic.frozen' && value === 'true') return TIMELINES_LEVEL;
   if (name === 'min.insync.racks' && value !== '1') return ZONES_LEVEL;
   if (name === 'leader.preferred.racks' && value !== '') return ZONES_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;

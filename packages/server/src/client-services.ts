@@ -45,7 +45,7 @@ import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/core/log-dirs.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
 import type { Moves } from './services/core/moves.ts';
-import { createChunks } from './services/mirrors/create-chunks.ts';
+import { createChunks } from './coordinators/create-chunks.ts';
 import { createMirrorServices } from './services/mirrors/create-mirror-services.ts';
 import { localSettings } from './services/mirrors/local-settings.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';

@@ -7,11 +7,11 @@ import { CHUNKS_TOPIC, ChunkShard } from '@relevo/coordination/mirrors/chunk-sha
 import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { Component } from '../../component.ts';
-import type { NodeConfig } from '../../config/node-config.ts';
-import { Coordinators } from '../../coordinators/coordinators.ts';
-import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
-import { shardCall } from '../../peers/calls/shard-call.ts';
+import type { Component } from '../component.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import { Coordinators } from './coordinators.ts';
+import type { CoordinatorsDeps } from './coordinators.ts';
+import { localShardCall } from '../peers/calls/local-shard-call.ts';
 
 const DEADLINE_MS = 10_000;
 const METHODS = { read: methods.readChunk, write: methods.writeChunk };
@@ -22,7 +22,7 @@ export function createChunks(
 ): Pick<CreateMirrorsDeps, 'chunks'> & { readonly component: Component } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const coordinators = new Coordinators<ChunkCalls>(deps, {
-    call: shardCall<ChunkCalls>(CHUNKS_TOPIC, { read: 'local', write: 'local' }),
+    call: localShardCall<ChunkCalls>(CHUNKS_TOPIC),
     brokerId: brokerId(config['node.id']),
     level: TIMELINES_LEVEL,
     partitions: 1,
