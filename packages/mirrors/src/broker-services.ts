@@ -137,6 +137,11 @@ export interface LocalGroups {
   readonly list: () => Promise<{ readonly groups: readonly { readonly group: string }[] }>;
   readonly locate: (group: string) => Promise<LocatedCoordinator>;
   readonly committedOffsets: (group: string) => Promise<readonly CommittedOffset[]>;
+  /** Removes the members that read these topics. Those that are alive join again. */
+  readonly removeReaders: (
+    topics: ReadonlySet<string>,
+    selectsGroup: (group: string) => boolean,
+  ) => Promise<void>;
   /**
    * Tells a group coordinator on this broker that a mirror begins a new round of copying group
    * offsets. From then on, the coordinator refuses offsets that earlier rounds send late.

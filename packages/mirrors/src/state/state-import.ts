@@ -14,7 +14,7 @@ import {
 } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
-import type { LogOffsets } from '../broker-services.ts';
+import type { LocalGroups, LogOffsets } from '../broker-services.ts';
 import { abridged, finding, groupBy } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import { checkScope, sendEntries } from './adoptions.ts';
@@ -28,6 +28,7 @@ const NOTES_MAX = 30;
 export interface StateImportDeps extends AdoptionsDeps {
   readonly timers: Timers;
   readonly offsets: LogOffsets;
+  readonly groups: Pick<LocalGroups, 'removeReaders'>;
 }
 
 export class StateImport {
@@ -66,7 +67,10 @@ export class StateImport {
   /** Cuts the state of topics that are `rejoining`, and lets it follow their new source. */
   async forget(link: Link, topics: readonly MirroredTopic[]): Promise<void> {
     const part = topics.filter(({ phase }) => phase === 'rejoining');
-    if (part.length > 0) await this.#send(await this.#scopeOf(link, part), part, []);
+    if (part.length === 0) return;
+    await this.#send(await this.#scopeOf(link, part), part, []);
+    // A group with members gets no offsets, and those that died with this site would stay for a whole session.
+    await this.#deps.groups.removeReaders(new Set(part.map(({ name }) => name)), link.selectsGroup);
   }
 
   /** Copies the start offsets of all the source's queues, which keeps their workers here waiting. Returns warnings. */

@@ -15,6 +15,7 @@ import type { SecurityAdmin } from '../security/security-admin.ts';
 import { aclRecord } from '../security/security-records.ts';
 import { listTransactions } from '../../transactions/transaction-coordinators.ts';
 import type { TransactionCoordinators } from '../../transactions/transaction-coordinators.ts';
+import { removeReaders } from './remove-readers.ts';
 
 export type Mirrors = MirrorServices['mirrors'];
 export type SourceMoments = MirrorServices['sourceMoments'];
@@ -47,6 +48,7 @@ export function createMirrorServices(deps: Deps): MirrorServices {
       locate: (group) => groups.locate(group),
       committedOffsets: (group) =>
         groups.call('fetchOffsets', { group, topics: undefined, ...NO_MEMBER }),
+      removeReaders: (topics, selectsGroup) => removeReaders(groups, topics, selectsGroup),
       beginOffsetRound: (partition, round) => groups.beginOffsetRound(partition, round),
       copyOffsets: (copy) => groups.callHere('copyOffsets', copy),
     },
