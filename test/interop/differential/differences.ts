@@ -101,7 +101,7 @@ export const DIFFERENCES: readonly Difference[] = [
   ...rows(
     'More topic settings and values',
     [
-      /^settings (flush.mode|group.protects|[a-z.]+racks|confluent|(key.|value.)?schema|message.downconversion|internal.segment.bytes by)/,
+      /^settings (flush.mode|topic.frozen|group.protects|[a-z.]+racks|confluent|(key.|value.)?schema|message.downconversion|internal.segment.bytes by)/,
       (_, relevo) => !refuses(relevo),
     ],
     [

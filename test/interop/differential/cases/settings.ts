@@ -103,6 +103,7 @@ export const VALUES: Readonly<Record<string, readonly string[]>> = {
   'schema.id.required': ['true'],
   'min.insync.racks': ['1'],
   'leader.preferred.racks': ['a,b'],
+  'topic.frozen': ['false'],
 };
 
 const DETAILS = ['resourceType', 'resourceName', 'name', 'readOnly', 'isSensitive'];
