@@ -11,8 +11,8 @@ const entry = (byte: number) => ({
 });
 const connectionOf = (serial: number) => ({ host: 'a', serial });
 
-function coordinator() {
-  let shard = new SessionShard(() => 0);
+function coordinator(holdOn?) {
+  let shard = new SessionShard(() => 0, undefined, holdOn);
   const compacted = new Map();
   const now = { monotonicMs: 0, wallMs: 0 };
   const apply = ({ records, replies }) => {
@@ -37,7 +37,7 @@ function coordinator() {
         clientId,
         connection: connectionOf(serial),
         number,
-        progress: {},
+        progress: { topics: [] },
         outbox: [entry(number)],
       }),
     leave: (serial) =>
@@ -131,4 +131,14 @@ test('a heartbeat ends the connections that its broker has lost, but none that i
   expect(sessions.state()).toBe('connected');
   sessions.call('heartbeat', { host: 'a', serials: [], lastSerial: 2 });
   expect(sessions.state()).toBe('offline');
+});
+
+test('a release that arrives after the freeze leaves the packet id in use', () => {
+  const sessions = coordinator(() => ({ code: 'POLICY_VIOLATION', message: 'frozen' }));
+  const save = { clientId, connection: connectionOf(1), outbox: [] };
+  sessions.connect(1);
+  sessions.call('save', { ...save, number: 1, progress: { topics: [], received: [7] } });
+  const progress = { topics: [], received: [] };
+  sessions.call('save', { ...save, number: 2, progress, releasedTopics: ['mqtt'] });
+  expect(sessions.call('read', { clientId }).progress.received).toEqual([7]);
 });

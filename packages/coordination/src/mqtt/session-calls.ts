@@ -148,6 +148,11 @@ export interface SessionCalls {
       readonly subscriptions: readonly StoredSubscription[] | undefined;
       readonly progress: Progress;
       readonly outbox: readonly OutboxEntry[];
+      /**
+       * The topics of the packet ids that PUBREL has released. A frozen topic refuses that, because
+       * the other cluster would keep the id, and drop the next message that has it.
+       */
+      readonly releasedTopics?: readonly string[] | undefined;
     },
     boolean,
   ];

@@ -316,7 +316,8 @@ export class SessionShard implements Shard<
       last.number >= number
     )
       return this.#decision(reply(to, true));
-    const held = this.#ifHeld([...progress.topics, ...outbox.map(({ topic }) => topic)], to);
+    const published = [...outbox.map(({ topic }) => topic), ...(request.releasedTopics ?? [])];
+    const held = this.#ifHeld([...progress.topics, ...published], to);
     if (held) return held;
     const records = this.#progress.write(clientId, { progress, connection, number });
     if (subscriptions) records.push(...this.#subscriptions.write(clientId, { subscriptions }));

@@ -128,16 +128,12 @@ export class Publisher {
     }
   }
 
-  /** A packet id of a frozen topic stays in use, because the other cluster would drop its next message. */
   #release({ packetId }: Release): void {
-    const { image, mapping } = this.#deps;
+    if (!this.received.delete(packetId)) return;
     const known = this.#topics.get(packetId);
-    for (const name of known === undefined ? mapping.topics : [known]) {
-      const topic = image().topicsByName.get(name);
-      if (topic && this.#store && this.received.has(packetId))
-        checkNotFrozen(image(), topic.id, 'publish');
-    }
-    this.received.delete(packetId);
+    this.#store?.releasedTopics.push(
+      ...(known === undefined ? this.#deps.mapping.topics : [known]),
+    );
     this.#topics.delete(packetId);
   }
 

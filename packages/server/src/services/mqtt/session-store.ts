@@ -67,6 +67,8 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 export class SessionStore {
   /** The QoS 2 messages that the next `save` adds to the coordinator's outbox. */
   readonly outbox: OutboxEntry[] = [];
+  /** The topics of the packet ids that the next `save` releases. */
+  readonly releasedTopics: string[] = [];
   /**
    * Whether `save` also stores the session's subscriptions. Set it while they are changing: a
    * session that resumed with new read offsets but outdated subscriptions would skip messages.
@@ -104,6 +106,7 @@ export class SessionStore {
       progress,
       subscriptions,
       outbox: this.outbox.splice(0),
+      releasedTopics: [...new Set(this.releasedTopics.splice(0))],
     };
     if (!(await callCoordinator(this.#deps, 'save', request, id.clientId))) throw sessionLost();
   }
