@@ -9,6 +9,7 @@ import { MirrorStage, mirrored } from './mirrors-stage.ts';
 const SETTINGS = { 'listener.mqtt': '0.0.0.0:1883' };
 const BOTH = { source: SETTINGS, target: SETTINGS };
 const PROMOTION = { execute: true, quietMs: 1 };
+const DEAD_LETTERS = 'errors.deadletterqueue.topic.name';
 
 const MOVES = {
   promotion: (stage: MirrorStage) => stage.mirrors.promote('old', PROMOTION),
@@ -250,3 +251,58 @@ test('groups, queues and sessions stand still while their topic is frozen', () =
     expect(await work(source)).toEqual([0]);
     expect(await visit(source, 'lamp')).toEqual(['resumed', '1']);
   }, BOTH));
+
+test('the settings of a queue carry over before its first read', () =>
+  mirrored(async (stage) => {
+    await stage.source.create(topic, {});
+    await stage.source.admin.queues.alter({ group: 'mailer', set: { [DEAD_LETTERS]: 'dead' } });
+    await stage.create();
+    await MOVES.promotion(stage);
+    await work(stage.target);
+    expect((await stage.target.admin.queues.describe('mailer')).deadLetterTopic).toBe('dead');
+  }));
+
+test('a later part keeps the settings of a queue that has moved, and brings those of others', () =>
+  mirrored(async (stage) => {
+    const { source, target, mirrors } = stage;
+    for (const name of [topic, 'later']) await source.create(name, {});
+    await work(source, { topics: [topic, 'later'] });
+    await work(source, { group: 'other', topics: ['later'] });
+    await source.admin.queues.pause('mailer');
+    await stage.create();
+    await mirrors.promote('old', { ...PROMOTION, topics: [topic] });
+    await target.admin.queues.resume('mailer');
+    await source.admin.queues.pause('other');
+    await mirrors.promote('old', { ...PROMOTION, topics: ['later'] });
+    expect((await target.admin.queues.describe('mailer')).isPaused).toBe(false);
+    expect((await target.admin.queues.describe('other')).isPaused).toBe(true);
+    expect(JSON.stringify(await mirrors.status('old'))).toMatch(/keep their settings[^"]*mailer/);
+  }));
+
+test('a reset at the copy releases a queue before the promotion', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    await source.create(topic, {});
+    await source.write(topic, 0, 3);
+    await work(source);
+    await source.write(topic, 3, 5);
+    await stage.create();
+    await world.sleep(4000);
+    expect(await work(target)).toEqual([]);
+    await target.admin.queues.reset({ group: 'mailer', to: { offset: 2 }, execute: true });
+    await world.sleep(3000);
+    expect(await work(target)).toEqual([2, 3, 4]);
+  }));
+
+test('a packet id is not released once its coordinator knows of the freeze', () =>
+  mirrored(
+    async ({ source }) => {
+      await visit(source, 'sensor', publish('1', { qos: 2 }));
+      for (const isFrozen of [true, false]) {
+        await source.admin.alterTopicConfig({ topic: 'mqtt', set: { 'topic.frozen': isFrozen } });
+        const seen = await visit(source, 'sensor', { cmd: 'pubrel' });
+        expect(seen).toEqual(isFrozen ? ['resumed'] : ['resumed', 'pubcomp']);
+      }
+    },
+    { source: SETTINGS, sourceBrokers: 3 },
+  ));

@@ -18,6 +18,8 @@ import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';
 export const KEYS_TOPIC = '__relevo_idempotency';
+/** The note that names the queues with state in a topic that the mirror has promoted earlier. */
+export const MOVED_QUEUES = 'these queues have moved with an earlier part';
 
 interface Fields {
   /** Something that the operator should be told, because it is not carried. */
@@ -78,6 +80,7 @@ export interface AdoptedTopic {
   readonly name: string;
   readonly storageName: string;
   readonly partitionCount: number;
+  readonly isPromoted: boolean;
   startOf(partition: number): number;
   /** Nothing may point beyond this offset. It can be Infinity. */
   endOf(partition: number): number;

@@ -11,7 +11,7 @@ import {
   shareWriterRecord,
 } from '@relevo/kafka/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
-import { cutsLogs, ofType, targetOf } from '../carried/entries.ts';
+import { MOVED_QUEUES, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Steps } from '../shard.ts';
@@ -39,6 +39,7 @@ export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
   const { phase, entries } = adoption;
   const { states } = deps;
   const others = new Set(states.all());
+  noteMoved(adoption, others);
   const stores = new Map<string, string>();
   for (const entry of ofType(entries, 'queue')) {
     const topic = targetOf(adoption, entry.topicId);
@@ -57,6 +58,14 @@ export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
   }
   yield* storeRecords(entries, stores, deps);
   yield* cutOthers(adoption, others, deps);
+}
+
+function noteMoved({ phase, copies, note }: Adoption, states: Iterable<ShareState>): void {
+  if (phase === 'mirroring') return;
+  const promoted = new Set(
+    [...copies.values()].flatMap((one) => (one.isPromoted ? one.topicId : [])),
+  );
+  for (const { key } of states) if (promoted.has(key.topicId)) note(MOVED_QUEUES, key.groupId);
 }
 
 /** Deals with the queues that get no state from the source. */

@@ -148,6 +148,7 @@ function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topic
       name: topic.name,
       storageName: topic.storageName,
       partitionCount: topic.partitions.length,
+      isPromoted: phase === 'promoted',
       startOf: (partition) => starts[partition] ?? 0,
       endOf: (partition) => (ends.length === 0 ? Infinity : (ends[partition] ?? 0)),
     };

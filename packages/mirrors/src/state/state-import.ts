@@ -1,5 +1,4 @@
 /** Makes this cluster's groups, queues and MQTT sessions in mirrored topics what the source's are. */
-import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/base/groups-topic';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -17,9 +16,10 @@ import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-st
 import type { LocalGroups, LogOffsets } from '../broker-services.ts';
 import { abridged, finding, groupBy } from '../copy-support.ts';
 import type { Link } from '../link.ts';
-import { checkScope, sendEntries } from './adoptions.ts';
+import { sendEntries } from './adoptions.ts';
 import type { AdoptionsDeps } from './adoptions.ts';
 import { sourceKeyOf } from './inexact-state.ts';
+import { carrySettings } from './queue-settings.ts';
 import { ITEMS_PER_TURN } from './state-logs.ts';
 
 /** The notes are stored in the metadata, with each topic. */
@@ -160,8 +160,6 @@ export class StateImport {
     const offsets = scope.phase === 'rewinding' ? ofType(entries, 'offset') : [];
     const mqtt = ofType(entries, 'topic').some(({ rowId }) => ids.has(rowId)) ? entries : [];
     const sessions = ofType(mqtt, 'client', 'subscriptions', 'progress', 'outbox', 'batch');
-    const settings = new Map(ofType(entries, 'settings').map((one) => [one.group, one]));
-    const groups = new Set(queues.map(({ group }) => group));
     const sent = await Promise.all([
       sendEntries(deps, scope, GROUPS_TOPIC, [...offsets, ...queues], byGroup),
       sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
@@ -174,28 +172,8 @@ export class StateImport {
         ofType(mqtt, 'topic', 'position', 'message'),
         () => 0,
       ),
-      ...[...groups].map((group) => this.#configure(scope, settings.get(group))),
     ]);
-    return sent.flat();
-  }
-
-  async #configure(
-    scope: StateScope,
-    entry: Entry<'settings'> | undefined,
-  ): Promise<StateFinding[]> {
-    const { localState, image } = this.#deps;
-    try {
-      if (entry) await localState.configure(entry, () => checkScope(image(), scope));
-      return [];
-    } catch (error) {
-      if (!(error instanceof ApiError && error.code === 'INVALID_CONFIG')) throw error;
-      return [
-        {
-          text: `the settings of queue "${entry?.group}" do not carry over`,
-          subject: error.message,
-        },
-      ];
-    }
+    return carrySettings(deps, scope, all, queues, sent.flat());
   }
 }
 
