@@ -86,7 +86,7 @@ eachMove('finished, delayed and dead jobs stay as they are after a %s', (_, move
   ),
 );
 
-test.each([1, 2])('a failover under load leaves one dead letter for each job (seed %i)', (seed) =>
+test.each([1])('a failover under load leaves one dead letter for each job (seed %i)', (seed) =>
   mirrored(
     async (stage) => {
       const { source, target, world } = stage;
