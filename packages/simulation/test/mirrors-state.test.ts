@@ -1,5 +1,6 @@
 /** What groups, queues and MQTT sessions find at the other side of a mirror. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { SourceState } from '../../mirrors/dist/state/source-state.js';
 import { numbers } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
 import { publish, subscribe, visit } from './mirror-devices.ts';
@@ -306,3 +307,33 @@ test('a packet id is not released once its coordinator knows of the freeze', () 
     },
     { source: SETTINGS, sourceBrokers: 3 },
   ));
+
+test('a moment is not exact if the source compacts its state before that is read', () => {
+  const advance = vi.spyOn(SourceState.prototype, 'advance');
+  onTestFinished(() => advance.mockRestore());
+  return mirrored(
+    async (stage) => {
+      const { source, world } = stage;
+      // The long name fills a segment with few commits.
+      const reset = {
+        group: 'g'.repeat(240),
+        to: { offset: 0 },
+        topics: [{ topic, partitions: numbers(0, 10) }],
+        execute: true,
+      };
+      await source.create(topic, {}, 10);
+      await commit(source, 'billing', 0);
+      await source.admin.resetGroupOffsets(reset);
+      advance.mockImplementationOnce(async function (moment) {
+        for (let round = 0; round < 100; round++) await source.admin.resetGroupOffsets(reset);
+        await world.sleep(8000);
+        return this.advance(moment);
+      });
+      await stage.create();
+      await stage.untilMoment();
+      const steps = advance.mock.settledResults.map(({ value }) => value?.isExact ?? value);
+      expect([steps[0], steps.at(-1)]).toEqual([false, true]);
+    },
+    { source: { 'offsets.topic.segment.bytes': '65536' } },
+  );
+});
