@@ -11,7 +11,8 @@ import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
 import { listsRewound, rewindsOf } from '@relevo/controller/rewinds';
 import { labelOf } from '@relevo/controller/topic-image';
-import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { SimulatedStore, StoreRequest } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
@@ -221,6 +222,7 @@ export class ArchiveChecker {
     checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
       isCompacted,
+      decided: committedLater(partitions.commits(at), pointer.endOffset),
     });
     this.#world.count('archive: pointers checked');
   }
@@ -288,7 +290,10 @@ function checkCopy(
     startOffset,
     endOffset,
     isCompacted,
-  }: Pick<PartitionBackup, 'startOffset' | 'endOffset' | 'isCompacted'>,
+    decided,
+  }: Pick<PartitionBackup, 'startOffset' | 'endOffset' | 'isCompacted'> & {
+    readonly decided?: ReadonlySet<number>;
+  },
 ): void {
   const last = committed.at(-1);
   if (endOffset > (last === undefined ? 0 : nextOffsetAt(last)))
@@ -297,7 +302,7 @@ function checkCopy(
   const expected = committed.filter((batch) => nextOffsetAt(batch) > startOffset);
   if (isCompacted) {
     const valuesOf = (batches: readonly Uint8Array[]): PlainRecord[] =>
-      lastValues(visibleRecords(batches));
+      lastValues(visibleRecords(batches, decided));
     const found = difference(valuesOf(stored), valuesOf(expected));
     if (found !== undefined) throw new Error(`wrong-upload: ${what} ${found}`);
     return;
@@ -307,6 +312,17 @@ function checkCopy(
     stored[expected.length];
   if (wrong !== undefined)
     throw new Error(`wrong-upload: ${what} differs from the log at offset ${baseOffsetAt(wrong)}`);
+}
+
+/** The producers whose first marker from `end` on is a commit. An upload may end before a marker that compaction has relied on. */
+function committedLater(commits: readonly Commit[], end: number): Set<number> {
+  const producers = new Set<number>();
+  for (const { batch } of commits.toReversed()) {
+    const { baseOffset, isControl, producerId, recordCount } = readBatchHeader(batch);
+    if (baseOffset >= end && isControl && recordCount > 0)
+      producers[decodeControlBatch(batch).type === 'commit' ? 'add' : 'delete'](producerId);
+  }
+  return producers;
 }
 
 function decidedIn(partitions: readonly ModelPartition[]): Set<number> {
