@@ -8,6 +8,7 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { brokerId, partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { replicationFactorOf } from '@relevo/controller/moves';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
@@ -189,6 +190,9 @@ export class PartitionChecker {
     for (const topic of this.#deps.image().storedTopics.values()) {
       for (const [number, state] of topic.partitions.entries()) {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
+        // The producers of a copy are those of another cluster, and a promotion forgets them.
+        if (readOnlyTopic(this.#deps.image(), topic.id))
+          ledger.sequences = new Sequences({ mayStartLate: true });
         for (const rewind of rewindsOf(topic, number))
           if (rewind.afterEpoch > ledger.rewoundEpoch) this.#rewound(ledger, rewind);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
@@ -382,11 +386,13 @@ export class PartitionChecker {
     const last = ledger.commits.at(-1)?.batch;
     if (last !== undefined && partitionLeaderEpoch < leaderEpochAt(last))
       yield `L1: the leader epoch falls at ${place}`;
-    const needsId = producerId >= 0 && !this.#inherited.has(place);
+    const isCopied = readOnlyTopic(this.#deps.image(), ledger.topicId) !== undefined;
+    const needsId = producerId >= 0 && !isCopied && !this.#inherited.has(place);
     if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
       yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
     // A log may forget the producers of deleted records.
-    if (!ledger.isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });
+    if (!ledger.isTrimmed && !isCopied)
+      yield* ledger.sequences.next(place, { ...header, offset, sequence });
     ledger.end = header.nextOffset;
     ledger.commits.push(commit);
   }
