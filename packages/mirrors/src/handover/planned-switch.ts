@@ -24,6 +24,8 @@ const OPERATIONS = { freeze: 0, check: 0, thaw: 1 };
 const POLL_MS = 50;
 /** Writes pause while the copy catches up, so a switch is refused if that takes longer. */
 const CATCH_UP_MS = 3_000;
+/** A record may wait for the round of schemas that earlier records need, and then for its own. */
+const SCHEMA_ROUNDS = 2;
 const SETTLE_MS = 15_000;
 
 /** Finds what prevents a switch. With `isAll`, that includes selected topics that have no copy. */
@@ -73,11 +75,9 @@ export async function planSwitch(
     entries.flatMap(({ name }) => metadata.topics.get(name) ?? []),
     'latest',
   );
-  for (
-    const untilMs = deps.clock.monotonicMs() + CATCH_UP_MS;
-    ;
-    await sleep(deps.timers, POLL_MS)
-  ) {
+  let untilMs = deps.clock.monotonicMs() + CATCH_UP_MS;
+  let rounds = link.registry === undefined ? 0 : SCHEMA_ROUNDS;
+  for (; ; await sleep(deps.timers, POLL_MS)) {
     const { partitionAt, reports } = await mirror.clusterProgress();
     const topics = entries.map(({ name, topicId }) => {
       const lags = (ends.get(name) ?? []).map((end, at) =>
@@ -86,7 +86,14 @@ export async function planSwitch(
       return { name, partitions: lags.length, lag: lags.reduce((sum, lag) => sum + lag, 0) };
     });
     const behind = topics.filter(({ lag }) => lag > 0).map(({ name }) => name);
-    if (behind.length > 0 && blockers.length === 0 && deps.clock.monotonicMs() < untilMs) continue;
+    const mayCatchUp = behind.length > 0 && blockers.length === 0;
+    if (mayCatchUp && deps.clock.monotonicMs() < untilMs) continue;
+    // The long pauses that spare a slow registry do not count, because a promotion shortens them.
+    if (mayCatchUp && rounds-- > 0) {
+      await mirror.schemas.next().catch((error: unknown) => blockers.push(messageOf(error)));
+      untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
+      continue;
+    }
     blockers.push(
       ...finding(
         `writes would pause for over ${CATCH_UP_MS / 1000} s; wait until these topics have caught up`,
