@@ -15,6 +15,7 @@ import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { STORE_LOCATION } from '../world/simulated-store.ts';
 import type { SimulatedStore } from '../world/simulated-store.ts';
 import type { Directions, World } from '../world/world.ts';
+import { simulatedRegistryGet } from './simulated-registry.ts';
 
 const DATA_DIR = '/var/lib/relevo';
 const GRPC_PORT = 9093;
@@ -167,6 +168,7 @@ export class SimulatedCluster {
         clusterSecrets,
         adminPassword,
         objectStore: config['archive.store'] === '' ? undefined : this.store?.port(this.hostOf(id)),
+        registryGet: simulatedRegistryGet(ports),
         archiveCipher: this.#options.cipher,
       };
       const node = createNode(config, nodePorts, {

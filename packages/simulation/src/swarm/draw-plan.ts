@@ -4,6 +4,7 @@ import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import { Prng } from '../world/prng.ts';
 import { PROFILES } from './profiles.ts';
 import type { Profile, ProfileName } from './profiles.ts';
+import { withSites } from './sites/draw-sites.ts';
 import {
   BALANCER_STEPS,
   FIVE_NODES,
@@ -94,7 +95,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   }
   const archive = prng.split('store');
   if (hasArchive) steps.push(...drawStoreSteps(archive, durationMs));
-  const racks = profile.hasRacks === true ? prng.split('racks') : undefined;
+  const sites = profile.hasSites === true ? prng.split('sites') : undefined;
+  const racks =
+    profile.hasRacks === true || sites?.chance(0.3) === true ? prng.split('racks') : undefined;
   if (racks) steps.push(...drawRackSteps(racks, durationMs));
   const { isDistant = false } = profile;
   const distance = racks && { rackDistanceMs: isDistant ? DISTANT_MS : racks.pick([2, 15, 30]) };
@@ -113,7 +116,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     ),
   };
   const isWild = prng.chance(0.3);
-  return {
+  const plan: SwarmPlan = {
     ...layout,
     ...damage,
     ...distance,
@@ -160,6 +163,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     ...(isInspected && { isInspected }),
     ...(isUpgrade && { recording: prng.uint32() }),
   };
+  return sites ? withSites(sites, plan) : plan;
 }
 
 /** If the plan destroys data, each acknowledged record must have a copy on a node that is not damaged. */

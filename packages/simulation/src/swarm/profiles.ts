@@ -35,6 +35,7 @@ export type ProfileName =
   | 'archive'
   | 'zones'
   | 'regions'
+  | 'sites'
   | 'hostile'
   | 'idle';
 
@@ -58,6 +59,8 @@ export interface Profile {
   readonly hasRacks?: boolean;
   /** Whether the racks are as far apart as the product allows. Default: false. */
   readonly isDistant?: boolean;
+  /** Whether there are two clusters, which take over from each other. Default: false. */
+  readonly hasSites?: boolean;
   /** See `SwarmPlan`. Default: false. */
   readonly isInspected?: boolean;
   /** Default: all, and mostly the smallest. */
@@ -269,6 +272,20 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     isDistant: true,
     // Nothing notices a fault in less than a few round trips.
     durationMs: 10_000,
+  },
+  sites: {
+    description:
+      'two clusters with a mirror: switches, failovers and rejoins, under faults at both',
+    kinds: [
+      // The model compares the time of a moment with those of acknowledgements.
+      ...OUTAGES.filter((kind) => kind !== 'clockJump' && kind !== 'permanentOneWay'),
+      'slowDisk',
+      'hungDisk',
+      'wipedDisk',
+    ],
+    workloads: { archive: 0.25, probes: 0.1 },
+    hasSites: true,
+    layouts: LAYOUTS.slice(0, 1),
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

@@ -5,7 +5,7 @@ import { StartError } from '@relevo/server/start-error';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { RackChecker } from '../checkers/rack-checker.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { CLUSTER_SECRET } from '../cluster/simulated-cluster.ts';
 import { simulatedDoor } from '../workloads/http/simulated-door.ts';
 import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
@@ -55,12 +55,13 @@ export class SwarmCluster extends CheckedCluster {
   readonly #holds = new Map<number, number>();
   readonly #failedStarts = new Map<number, number>();
 
-  constructor(world: World, plan: SwarmPlan) {
+  constructor(world: World, plan: SwarmPlan, site?: string) {
     const ids = Array.from({ length: plan.nodes }, (_, id) => id);
     const hasRecorder = plan.workloads.some((name) =>
       ['transactions', 'queues', 'http', 'undo'].includes(name),
     );
     super(world, {
+      ...(site !== undefined && { name: site }),
       brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
       voters: ids.slice(-plan.voters),
       store: plan.workloads.includes('archive') ? new SimulatedStore(world) : undefined,
@@ -86,7 +87,7 @@ export class SwarmCluster extends CheckedCluster {
       ...(plan.recording !== undefined && RECORDED_SETTINGS),
       ...plan.settings,
     };
-    this.bootstrap = ids.slice(0, plan.brokers).map(addressOf);
+    this.bootstrap = ids.slice(0, plan.brokers).map((id) => this.addressOf(id));
     this.spare = plan.nodes;
     this.spareVoter = plan.nodes + 1;
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
@@ -96,7 +97,7 @@ export class SwarmCluster extends CheckedCluster {
       this.#racks = new RackChecker(this, { minRacks: MIN_RACKS, rackOf });
       for (const from of this.ids)
         for (const to of this.ids.filter((id) => rackOf(id) !== rackOf(from)))
-          world.network.setDistance(hostOf(from), hostOf(to), plan.rackDistanceMs);
+          world.network.setDistance(this.hostOf(from), this.hostOf(to), plan.rackDistanceMs);
     }
     if (this.store === undefined) return;
     this.store.faults = {
@@ -191,7 +192,7 @@ export class SwarmCluster extends CheckedCluster {
     const isFailing = this.world.nowMs <= (this.failingUntilMs.get(id) ?? -1);
     if (!isFailing && !this.damage.has(id))
       throw new Error(`node-failed: node ${id} has failed, but its disk is intact: ${reason}`);
-    this.world.note('ended', hostOf(id), reason);
+    this.world.note('ended', this.hostOf(id), reason);
     await this.keepDown(id, async () => {
       await this.process(id).kill({ unsynced: 'keep' });
       await this.world.sleep(RESTART_MS);

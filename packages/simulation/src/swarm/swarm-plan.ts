@@ -2,6 +2,7 @@
  * What a run of the swarm does, as plain data. Any entry of `topics`, `workloads`, `steps` and `settings` can be
  * removed: the rest is still a valid plan.
  */
+import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
 import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import type { LinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
@@ -140,6 +141,40 @@ export interface Step {
   readonly trigger?: Trigger;
   /** Seeds the step's own choices. */
   readonly seed: number;
+  /** In a plan with two sites, `atMs` counts from this phase of a round. A fault of the `link` parts the sites. */
+  readonly during?: {
+    readonly round: number;
+    readonly phase: RoundPhase;
+    readonly place: 'old site' | 'new site' | 'link';
+  };
+}
+
+/** The first three begin with a step of the operator, and the others when a topic enters them. */
+export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
+
+/** The applications work at one site, the other takes over, and the first rejoins. After a drill, the other rejoins. */
+export interface Round {
+  readonly kind: 'switch' | 'failover' | 'drill';
+  readonly loadMs: number;
+  /** What befalls the old site before a failover. */
+  readonly disaster: 'none' | 'cut off' | 'power cut';
+}
+
+export const APPLICATIONS = [
+  'schemas',
+  'transactions',
+  'table',
+  'pipeline',
+  'group',
+  'queue',
+] as const;
+export type Application = (typeof APPLICATIONS)[number];
+
+export interface SitesPlan {
+  /** The delay each way between the sites. */
+  readonly distanceMs: number;
+  readonly applications: readonly Application[];
+  readonly rounds: readonly Round[];
 }
 
 /** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers at the start. */
@@ -178,6 +213,8 @@ export interface SwarmPlan extends Layout {
   readonly rackDistanceMs?: number;
   /** Whether the timeouts of nodes and workloads grow with `rackDistanceMs`. Default: false. */
   readonly isDistant?: boolean;
+  /** There are two clusters of this layout, and one mirrors the other. Default: there is one. */
+  readonly sites?: SitesPlan;
 }
 
 export const RACKS: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];
@@ -233,8 +270,10 @@ export const describeLayout = ({ nodes, brokers, voters }: Layout): string =>
 export const describePlan = (plan: SwarmPlan): string[] => [
   `${describeLayout(plan)}, ${plan.durationMs} ms, workloads: ${plan.workloads.join(', ') || 'none'}`,
   ...plan.topics.map((topic) => `topic ${JSON.stringify(topic)}`),
-  ...plan.steps.map(({ kind, atMs, lastsMs, node, trigger }) => {
+  ...(plan.sites ? [`sites ${JSON.stringify(plan.sites)}`] : []),
+  ...plan.steps.map(({ kind, atMs, lastsMs, node, trigger, during }) => {
+    const phase = during ? `round ${during.round}, ${during.phase}, ${during.place}, ` : '';
     const where = trigger === undefined ? `node: ${node}` : `at the next ${trigger}`;
-    return `at ${atMs} ms: ${kind}${categoryOf(kind) === 'admin' ? '' : ` for ${lastsMs} ms, ${where}`}`;
+    return `${phase}at ${atMs} ms: ${kind}${categoryOf(kind) === 'admin' ? '' : ` for ${lastsMs} ms, ${where}`}`;
   }),
 ];

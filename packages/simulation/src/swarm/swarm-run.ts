@@ -12,6 +12,7 @@ import { profileNamed } from './profiles.ts';
 import type { Recording } from './recording-format.ts';
 import { checkRecording, disturbFirstStart, finishRecordedMoves, unpack } from './recording.ts';
 import { startRecords, topicsOf } from './records.ts';
+import { sitesRun } from './sites/sites-run.ts';
 import { Cuts } from './steps/cuts.ts';
 import { Moments } from './steps/moments.ts';
 import { runSteps } from './steps/run-steps.ts';
@@ -42,6 +43,7 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
     clockDrift: plan.clockDrift,
     limitMs: plan.durationMs + 5 * WITHIN_MS,
   };
+  if (plan.sites !== undefined) return sitesRun(worldOptions, plan, plan.sites);
   return simulate(worldOptions, async (world) => {
     for (const name of EXPECTED_COVERAGE) world.count(name, 0);
     const cluster = new SwarmCluster(world, plan);

@@ -43,12 +43,21 @@ const failover = (variant: FailoverOptions): Planner<Plan> => ({
   ],
 });
 
+function smallerSites({ sites, ...plan }: SwarmPlan): SwarmPlan[] {
+  if (sites === undefined) return [];
+  return [
+    ...shorter(sites.rounds, 1).map((rounds) => ({ rounds })),
+    ...shorter(sites.applications).map((applications) => ({ applications })),
+  ].map((less) => ({ ...plan, sites: { ...sites, ...less } }));
+}
+
 const swarm: Planner<SwarmPlan> = {
   draw: (seed, profile) => drawSwarmPlan(seed, profileNamed(profile)),
   run: (seed, swarmPlan, options) => swarmRun(seed, { ...options, swarmPlan }),
   smaller: (plan) => [
     ...shorter(plan.steps).map((steps) => ({ ...plan, steps })),
     ...smallerClusters(plan),
+    ...smallerSites(plan),
     ...shorter(plan.workloads).map((workloads) => ({ ...plan, workloads })),
     ...shorter(plan.topics).map((topics) => ({ ...plan, topics })),
   ],

@@ -1,7 +1,6 @@
 /** Slow, hung and full disks, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
 import { directoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
-import { hostOf } from '../../cluster/simulated-cluster.ts';
 import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
 import type { FileInjury } from '../../faults/file-injuries.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
@@ -65,7 +64,7 @@ function damage(action: Action): Action {
 
 function injured({ world, cluster, id }: StepContext, what: string): void {
   cluster.damage.injure(id);
-  world.note('injury', hostOf(id), what);
+  world.note('injury', cluster.hostOf(id), what);
 }
 
 /** Changes the disk while the node is down. */

@@ -30,7 +30,9 @@ export class Moments {
   readonly #waiting = new Map<Trigger, ((node: number | undefined) => void)[]>();
 
   constructor(world: World, cluster: SimulatedCluster) {
-    world.logListeners.add((line) => this.#logged(line));
+    world.logListeners.add((line) => {
+      if (line.process.startsWith(cluster.name ?? '')) this.#logged(line);
+    });
     cluster.store?.listeners.add(({ host, operation, key }) => {
       const node = cluster.hosts.indexOf(host);
       if (node < 0) return;

@@ -1,7 +1,6 @@
 /** Cuts, delays and broken connections. */
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import { memberPath } from '@relevo/server/security/member-routes';
-import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';
@@ -13,10 +12,12 @@ const RETRANSMISSION_MS = 200;
 const STALL_MS = 1_500;
 
 export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
-  isolate: (context) => separate(context, [hostOf(context.id)], othersOf(context)),
+  isolate: (context) => separate(context, [context.cluster.hostOf(context.id)], othersOf(context)),
   partition: (context) => {
     const { cluster, id, prng } = context;
-    const side = cluster.members.filter((each) => each === id || prng.chance(0.3)).map(hostOf);
+    const side = cluster.members
+      .filter((each) => each === id || prng.chance(0.3))
+      .map((each) => cluster.hostOf(each));
     // A node that is on neither side reaches both.
     return separate(
       context,
@@ -32,7 +33,9 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
   permanentOneWay: async (context) => {
     const { cuts, cluster, id, prng, wait } = context;
     if (cuts.endPermanent !== undefined) return 'skipped';
-    const others = cluster.members.filter((each) => each !== id).map(hostOf);
+    const others = cluster.members
+      .filter((each) => each !== id)
+      .map((each) => cluster.hostOf(each));
     cuts.endPermanent = cutOneWay(context, prng.chance(0.5) ? others : [prng.pick(others)]);
     return wait();
   },
@@ -57,13 +60,14 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
     world.network.setProfile({ ...plan.network, hiccups });
     // Only new connections get hiccups.
     for (const id of followers)
-      for (const voter of cluster.voters) world.network.breakConnections(hostOf(id), hostOf(voter));
+      for (const voter of cluster.voters)
+        world.network.breakConnections(cluster.hostOf(id), cluster.hostOf(voter));
     await world.sleep(STALL_MS).then(wait);
     return world.network.setProfile(plan.network);
   }),
   brokenConnections: (context) => {
     for (const host of othersOf(context))
-      context.world.network.breakConnections(hostOf(context.id), host);
+      context.world.network.breakConnections(context.cluster.hostOf(context.id), host);
     return Promise.resolve();
   },
 };
@@ -71,7 +75,7 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
 /** The other nodes, with or without the clients. */
 export function othersOf({ world, cluster, id, prng }: StepContext): string[] {
   const hosts = prng.chance(0.5) ? cluster.hosts : world.processes.map(({ name }) => name);
-  return hosts.filter((host) => host !== hostOf(id));
+  return hosts.filter((host) => host !== cluster.hostOf(id));
 }
 
 export async function separate(
@@ -84,8 +88,10 @@ export async function separate(
   for (const end of ends) end();
 }
 
-function cutOneWay({ cuts, id, prng }: StepContext, others: string[]): () => void {
-  return prng.chance(0.5) ? cuts.block([hostOf(id)], others) : cuts.block(others, [hostOf(id)]);
+function cutOneWay({ cuts, cluster, id, prng }: StepContext, others: string[]): () => void {
+  return prng.chance(0.5)
+    ? cuts.block([cluster.hostOf(id)], others)
+    : cuts.block(others, [cluster.hostOf(id)]);
 }
 
 function degrade(draw: (context: StepContext) => Partial<LinkProfile>): Action {

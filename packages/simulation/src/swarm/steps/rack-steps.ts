@@ -1,5 +1,4 @@
 /** Faults of a whole rack, and changes of the settings for racks. */
-import { hostOf } from '../../cluster/simulated-cluster.ts';
 import { drawPreferredRacks } from '../draw-plan.ts';
 import { MIN_RACKS, RACKS, isDecommission, rackOf } from '../swarm-plan.ts';
 import type { RackStep } from '../swarm-plan.ts';
@@ -11,7 +10,7 @@ import type { Action, StepContext } from './step-context.ts';
 
 export const RACK_ACTIONS: Readonly<Record<RackStep, Action>> = {
   cutRack: (context) => {
-    const inside = nodesInRack(context).map(hostOf);
+    const inside = nodesInRack(context).map((each) => context.cluster.hostOf(each));
     const outside = othersOf(context).filter((host) => !inside.includes(host));
     return separate(context, inside, outside);
   },

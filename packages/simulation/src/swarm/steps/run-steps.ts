@@ -1,5 +1,4 @@
 /** Carries out the steps of a plan. */
-import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
@@ -60,7 +59,7 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   await outlastBalancer(swarm);
 }
 
-async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void> {
+export async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void> {
   const { world, cluster, plan } = swarm;
   const { kind, trigger, lastsMs } = step;
   const prng = world.prng.split(`step/${step.seed}`);
@@ -72,7 +71,7 @@ async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void
   }
   const id = isDamage(kind) ? cluster.damage.target(aim, plan.damagedMax) : aim;
   const category = categoryOf(kind);
-  const target = category === 'admin' ? 'scenario' : hostOf(id);
+  const target = category === 'admin' ? 'scenario' : cluster.hostOf(id);
   world.note(category, target, trigger === undefined ? kind : `${kind} at ${trigger}`);
   const outcome = await ACTIONS[kind]({ ...swarm, id, prng, wait: () => world.sleep(lastsMs) });
   world.note('undo', target, `${kind} ${outcome === 'skipped' ? 'was not possible' : 'is over'}`);

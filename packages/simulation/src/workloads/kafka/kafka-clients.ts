@@ -5,7 +5,7 @@ import type { World } from '../../world/world.ts';
 import { KafkaClient } from './kafka-client.ts';
 import type { KafkaClientOptions } from './kafka-client.ts';
 
-const KAFKA_PORT = 9092;
+export const KAFKA_PORT = 9092;
 const HOST = 'kafka';
 /** Every cluster has these brokers. */
 const BOOTSTRAP: readonly string[] = [0, 1, 2].map((id) => `${hostOf(id)}:${KAFKA_PORT}`);

@@ -1,0 +1,46 @@
+/**
+ * Takes the place of a mirror's HTTP requests to its source's registry, which need Node's sockets. It asks the same service
+ * over the simulated network, so the registry's URL is `http://` and the gRPC address of a broker. Settings are left out.
+ */
+import type { Channel, Ports } from '@relevo/base/ports';
+import type { RegistryGet } from '@relevo/base/registry-get';
+import {
+  SchemasService,
+  getSchemaRequest,
+  listSubjectsRequest,
+} from '@relevo/rpc/gen/client/schemas';
+
+const CALL = { deadlineMs: 2_000 };
+
+export function simulatedRegistryGet({ transport }: Ports): RegistryGet {
+  const channels = new Map<string, Channel>();
+  return async ({ origin, path }) => {
+    const url = new URL(path, origin);
+    const channel = channels.get(origin) ?? transport.dial(url.host);
+    channels.set(origin, channel);
+    const answer = await answerTo(channel, url);
+    return { status: answer ? 200 : 404, location: undefined, text: JSON.stringify(answer ?? {}) };
+  };
+}
+
+async function answerTo(channel: Channel, url: URL): Promise<object | undefined> {
+  const [, route, subject = '', , version] = url.pathname.split('/').map(decodeURIComponent);
+  const deleted = url.searchParams.has('deleted');
+  if (route !== 'schemas' && route !== 'subjects') return undefined;
+  if (version !== undefined) {
+    const request = getSchemaRequest({ subject, deleted, version: Number(version) });
+    const { id, guid, type, text } = await channel.call(SchemasService.getSchema, request, CALL);
+    return { id, guid, schemaType: type, schema: text };
+  }
+  const { subjects } = await channel.call(
+    SchemasService.listSubjects,
+    listSubjectsRequest({ deleted }),
+    CALL,
+  );
+  if (route === 'schemas')
+    return subjects.flatMap((one) =>
+      one.versions.map((each) => ({ ...each, subject: one.subject })),
+    );
+  if (subject === '') return subjects.map((one) => one.subject);
+  return subjects.find((one) => one.subject === subject)?.versions.map((one) => one.version);
+}

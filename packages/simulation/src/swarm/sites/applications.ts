@@ -1,0 +1,194 @@
+/** The applications of two sites. They share a process, use one site at a time, and begin again after any refusal. */
+import { Buffer } from 'node:buffer';
+import { RelevoError } from '@relevo/client';
+import type { Relevo } from '@relevo/client';
+import { check } from '../../cluster/run.ts';
+import { connectSdk, pause } from '../../workloads/stage.ts';
+import type { Actor, Stage } from '../../workloads/stage.ts';
+import type { Application } from '../swarm-plan.ts';
+import { INVOICES, ORDERS, PAYMENTS, TABLE } from './site-model.ts';
+import type { Reader, SiteModel, Write } from './site-model.ts';
+
+const RESTART_MS = 300;
+const TRANSACTION_TIMEOUT_MS = 3_000;
+
+export interface SiteStage extends Stage {
+  readonly model: SiteModel;
+  readonly applications: readonly Application[];
+  /** The number of writers that have not stopped. They do so in the phase `ending`. */
+  writers: number;
+}
+
+interface App extends Actor<SiteStage> {
+  readonly client: Relevo;
+  schema?: Write['schema'];
+}
+
+class WantedAbort extends Error {}
+
+export async function runApplications(actor: Actor<SiteStage>): Promise<void> {
+  const { stage } = actor;
+  const has = (name: Application): boolean => stage.applications.includes(name);
+  const writers = [writePlainly, ...(has('transactions') || has('table') ? [transact] : [])];
+  stage.writers = writers.length;
+  const app: App = { ...actor, client: await connectSdk(actor) };
+  await Promise.all([
+    ...writers.map((write) => supervise(app, write).then(() => stage.writers--)),
+    has('pipeline') && supervise(app, runPipeline),
+    has('group') && supervise(app, runGroup),
+    has('queue') && supervise(app, runQueue),
+  ]);
+}
+
+async function supervise(app: App, main: (app: App) => Promise<void>): Promise<void> {
+  for (;;) {
+    try {
+      return await main(app);
+    } catch (error) {
+      noteRefusal(app, error);
+      await pause(app, RESTART_MS);
+    }
+  }
+}
+
+function noteRefusal({ stage: { world }, name }: App, error: unknown): void {
+  if (!(error instanceof RelevoError)) throw error;
+  world.count(`sites: an application gets ${error.code}`);
+  world.note('refused', name, error.message);
+}
+
+function acknowledge({ stage, ports, name }: App, what: Reader | 'write', id: string): void {
+  stage.model.acknowledged[what].recent.set(id, ports.clock.wallMs());
+  stage.world.tally.acknowledged++;
+  stage.world.note('ack', name, `${what} ${id}`);
+}
+
+/** Adds a write to the model, and now and then registers a new schema for it. */
+async function nextWrite(
+  app: App,
+  topics: readonly string[],
+): Promise<Write & { key: string; value: Buffer }> {
+  const { client, prng } = app;
+  const { model, applications } = app.stage;
+  if (
+    applications.includes('schemas') &&
+    (app.schema === undefined || prng.chance(1 / (model.writes.size + 5)))
+  ) {
+    const field = `field${prng.uint32()}`;
+    const fields = [{ name: field, type: 'boolean', default: false }];
+    const text = JSON.stringify({ type: 'record', name: 'Order', fields });
+    const { id } = await client.admin.schemas.register({
+      subject: `${ORDERS}-value`,
+      type: 'AVRO',
+      text,
+    });
+    app.schema = { id, field };
+  }
+  const key = `w${model.writes.size}`;
+  const entry = applications.includes('table')
+    ? { key: `k${prng.integer(0, 3)}`, value: prng.chance(0.2) ? null : key }
+    : undefined;
+  const write = { topics, entry, schema: app.schema };
+  model.writes.set(key, write);
+  // The value is a magic byte, the id of the schema, and a boolean.
+  const value = Buffer.alloc(6);
+  value.writeInt32BE(write.schema?.id ?? 0, 1);
+  return { ...write, key, value };
+}
+
+async function writePlainly(app: App): Promise<void> {
+  const producer = app.client.producer();
+  while (app.stage.phase !== 'ending') {
+    const { key, value } = await nextWrite(app, [ORDERS]);
+    await producer.send({ topic: ORDERS, key, value });
+    acknowledge(app, 'write', key);
+    await pause(app, app.prng.exponential(300));
+  }
+}
+
+async function transact(app: App): Promise<void> {
+  const { client, stage, prng } = app;
+  const producer = client.producer({
+    transactionalId: 'shop',
+    transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+  });
+  while (stage.phase !== 'ending') {
+    const { key, value, topics, entry } = await nextWrite(app, [ORDERS, PAYMENTS]);
+    const records = [
+      ...topics.map((topic) => ({ topic, key, value })),
+      ...(entry ? [{ topic: TABLE, ...entry }] : []),
+    ];
+    try {
+      await producer.transaction(
+        async (tx) => {
+          await Promise.all(records.map((record) => tx.send(record)));
+          await pause(app, prng.between(0, 600));
+          if (prng.chance(0.15)) throw new WantedAbort();
+        },
+        { attempts: 1 },
+      );
+      acknowledge(app, 'write', key);
+    } catch (error) {
+      if (!(error instanceof RelevoError && error.outcomeUnknown)) stage.model.gone.add(key);
+      if (!(error instanceof WantedAbort)) throw error;
+    }
+    await pause(app, prng.exponential(20));
+  }
+}
+
+async function runPipeline({ client, stage }: App): Promise<void> {
+  const processor = client.processor({
+    ...stage.world.drawRack(),
+    group: 'pipeline',
+    topics: [ORDERS],
+    from: 'earliest',
+    commitIntervalMs: 400,
+    transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+    handler: ({ key, value }, { send }) => send({ topic: INVOICES, key, value }),
+  });
+  await processor.run().finally(() => processor.close());
+}
+
+function received({ stage: { model } }: App, reader: Reader, id: string): void {
+  check(
+    !model.acknowledged[reader].kept.has(id),
+    `repeated: the ${reader} gets ${id}, which it had finished before the handover's moment`,
+  );
+  check(
+    !model.gone.has(id),
+    `aborted-read: the ${reader} gets ${id}, which was aborted or left behind`,
+  );
+  model.seen[reader].add(id);
+}
+
+async function runGroup(app: App): Promise<void> {
+  const consumer = app.client.consumer({
+    ...app.stage.world.drawRack(),
+    group: 'group',
+    topics: [ORDERS],
+    from: 'earliest',
+    isolation: 'read_committed',
+    autoCommit: false,
+  });
+  for await (const { topic, partition, offset, leaderEpoch, key } of consumer) {
+    received(app, 'group', String(key));
+    if (app.prng.chance(0.5)) continue;
+    await consumer.commit([{ topic, partition, leaderEpoch, offset: offset + 1 }]);
+    acknowledge(app, 'group', String(key));
+  }
+}
+
+/** Some jobs take long or fail, so that the finished ones have gaps between them. */
+async function runQueue(app: App): Promise<void> {
+  const { client, prng, stage } = app;
+  for await (const job of client.queue({ group: 'queue', topics: [ORDERS], concurrency: 8 })) {
+    const work = async (): Promise<void> => {
+      if (stage.phase !== 'ending') await pause(app, prng.pick([0, 0, 600]));
+      if (job.attempt === 1 && prng.chance(0.15)) return job.release({ delayMs: 500 });
+      received(app, 'queue', String(job.key));
+      await job.accept();
+      acknowledge(app, 'queue', String(job.key));
+    };
+    void work().catch((error: unknown) => noteRefusal(app, error));
+  }
+}

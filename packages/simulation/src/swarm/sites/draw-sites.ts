@@ -1,0 +1,64 @@
+/** Turns the plan of one cluster into that of two sites: draws the rounds, and aims each fault at a phase of one. */
+import type { Prng } from '../../world/prng.ts';
+import { APPLICATIONS, categoryOf } from '../swarm-plan.ts';
+import type { Round, RoundPhase, Step, StepKind, SwarmPlan } from '../swarm-plan.ts';
+
+const ALWAYS: readonly RoundPhase[] = [
+  'load',
+  'load',
+  'handover',
+  'sealing',
+  'rejoin',
+  'rejoining',
+  'mirroring',
+];
+const LINK_FAULTS: readonly StepKind[] = ['partition', 'oneWay', 'isolate', 'brokenConnections'];
+
+export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
+  const rounds = Array.from({ length: prng.pick([1, 1, 2, 2, 3]) }, (): Round => {
+    const kind = prng.pick([
+      'switch',
+      'switch',
+      'failover',
+      'failover',
+      'failover',
+      'drill',
+    ] as const);
+    const disaster =
+      kind === 'failover' ? prng.pick(['none', 'cut off', 'power cut'] as const) : 'none';
+    return { kind, disaster, loadMs: prng.integer(100, 2_500) };
+  });
+  const aimed = (step: Step, place: NonNullable<Step['during']>['place']): Step => {
+    const [round, { kind, loadMs }] = prng.pick([...rounds.entries()]);
+    const own = kind === 'switch' ? 'promoting' : 'rewinding';
+    const phase = prng.pick<RoundPhase>([...ALWAYS, own, own]);
+    const atMs = prng.integer(0, phase === 'load' ? loadMs : prng.pick([5, 50, 300]));
+    return { ...step, atMs, during: { round, phase, place } };
+  };
+  const drawn = (kind: StepKind): Step => ({
+    kind,
+    atMs: 0,
+    lastsMs: prng.pick([50, 400, 1_500]),
+    node: prng.integer(0, plan.nodes - 1),
+    seed: prng.uint32(),
+  });
+  const faults = [...plan.steps, drawn('clientFault')].filter(
+    ({ kind }) => categoryOf(kind) === 'fault',
+  );
+  return {
+    ...plan,
+    clockDrift: 0,
+    topics: [],
+    snapshotEntries: Math.max(plan.snapshotEntries, 15),
+    settings: { ...plan.settings, 'min.insync.replicas': '2' },
+    steps: [
+      ...faults.map((step) => aimed(step, prng.pick(['old site', 'new site']))),
+      ...LINK_FAULTS.filter(() => prng.chance(0.3)).map((kind) => aimed(drawn(kind), 'link')),
+    ],
+    sites: {
+      distanceMs: prng.pick([0, 2, 20]),
+      applications: APPLICATIONS.filter(() => prng.chance(0.5)),
+      rounds,
+    },
+  };
+}

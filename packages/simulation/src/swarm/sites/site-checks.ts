@@ -1,0 +1,108 @@
+/** Reads a site as a client does, and checks its schemas, its replicas and its mirror's moments. */
+import { partitionName } from '@relevo/base/ids';
+import { RelevoError } from '@relevo/client';
+import { nextOffsetAt } from '@relevo/record/batch-header';
+import { textOf } from '../../checkers/commits.ts';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import { check } from '../../cluster/run.ts';
+import { withRetries } from '../../workloads/archive/check-restored.ts';
+import type { Rig } from '../../workloads/rig.ts';
+import { INVOICES, ORDERS, PAYMENTS, TABLE, keysOf } from './site-model.ts';
+import type { Contents, Row, SiteModel } from './site-model.ts';
+
+const TOPICS = [ORDERS, PAYMENTS, TABLE, INVOICES];
+const isolation = 'read_committed';
+
+/** `nameOf` gives the topic that is read in place of each. One that does not exist is empty. */
+export async function contentsOf(
+  site: Rig,
+  nameOf: (topic: string) => string = (topic) => topic,
+): Promise<Contents> {
+  const read = async (topic: string): Promise<[string, Row[]]> => [
+    topic,
+    await withRetries(site.world, `${nameOf(topic)} is read`, () => rowsOf(site, nameOf(topic))),
+  ];
+  return new Map(await Promise.all(TOPICS.map(read)));
+}
+
+async function rowsOf({ world, cluster, client }: Rig, topic: string): Promise<Row[]> {
+  if (!cluster.image.topicsByName.has(topic)) return [];
+  const ends = await client.admin.listOffsets({ topic, isolation, at: 'latest' });
+  const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));
+  const consumer = client.consumer({
+    ...world.drawRack(),
+    partitions,
+    isolation,
+    from: 'earliest',
+  });
+  const rows: Row[] = [];
+  for await (const { partition, offset, key, value } of consumer)
+    rows.push({ partition, offset, key: String(key), value: textOf(value) });
+  return rows.sort((one, other) => one.partition - other.partition || one.offset - other.offset);
+}
+
+export async function checkSchemas(
+  { world, client }: Rig,
+  model: SiteModel,
+  contents: Contents,
+): Promise<void> {
+  const used = new Set(
+    keysOf(contents, ORDERS).flatMap((id) => model.writes.get(id)?.schema ?? []),
+  );
+  const checks = [...used].map(async ({ id, field }) => {
+    const text = await withRetries(world, `schema ${id} is read`, () =>
+      client.admin.schemas.get({ id }).then(
+        (schema) => schema.text,
+        (error: unknown) => {
+          if (error instanceof RelevoError && error.code === 'RESOURCE_NOT_FOUND') return 'unknown';
+          throw error;
+        },
+      ),
+    );
+    check(
+      text.includes(field),
+      `wrong-schema: a record was written with ${field}, but its schema ${id} is ${text}`,
+    );
+    world.count('sites: schemas checked');
+  });
+  await Promise.all(checks);
+}
+
+/** The partitions of the applications, with their leaders' offsets. */
+export const logsOf = (
+  cluster: CheckedCluster,
+): { topic: string; partition: number; stable: number; end: number }[] =>
+  TOPICS.flatMap((topic) =>
+    cluster.partitions(topic).map((_, partition) => {
+      const { lastStableOffset: stable = -1, logEndOffset: end = Infinity } =
+        cluster.leaderOf(partitionName(topic, partition)) ?? {};
+      return { topic, partition, stable, end };
+    }),
+  );
+
+/** Fails the run if the ends of a moment were never the source's high watermarks at one time. */
+export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void {
+  let checkedMs = -1;
+  copy.monitor.imageListeners.add(() => {
+    const [{ timeMs } = { timeMs: -1 }] = copy.image.mirrorMoments.values();
+    if (timeMs <= checkedMs) return;
+    checkedMs = timeMs;
+    let [newestMs, lackingMs] = [-Infinity, Infinity];
+    for (const { sourceTopicId: topicId, moment } of copy.image.mirroredTopics.values()) {
+      if (moment?.isReached !== true) continue;
+      for (const [partition, end] of moment.ends.entries()) {
+        for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {
+          if (nextOffsetAt(batch) <= end) newestMs = Math.max(newestMs, atMs);
+          else lackingMs = Math.min(lackingMs, atMs);
+        }
+      }
+    }
+    copy.world.count('sites: moments checked');
+    if (lackingMs < newestMs)
+      copy.world.fail(
+        new Error(
+          `no-moment: it has a commit from ${newestMs} ms, but lacks one from ${lackingMs} ms`,
+        ),
+      );
+  });
+}

@@ -1,0 +1,91 @@
+/** Starts the faults of one round when their phases begin. */
+import type { Moments } from '../steps/moments.ts';
+import { crash } from '../steps/process-faults.ts';
+import { runStep } from '../steps/run-steps.ts';
+import type { Swarm } from '../steps/step-context.ts';
+import type { Round, RoundPhase, Step } from '../swarm-plan.ts';
+
+export interface Site extends Swarm {
+  readonly moments: Moments;
+}
+
+export class RoundFaults {
+  readonly #old: Site;
+  readonly #next: Site;
+  readonly #waiting: Set<Step>;
+  readonly #started: Promise<void>[] = [];
+  readonly #running: Promise<void>[] = [];
+
+  constructor(round: number, old: Site, next: Site) {
+    this.#old = old;
+    this.#next = next;
+    this.#waiting = new Set(old.plan.steps.filter(({ during }) => during?.round === round));
+    for (const { cluster } of [old, next]) {
+      let before = cluster.image.mirroredTopics;
+      cluster.monitor.imageListeners.add(() => {
+        for (const [id, { phase }] of cluster.image.mirroredTopics)
+          if (before.get(id)?.phase !== phase) this.begin(phase);
+        before = cluster.image.mirroredTopics;
+      });
+    }
+  }
+
+  begin(phase: RoundPhase): void {
+    const { world } = this.#old;
+    for (const step of this.#waiting) {
+      if (step.during?.phase !== phase) continue;
+      const { place } = step.during;
+      const site = place === 'old site' ? this.#old : this.#next;
+      const start = (): void => {
+        world.count(`sites: fault at the ${place} during ${phase}`);
+        this.#running.push(
+          place === 'link' ? this.#hurtLink(step) : runStep(site, step, site.moments),
+        );
+      };
+      this.#waiting.delete(step);
+      this.#started.push(world.sleep(step.atMs).then(start));
+    }
+  }
+
+  /** The old site suffers the disaster for as long as `work` takes. */
+  async during(disaster: Round['disaster'], work: () => Promise<void>): Promise<void> {
+    const { cluster } = this.#old;
+    const join =
+      disaster === 'cut off' ? this.#part(cluster.hosts, this.#next.cluster.hosts) : undefined;
+    const done = work();
+    const outages = (disaster === 'power cut' ? cluster.members : []).map((id) =>
+      crash({ cluster, id, wait: () => done }, { unsynced: 'lose', silent: true }),
+    );
+    await Promise.all([done, ...outages]);
+    join?.();
+  }
+
+  async end(): Promise<void> {
+    this.#waiting.clear();
+    await Promise.all(this.#started);
+    for (const { moments } of [this.#old, this.#next]) moments.close();
+    await Promise.all(this.#running);
+  }
+
+  async #hurtLink({ kind, lastsMs, seed }: Step): Promise<void> {
+    const { world, cuts, plan } = this.#old;
+    const prng = world.prng.split(`step/${seed}`);
+    const [one = [], other = []] = prng
+      .shuffled([this.#old, this.#next])
+      .map(({ cluster }) => cluster.hosts.slice(0, plan.nodes));
+    if (kind === 'brokenConnections') {
+      for (const from of one) for (const to of other) world.network.breakConnections(from, to);
+      return;
+    }
+    // With one broker cut off, some partitions of the copy fall behind the others.
+    const side = kind === 'isolate' ? [prng.pick(one)] : one;
+    const join = kind === 'oneWay' ? cuts.block(side, other) : this.#part(side, other);
+    await world.sleep(lastsMs).then(join);
+  }
+
+  #part(one: readonly string[], other: readonly string[]): () => void {
+    const { cuts } = this.#old;
+    const ends = [cuts.block(one, other), cuts.block(other, one)];
+    return () => ends.forEach((end) => end());
+  }
+}

@@ -1,0 +1,129 @@
+/**
+ * What the applications have done, and what a site must therefore hold. It knows nothing of logs, markers or mirrors.
+ * The key of a record is the id of its write, which is never used again; only TABLE has other keys.
+ */
+
+/** Every write goes here. The pipeline, the group and the queue read it. */
+export const ORDERS = 'orders';
+/** A transaction also writes here, and perhaps to TABLE. It has one partition, which so gives their order. */
+export const PAYMENTS = 'payments';
+export const TABLE = 'table';
+/** The pipeline copies ORDERS to this topic. */
+export const INVOICES = 'invoices';
+
+export interface Row {
+  readonly partition: number;
+  readonly offset: number;
+  readonly key: string;
+  readonly value: string | null;
+}
+
+/** The committed records of each topic, by partition and offset. */
+export type Contents = ReadonlyMap<string, readonly Row[]>;
+
+export interface Write {
+  readonly topics: readonly string[];
+  readonly entry?: Pick<Row, 'key' | 'value'> | undefined;
+  readonly schema: { readonly id: number; readonly field: string } | undefined;
+}
+
+export type Reader = 'group' | 'queue';
+
+/** One kind of acknowledgement: of writes, of a group's commits, or of the results of jobs. */
+class Acknowledgements {
+  /** The ids that the present site has taken over. */
+  readonly kept: Set<string> = new Set();
+  /** The ids that the present site has acknowledged itself, with their wall times. */
+  readonly recent: Map<string, number> = new Map();
+
+  before(timeMs: number): string[] {
+    return [...this.kept, ...[...this.recent].flatMap(([id, atMs]) => (atMs < timeMs ? id : []))];
+  }
+
+  handOver(timeMs: number): void {
+    for (const id of this.before(timeMs)) this.kept.add(id);
+    this.recent.clear();
+  }
+}
+
+export class SiteModel {
+  readonly writes: Map<string, Write> = new Map();
+  /** The writes that were aborted, or left behind by a failover. */
+  readonly gone: Set<string> = new Set();
+  readonly seen: Readonly<Record<Reader, Set<string>>> = { group: new Set(), queue: new Set() };
+  readonly acknowledged: Readonly<Record<Reader | 'write', Acknowledgements>> = {
+    write: new Acknowledgements(),
+    group: new Acknowledgements(),
+    queue: new Acknowledgements(),
+  };
+
+  /** Checks a site at rest, which must have all that was acknowledged before `timeMs`. */
+  *check(contents: Contents, timeMs: number): Generator<string> {
+    const [orders, payments] = [keysOf(contents, ORDERS), keysOf(contents, PAYMENTS)];
+    for (const topic of [ORDERS, PAYMENTS, INVOICES]) {
+      for (const [at, id] of keysOf(contents, topic).entries()) {
+        if (contents.get(topic)?.findIndex(({ key }) => key === id) !== at)
+          yield `duplicate: ${topic} has ${id} twice`;
+        if (!this.writes.has(id) || this.gone.has(id))
+          yield `aborted-read: ${topic} has ${id}, which was aborted or left behind`;
+      }
+    }
+    for (const id of this.acknowledged.write.before(timeMs))
+      if (!orders.includes(id)) yield `lost-write: ${id} was acknowledged in time, but is missing`;
+    for (const [id, { topics }] of this.writes)
+      if (topics.includes(PAYMENTS) && orders.includes(id) !== payments.includes(id))
+        yield `torn-transaction: ${id} is only in ${orders.includes(id) ? ORDERS : PAYMENTS}`;
+    for (const id of keysOf(contents, INVOICES))
+      if (!orders.includes(id)) yield `pipeline: ${id} has an invoice, but no order`;
+    const found = tableOf(contents.get(TABLE) ?? []);
+    const expected = tableOf(payments.flatMap((id) => this.writes.get(id)?.entry ?? []));
+    if (found !== expected) yield `wrong-table: it has ${found} in place of ${expected}`;
+  }
+
+  /** The applications move to a site with these contents. Returns the acknowledged writes that stay behind. */
+  handOver(contents: Contents, timeMs: number): string[] {
+    const { kept, recent } = this.acknowledged.write;
+    const orders = new Set(keysOf(contents, ORDERS));
+    for (const id of this.writes.keys()) (orders.has(id) ? kept : this.gone).add(id);
+    const stranded = [...recent.keys()].filter((id) => !orders.has(id));
+    for (const one of Object.values(this.acknowledged)) one.handOver(timeMs);
+    return stranded;
+  }
+
+  /** `saved` has the records that the old site has saved at its rejoin, by their original topic. */
+  *checkSaved(stranded: readonly string[], saved: Contents): Generator<string> {
+    for (const topic of [ORDERS, PAYMENTS]) {
+      const ids = keysOf(saved, topic);
+      for (const id of stranded)
+        if (this.writes.get(id)?.topics.includes(topic) === true && !ids.includes(id))
+          yield `unsaved: ${id} was acknowledged, but is neither in ${topic} nor among its saved records`;
+      for (const [at, id] of ids.entries())
+        if (ids.indexOf(id) !== at || !this.gone.has(id))
+          yield `saved-twice: ${id} of ${topic} is saved, and also exists elsewhere`;
+    }
+  }
+}
+
+export const keysOf = (contents: Contents, topic: string): string[] =>
+  contents.get(topic)?.map(({ key }) => key) ?? [];
+
+/** Compares a copy with its source, which was read later and may have more records. Each site compacts TABLE by itself. */
+export function* compareSites(copy: Contents, source: Contents): Generator<string> {
+  for (const topic of [ORDERS, PAYMENTS, INVOICES]) {
+    const rows = copy.get(topic) ?? [];
+    const last = new Map(rows.map(({ partition, offset }) => [partition, offset]));
+    const wanted = source
+      .get(topic)
+      ?.filter(({ partition, offset }) => offset <= (last.get(partition) ?? -1));
+    for (const [at, row] of rows.entries()) {
+      const [own, other] = [row, wanted?.[at]].map((one) => JSON.stringify(one));
+      if (own !== other) yield `X1: the copy of ${topic} has ${own} in place of ${other}`;
+    }
+  }
+}
+
+const tableOf = (rows: readonly Pick<Row, 'key' | 'value'>[]): string =>
+  [...new Map(rows.map(({ key, value }) => [key, value]))]
+    .flatMap(([key, value]) => (value === null ? [] : `${key}=${value}`))
+    .sort()
+    .join();
