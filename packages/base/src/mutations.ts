@@ -41,6 +41,7 @@ export type Mutation =
   | 'expiry-ignores-markers'
   | 'failed-write-forgotten'
   | 'failover-ends-sessions'
+  | 'failover-forgets-state'
   | 'fenced-before-all-are-heard'
   | 'fenced-replica-elected'
   | 'fetch-epoch-ignored'
@@ -52,6 +53,8 @@ export type Mutation =
   | 'follower-says-out-of-range'
   | 'follower-serves-uncommitted'
   | 'followers-delete-alone'
+  | 'frozen-takes-progress'
+  | 'frozen-takes-writes'
   | 'gap-untold'
   | 'hand-back-at-once'
   | 'heartbeats-unconfirmed'
@@ -62,8 +65,13 @@ export type Mutation =
   | 'late-end-ends-next'
   | 'late-grant-applied'
   | 'leader-ignores-racks'
+  | 'moment-before-copy'
   | 'move-ignores-racks'
   | 'preferred-racks-ignored'
+  | 'records-before-schemas'
+  | 'rewind-skipped'
+  | 'stranded-unsaved'
+  | 'torn-transaction-unsaved'
   | 'vacant-vote-forgotten'
   | 'former-leader-removed'
   | 'leader-removed-unasked'
@@ -515,6 +523,15 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',
   'watermark-below-min-isr':
     'the high watermark advances with fewer in-sync replicas than min.insync.replicas',
+  'moment-before-copy': 'a moment counts although the copy lacks some of its records',
+  'frozen-takes-writes': 'the old site takes writes after a switch',
+  'frozen-takes-progress': 'the old site takes commits and results of jobs after a switch',
+  'torn-transaction-unsaved':
+    'a rejoin does not save the records before the cut of a transaction that committed after it',
+  'rewind-skipped': 'a replica does not rewind its log',
+  'records-before-schemas': 'a mirror copies records without waiting for their schemas',
+  'failover-forgets-state': 'a failover does not import the groups and queues of its moment',
+  'stranded-unsaved': 'a log is rewound without saving the records beyond the cut',
 };
 
 let active: Mutation | undefined;

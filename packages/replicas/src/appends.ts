@@ -450,7 +450,8 @@ export class Appends {
   #checkTakesNew(partition: Partition, options: AppendOptions, header: BatchHeader): void {
     const { acks, producerKind } = options;
     const { name } = partition;
-    if (!header.isControl) checkNotFrozen(this.#deps.image(), partition.topicId, 'write to it');
+    if (!header.isControl && !isMutated('frozen-takes-writes'))
+      checkNotFrozen(this.#deps.image(), partition.topicId, 'write to it');
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);

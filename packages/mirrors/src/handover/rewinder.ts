@@ -4,6 +4,7 @@
  * has the logs rewound. Every step can be repeated, so any coordinator can take over.
  */
 import { messageOf } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -112,7 +113,10 @@ export class Rewinder {
     const moment = image.mirrorMoments.get(name);
     if (phase === 'rejoining') await stateImport.forget(this.#link, entries);
     else {
-      const state = moment ? await readState(this.#deps, moment) : new Map<string, Uint8Array>();
+      const state =
+        moment && !isMutated('failover-forgets-state')
+          ? await readState(this.#deps, moment)
+          : new Map<string, Uint8Array>();
       for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
     }
     const topics = all.map((one, at) => {

@@ -8,6 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, offset, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -110,7 +111,7 @@ export class StrandedRecords {
   async save({ partition, startOffset, endOffset }: PartitionProgress): Promise<number> {
     const { stables, ends, committed } = this.#cut;
     const [start, cutEnd] = [Math.max(stables[partition] ?? 0, startOffset), ends[partition] ?? 0];
-    if (start >= endOffset) return 0;
+    if (isMutated('stranded-unsaved') || start >= endOffset) return 0;
     const markers = await markersIn(this.#cursor(this.#topic.id, partition, start, endOffset));
     const saved = await this.#savedSoFar(partition);
     const builder = new BatchBuilder();
@@ -128,6 +129,7 @@ export class StrandedRecords {
       while ((later.at(-1)?.offset ?? Infinity) < baseOffset) later.pop();
       const marker = later.at(-1);
       const isTorn =
+        !isMutated('torn-transaction-unsaved') &&
         isTransactional &&
         (marker?.offset ?? Infinity) >= cutEnd &&
         !committed.includes(producerId);

@@ -8,6 +8,7 @@
  * later moments count.
  */
 import { messageOf } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { hasTimelines } from '@relevo/controller/features';
 import type { MomentCommit } from '@relevo/controller/mirror-changes';
@@ -170,7 +171,7 @@ export class MomentKeeper {
         );
       });
       if (behind) this.#obstacle = `the copy of "${behind.name}" is behind, paused or stopped`;
-      return behind === undefined;
+      return behind === undefined || isMutated('moment-before-copy');
     };
     const passed = this.#pending.splice(
       0,
