@@ -192,7 +192,7 @@ function rewritten(
   ];
 }
 
-/** Writes the delayed jobs and the notes, and removes those that a cancelled promotion has left. */
+/** Writes the delayed jobs and the notes, and removes those that an earlier promotion has left. */
 function* storeRecords(
   entries: readonly Entry[],
   stores: ReadonlyMap<string, string>,
@@ -214,11 +214,10 @@ function* storeRecords(
   const own = new Set(stores.values());
   const ifStale = (tombstone: CoordinatorRecord): CoordinatorRecord[] =>
     written.has(tombstone.key.join()) ? [] : [tombstone];
-  for (const state of states.all()) {
-    const { storeId } = state.writer;
-    for (const page of own.has(storeId) ? states.pagesOf(state).numbers() : [])
+  // The new states may not be replayed yet, so the pages are found by their store.
+  for (const storeId of own)
+    for (const page of [...states.pagesOf({ writer: { storeId } }).numbers()])
       yield ifStale(recordOf(shareDelayPageRecord, { storeId, page }));
-  }
   for (const key of notes.keys())
     if (own.has(key.storeId)) yield ifStale(recordOf(shareJobNoteRecord, key));
 }

@@ -61,7 +61,7 @@ export class ShareStates {
     return [...this.#groups.keys()].flatMap((group) => this.ofGroup(group));
   }
 
-  pagesOf({ writer }: ShareState): PageTable {
+  pagesOf({ writer }: { readonly writer: { readonly storeId: string } }): PageTable {
     return this.#pages.get(writer.storeId) ?? new PageTable();
   }
 
