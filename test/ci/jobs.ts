@@ -162,6 +162,7 @@ const FULL: readonly Job[] = [
   tests('long-commands', [260, 0.5], 'long packages/cli/'),
   tests('long-examples', [105, 0.6], 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
   tests('long-applications', [290, 0.6], 'long test/cluster/{log-counts,real-input,streams-backlog/,testing}', { needs: ['loghub', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
+  tests('long-survival', [290, 0.8], 'long test/cluster/survival/', { needs: ['postgresql', 'history'] }),
   tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrade.', { covers: [...BROKERS, ...RECORDINGS] }),
   tests('long-last-release', [250, 0.5], 'long test/cluster/{previous,streams-upgrade}', { needs: ['history'] }),
   tests('long-older-releases', [230, 0.7], 'long test/cluster/{rolling,archive/upgrade}', { needs: ['history'] }),
