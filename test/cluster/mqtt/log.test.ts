@@ -297,3 +297,21 @@ test('a subscription does not wait for a topic that cannot be created, and misse
   await relevo.producer().send({ topic: 'late', value: 'first' });
   expect(await (await deviceAt(2, options)).takeThrough('late=first')).toHaveLength(1);
 });
+
+test('a session that resumes while its topic is deleted keeps its position for the undo', async () => {
+  const { admin } = relevo;
+  const options = { clientId: 'undone', clean: false, properties: { sessionExpiryInterval: 600 } };
+  const first = await deviceAt(1, options);
+  await first.subscribe('kept/undone');
+  await first.publish('kept/undone', 'before');
+  await first.takeThrough('kept/undone=before');
+  await first.publish('elsewhere', 'follows the acknowledgement');
+  const { topicId } = await admin.describeTopic('kept');
+  await admin.deleteTopic('kept');
+  // The new connection creates the topic again.
+  const second = await deviceAt(2, options);
+  await admin.deleteTopic('kept', { purge: true });
+  await admin.restoreTopic('kept', { topicId });
+  await second.publish('kept/undone', 'after');
+  expect(await second.takeThrough('kept/undone=after')).toEqual(['kept/undone=after']);
+});

@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
 import { expect } from 'vitest';
 import { storeDirectory } from '../../lib/store-directory.ts';
-import { until } from '../../lib/wait.ts';
+import { pause, until } from '../../lib/wait.ts';
 import { PREVIOUS_COMMIT, earlierVersion } from '../../upgrade/earlier-version.ts';
 import type { Scene } from './scene.ts';
 import type { Site } from './site.ts';
@@ -12,6 +12,7 @@ import type { Site } from './site.ts';
 const ERASING = { 'erasure.deadline.ms': 40_000 };
 const EXECUTE = { execute: true, timeoutMs: 60_000 };
 const SLOWLY = { everyMs: 250 };
+const DELETED_MS = 3000;
 
 export async function promotion(scene: Scene) {
   const { east, west } = await mirroredSites(scene);
@@ -80,7 +81,7 @@ export async function restore(scene: Scene) {
   await scene.work(await scene.connect(restored.cluster));
 }
 
-/** Deletes all topics of the applications, also their changelogs and positions. */
+/** Deletes all topics while the applications are stopped, and then their inputs and outputs while they run. */
 export async function undo(scene: Scene) {
   const site = await scene.site('east');
   const { admin, cluster } = site;
@@ -91,7 +92,16 @@ export async function undo(scene: Scene) {
   cluster.broker(1).start();
   await cluster.ready();
   for (const { topic } of topics) await admin.restoreTopic(topic);
-  await scene.work(await scene.connect(cluster));
+
+  const again = await scene.connect(cluster);
+  const inputsAndOutputs = topics.filter(({ topic }) => !topic.includes('.'));
+  await scene.work(again, async () => {
+    for (const { topic } of inputsAndOutputs) await admin.deleteTopic(topic);
+    await pause(DELETED_MS);
+    for (const { topic } of inputsAndOutputs) await admin.restoreTopic(topic);
+    await scene.write(again);
+    await scene.untilDone(again);
+  });
 }
 
 /** The applications run on the last release while the brokers are upgraded, and are then upgraded too. */

@@ -8,6 +8,7 @@ const INPUTS_MAX = 100;
  * payloads, so only the right schema tells a record's input.
  */
 export function typedTopic(): Application {
+  let runs = 0;
   let got: string[] = [];
   return {
     setUp: (site) => site.admin.createTopic({ topic: topicOf(site, []), partitions: 1 }),
@@ -17,7 +18,7 @@ export function typedTopic(): Application {
     async run(site, stopped) {
       got = [];
       const topics = [topicOf(site, [...Array(INPUTS_MAX).keys()])];
-      const consumer = site.relevo.consumer({ topics, from: 'earliest' });
+      const consumer = site.relevo.consumer({ group: `audit-${runs++}`, topics, from: 'earliest' });
       void stopped.then(() => consumer.close());
       for await (const { value } of consumer)
         got.push(...Object.keys(value).filter((flag) => value[flag]));

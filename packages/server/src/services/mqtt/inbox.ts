@@ -24,6 +24,7 @@ import type { BrokerStatus } from './broker-status.ts';
 import type { SubscribeRequest } from './device.ts';
 import { Feed } from './feed.ts';
 import type { FeedDeps } from './feed.ts';
+import { isHidden } from './mapped-logs.ts';
 import type { Partition } from './mapped-logs.ts';
 import { MessageQueue } from './message-queue.ts';
 import type { QueueMemory, Queued } from './message-queue.ts';
@@ -63,6 +64,8 @@ export class Inbox implements Subscriber {
   readonly #owner: InboxOwner;
   readonly #deps: InboxDeps;
   readonly #feeds = new Map<string, Feed>();
+  /** The positions in deleted topics, where the session goes on if the deletion is undone. */
+  #hidden: Offsets = {};
   readonly #queue: MessageQueue;
   readonly #retained = new RetainedBacklog();
   #isSendingRetained = false;
@@ -83,10 +86,12 @@ export class Inbox implements Subscriber {
   get progress(): Pick<Progress, 'positions' | 'topics' | 'retained' | 'missedRecords'> {
     const positions: Record<string, number> = {};
     for (const { message, from } of this.#queue.items) {
-      if (from === 'log' && this.#feeds.has(message.partition) && !isMutated('mqtt-queued-is-sent'))
+      const hasPosition = this.#feeds.has(message.partition) || message.partition in this.#hidden;
+      if (from === 'log' && hasPosition && !isMutated('mqtt-queued-is-sent'))
         positions[message.partition] ??= message.offset;
     }
     for (const [key, feed] of this.#feeds) positions[key] ??= feed.positionOf(this);
+    for (const [key, offset] of Object.entries(this.#hidden)) positions[key] ??= offset;
     return {
       positions,
       topics: this.#topics,
@@ -124,6 +129,7 @@ export class Inbox implements Subscriber {
         (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
       return Math.min(stored, ends[partition.key] ?? stored);
     });
+    this.#keepHidden(Object.entries(progress?.positions ?? {}));
     void this.#sendRetained();
   }
 
@@ -175,16 +181,20 @@ export class Inbox implements Subscriber {
     for (const partition of this.#topics.flatMap((topic) => logs.partitions(topic))) {
       const { key } = partition;
       if (unwanted.delete(key)) continue;
-      const feed = feeds.get(key) ?? new Feed(partition, ends[key] ?? 0, this.#deps);
+      const kept = this.#hidden[key];
+      const feed = feeds.get(key) ?? new Feed(partition, ends[key] ?? kept ?? 0, this.#deps);
       feeds.set(key, feed);
       this.#feeds.set(key, feed);
-      feed.join(this, startOf(feed));
+      feed.join(this, kept ?? startOf(feed));
     }
+    const left = Object.entries(this.#hidden);
     for (const [key, feed] of unwanted) {
+      left.push([key, feed.positionOf(this)]);
       this.#feeds.delete(key);
       feed.leave(this);
       if (feed.isStopped) feeds.delete(key);
     }
+    this.#keepHidden(left);
   }
 
   close(): void {
@@ -258,6 +268,11 @@ export class Inbox implements Subscriber {
     this.#retained.moveOffsets(cut);
     for (const one of this.subscriptions.values())
       one.options = { ...one.options, from: cut(one.options.from) };
+  }
+
+  #keepHidden(positions: readonly [key: string, offset: number][]): void {
+    const image = this.#deps.image();
+    this.#hidden = Object.fromEntries(positions.filter(([key]) => isHidden(image, key)));
   }
 
   #add(options: StoredSubscription): void {

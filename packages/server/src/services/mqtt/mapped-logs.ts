@@ -68,6 +68,10 @@ export function partitionAt(image: ClusterImage, key: string): Partition | undef
   return topic?.partitions[number] && { key, topic: topic.name, number };
 }
 
+/** Whether the partition with this key is in a deleted topic that can still be restored. */
+export const isHidden = (image: ClusterImage, key: string): boolean =>
+  image.hiddenTopics.has(key.slice(0, key.lastIndexOf('/')) as Uuid);
+
 export class MappedLogs {
   readonly #deps: MappedLogsDeps;
   readonly #creator: AutoTopics;
