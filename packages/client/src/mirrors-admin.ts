@@ -221,13 +221,15 @@ export class MirrorsAdmin {
       options,
     );
     if (!request.execute) return plan;
+    let topics: readonly wire.MirroredTopicStatus[] = [];
     await poll(this.#deps.ports, options, async (within) => {
       const status = await this.status(name, within);
       options.onProgress?.(status);
+      ({ topics } = status);
       const left = status.topics.filter(({ state }) => state === 'rejoining').length;
       return left === 0 ? undefined : [`rejoining ${left} topics`, ...status.problems].join('; ');
     });
-    return plan;
+    return withNotes(plan, topics);
   }
 
   /**
@@ -308,8 +310,7 @@ export class MirrorsAdmin {
       plan.topics.map((topic) => topic.name),
       options,
     );
-    const notes = topics.flatMap(({ handover }) => handover?.notes ?? []);
-    return { ...plan, warnings: [...new Set([...plan.warnings, ...notes])] };
+    return withNotes(plan, topics);
   }
 
   async #untilPromoted(
@@ -336,6 +337,14 @@ export class MirrorsAdmin {
     });
     return topics;
   }
+}
+
+function withNotes(
+  plan: wire.MirrorPlan,
+  topics: readonly wire.MirroredTopicStatus[],
+): wire.MirrorPlan {
+  const notes = topics.flatMap(({ handover }) => handover?.notes ?? []);
+  return { ...plan, warnings: [...new Set([...plan.warnings, ...notes])] };
 }
 
 const explainNoMirrors = (error: unknown): never => explainOldBroker(error, 'mirror topics');

@@ -21,6 +21,8 @@ import type { Source } from './source/source.ts';
  * has about 200 KiB.
  */
 const DEFINITION_BYTES_MAX = 2 ** 20;
+/** Relevo's stream applications delete these topics' records as soon as they have processed them. */
+const OWN_REPARTITION_TOPICS = String.raw`[\w-]+\..+\.repartition`;
 const REFRESH_MIN_MS = 100;
 const RATE_MIN = 1024;
 const REMEMBERED_NAMES_MAX = 100_000;
@@ -62,7 +64,7 @@ export function openLink(
     options,
     selectsTopic: selectionOf(topics, excludedTopics),
     selectsGroup: selectionOf(groups.length === 0 ? ['*'] : groups, excludedGroups),
-    followsLogStart: selectionOf(followLogStart),
+    followsLogStart: selectionOf([...followLogStart, OWN_REPARTITION_TOPICS]),
     source: new KafkaSource(source, deps, sourceClusterId),
   };
 }

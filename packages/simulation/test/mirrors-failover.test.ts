@@ -118,12 +118,18 @@ test('an old site saves what only it has, and copies only the difference', () =>
       await stage.openTransaction('t', 'aborted')
     )(false);
     await source.write('t', 505, 510);
+    await source.admin.resetGroupOffsets({
+      group: 'local',
+      to: { offsets: [{ topic: 't', partition: 0, offset: 512 }] },
+      execute: true,
+    });
     await stage.mirrors.failover('old');
     await target.write('t', 600, 620);
     join();
 
     const back = await stage.rejoin();
     const { handover } = await back.untilCopied('t');
+    expect(handover.notes).toEqual([expect.stringMatching(/now removed.*: local$/)]);
     await back.expectEqual('t');
     expect(await source.read('t')).toEqual([...numbers(0, 505), ...numbers(600, 620)]);
     expect(await source.read(handover.savedTopic)).toEqual([-1, ...numbers(505, 510)]);
@@ -225,4 +231,21 @@ test('a site rejoins over a long distance', () =>
     world.network.setDistance(source.cluster.hosts[0], target.cluster.hosts[0], 150);
     await (await stage.rejoin()).untilCopied('t');
     expect(await source.read('t')).toEqual(numbers(0, 5));
+  }));
+
+test("a stream application's purge of its repartition topic does not stop the copy", () =>
+  mirrored(async (stage) => {
+    const { source, mirrors, world } = stage;
+    const topic = 'shop.by-user.repartition';
+    await source.create(topic, {});
+    await stage.create();
+    await stage.untilMoment();
+    await mirrors.pause('old');
+    await world.sleep(1000);
+    await source.write(topic, 0, 15);
+    await source.admin.deleteRecords({ topic, before: 10 });
+    await mirrors.resume('old');
+    await stage.untilMoment();
+    await mirrors.failover('old', { force: true });
+    expect(await stage.target.read(topic)).toEqual(numbers(10, 15));
   }));

@@ -1,6 +1,6 @@
 /** What groups, queues and MQTT sessions find at the other side of a mirror. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { SourceState } from '../../mirrors/dist/state/source-state.js';
+import { SourceState } from '@relevo/mirrors/state/source-state';
 import { numbers } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
 import { publish, subscribe, visit } from './mirror-devices.ts';

@@ -116,3 +116,6 @@ export const cutsLogs = ({ phase }: Adoption): boolean =>
 export interface Adopter {
   adopt(adoption: Adoption): Steps;
 }
+
+export const BEYOND_CUT =
+  'these groups have read records at this site that are now removed, so check what they have made of them';

@@ -1,7 +1,7 @@
 /** Fits the offsets of groups to a mirrored topic that fails over to a moment, or rejoins. */
 import { partitionName } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
-import { cutsLogs, ofType, targetOf } from '../carried/entries.ts';
+import { BEYOND_CUT, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { Steps } from '../shard.ts';
@@ -49,6 +49,7 @@ export function* adoptOffsets(
       continue;
     }
     const offset = Math.min(wanted.offset, end);
+    if (wanted.offset > end) note(BEYOND_CUT, group);
     if (offset >= 0 && offset < end && (carried || wanted.origin === 'mirror'))
       note(
         `group "${group}" repeats what it has done at the source since these offsets`,

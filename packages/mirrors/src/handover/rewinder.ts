@@ -111,21 +111,23 @@ export class Rewinder {
     for (const note of finding('these copies have lost records of the moment', [...short]))
       this.#notes.add(note);
     const moment = image.mirrorMoments.get(name);
-    if (phase === 'rejoining') await stateImport.forget(this.#link, entries);
-    else {
+    if (phase === 'rejoining') {
+      for (const note of await stateImport.forget(this.#link, entries)) this.#notes.add(note);
+    } else {
       const state =
         moment && !isMutated('failover-forgets-state')
           ? await readState(this.#deps, moment)
           : new Map<string, Uint8Array>();
       for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
     }
+    const isWhole = short.size === 0 && entries.every((one) => one.moment?.isReached !== false);
     const topics = all.map((one, at) => {
       const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
       const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
       // A topic that was deleted and restored in between gets the state of a later moment.
       const isConsistent =
         one.cut.isConsistent &&
-        short.size === 0 &&
+        isWhole &&
         (phase === 'rejoining' || one.cut.timeMs === moment?.timeMs);
       return topicEnds({
         topicId: one.topic.id,

@@ -6,6 +6,7 @@ import { hasTimelines } from '@relevo/controller/features';
 import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
+  BEYOND_CUT,
   RETAINED_TOPIC,
   SESSIONS_TOPIC,
   ofType,
@@ -64,13 +65,14 @@ export class StateImport {
     return [...ofType(entries, 'gap').map(({ text }) => text), ...notesOf(findings.flat())];
   }
 
-  /** Cuts the state of topics that are `rejoining`, and lets it follow their new source. */
-  async forget(link: Link, topics: readonly MirroredTopic[]): Promise<void> {
+  /** Cuts the state of topics that are `rejoining`, and lets it follow their new source. Returns notes. */
+  async forget(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'rejoining');
-    if (part.length === 0) return;
-    await this.#send(await this.#scopeOf(link, part), part, []);
+    if (part.length === 0) return [];
+    const findings = await this.#send(await this.#scopeOf(link, part), part, []);
     // A group with members gets no offsets, and those that died with this site would stay for a whole session.
     await this.#deps.groups.removeReaders(new Set(part.map(({ name }) => name)), link.selectsGroup);
+    return notesOf(findings.filter(({ text }) => text === BEYOND_CUT));
   }
 
   /** Copies the start offsets of all the source's queues, which keeps their workers here waiting. Returns warnings. */
