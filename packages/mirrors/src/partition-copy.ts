@@ -96,6 +96,7 @@ export class PartitionCopy {
    */
   #comparison: 'due' | 'short' | 'done' = 'due';
   #watchedUntilMs = Infinity;
+  #interruptions = 0;
 
   constructor(held: HeldPartition, leaderEpoch: LeaderEpoch, deps: PartitionCopyDeps) {
     this.held = held;
@@ -150,6 +151,7 @@ export class PartitionCopy {
   interrupted(): void {
     this.isChecked = false;
     this.#comparison = 'due';
+    this.#interruptions++;
     this.#watchedUntilMs = Infinity;
   }
 
@@ -198,11 +200,12 @@ export class PartitionCopy {
       atLeastOne: true,
       upTo: 'logEnd',
     } as const;
+    const interruptions = this.#interruptions;
     const own = await this.#deps.partitions.read(this.#at, options);
     if (own.kind === 'refused') throw new ApiError(own.code, own.message);
     if (own.kind === 'records' && areDifferent(own.batches, read.batches))
       throw new CopyStop(divergence(offset));
-    this.#comparison = 'done';
+    if (interruptions === this.#interruptions) this.#comparison = 'done';
   }
 
   /**
@@ -267,7 +270,7 @@ export class PartitionCopy {
     if (startOffset < 0 || epochs !== known || compaction)
       await this.#commit({ epochs, startOffset: Math.max(startOffset, 0), ...compaction });
 
-    this.isChecked = true;
+    this.isChecked = !this.isComparing;
     this.#watchedUntilMs = this.#deps.clock.monotonicMs() + UNWATCHED_MS;
     if (run.endOffset === log.logEndOffset) this.problem = '';
     else if (this.topic !== undefined && followsSource(this.topic)) this.#append(run);

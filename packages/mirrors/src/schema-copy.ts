@@ -49,6 +49,11 @@ import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
+/**
+ * The gap after a turn is at least this many times its duration, which outlasts the pause between
+ * rounds. Otherwise every round would be a slow turn, and records would wait for the long pauses.
+ */
+const TURN_GAP_FACTOR = 12;
 /** Schema ids that this cluster assigns are at least this far above those of the source. */
 const ID_GAP = 1_000_000;
 const ID_GAPS_MAX = 64;
@@ -182,7 +187,8 @@ export class SchemaCopy {
   async #round(link: Link, get: Get, progress: Progress): Promise<void> {
     const { clock } = this.#deps;
     const { subjects } = progress;
-    const isTurn = clock.monotonicMs() >= progress.nextTurnMs;
+    const beganMs = clock.monotonicMs();
+    const isTurn = beganMs >= progress.nextTurnMs;
     const index = await readIndex(get);
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
@@ -207,7 +213,10 @@ export class SchemaCopy {
         subjects.set(subject, { versions, problems: own });
       }
     }
-    if (isTurn) progress.nextTurnMs = clock.monotonicMs() + (link.options.refreshMs || TURN_MS);
+    if (!isTurn) return;
+    const nowMs = clock.monotonicMs();
+    const gapMs = TURN_GAP_FACTOR * (nowMs - beganMs);
+    progress.nextTurnMs = nowMs + Math.max(link.options.refreshMs || TURN_MS, gapMs);
   }
 
   /**
