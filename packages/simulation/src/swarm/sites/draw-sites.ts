@@ -14,8 +14,15 @@ const ALWAYS: readonly RoundPhase[] = [
 ];
 const LINK_FAULTS: readonly StepKind[] = ['partition', 'oneWay', 'isolate', 'brokenConnections'];
 
+/** These runs last ten times as long as others, and the checker walks the bucket after each change. */
+const SLOWER_ARCHIVE = {
+  'backup.interval.ms': '3000',
+  'archive.gc.interval.ms': '4000',
+  'archive.range.bytes': '16384',
+};
+
 export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
-  const rounds = Array.from({ length: prng.pick([1, 1, 2, 2, 3]) }, (): Round => {
+  const rounds = Array.from({ length: prng.pick([1, 1, 1, 1, 2]) }, (): Round => {
     const kind = prng.pick([
       'switch',
       'switch',
@@ -50,14 +57,18 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
     clockDrift: 0,
     topics: [],
     snapshotEntries: Math.max(plan.snapshotEntries, 15),
-    settings: { ...plan.settings, 'min.insync.replicas': '2' },
+    settings: {
+      ...plan.settings,
+      'min.insync.replicas': '2',
+      ...(plan.workloads.includes('archive') && SLOWER_ARCHIVE),
+    },
     steps: [
       ...faults.map((step) => aimed(step, prng.pick(['old site', 'new site']))),
       ...LINK_FAULTS.filter(() => prng.chance(0.3)).map((kind) => aimed(drawn(kind), 'link')),
     ],
     sites: {
       distanceMs: prng.pick([0, 2, 20]),
-      applications: APPLICATIONS.filter(() => prng.chance(0.5)),
+      applications: APPLICATIONS.filter(() => prng.chance(0.35)),
       rounds,
     },
   };

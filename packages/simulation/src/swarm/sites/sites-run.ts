@@ -110,8 +110,6 @@ async function createTopics(
     'cleanup.policy': 'compact',
     'segment.ms': 1_000,
     'min.cleanable.dirty.ratio': 0.01,
-    // A copy that waits for schemas lags by seconds, and reaches no moment if compaction always overtakes it.
-    'min.compaction.lag.ms': has('schemas') ? 20_000 : 0,
   } as const;
   if (cluster.store)
     await world.until('the archive is ready', () => cluster.image.archive !== undefined, WITHIN_MS);
