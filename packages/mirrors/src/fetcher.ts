@@ -15,6 +15,7 @@ import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourcePosition, SourceRead } from './source/source.ts';
 import { makeStorable } from './storable-batches.ts';
 import type { StorableDeps } from './storable-batches.ts';
+import { isCompacted } from '@relevo/controller/topic-config';
 
 const FETCH_BYTES_MAX = 8 * 2 ** 20;
 const FETCH_BYTES_MIN = 4 * 2 ** 10;
@@ -291,7 +292,11 @@ export class Fetcher {
       );
     }
     if (read.batches.length > 0 && this.#all.delete(copy)) this.#all.set(copy, fetched);
-    const limit = await this.#deps.schemas.limitOf(read.batches, fetched.schemasTo);
+    const limit = await this.#deps.schemas.limitOf(
+      read.batches,
+      fetched.schemasTo,
+      isCompacted(copy.settings),
+    );
     const { problem } = copy;
     await copy.take(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;

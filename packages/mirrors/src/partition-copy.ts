@@ -28,6 +28,7 @@ import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
 import type { SourcePosition, SourceRead } from './source/source.ts';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { areDifferent } from './same-batch.ts';
+import type { TopicSettings } from '@relevo/controller/topic-config';
 
 /**
  * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the
@@ -397,7 +398,10 @@ export class PartitionCopy {
   }
 
   #caughtUpAt(caughtUpMs: number): void {
-    const tombstonesUntilMs = Math.min(caughtUpMs + this.#tombstoneMs, Number.MAX_SAFE_INTEGER);
+    const tombstonesUntilMs = Math.min(
+      caughtUpMs + this.settings.deleteRetentionMs,
+      Number.MAX_SAFE_INTEGER,
+    );
     this.#observed = { ...this.#observed, caughtUpMs, tombstonesUntilMs };
   }
 
@@ -408,7 +412,7 @@ export class PartitionCopy {
    */
   #checkTombstones(): void {
     const { caughtUpMs, tombstonesUntilMs } = this.#observed;
-    const untilMs = Math.min(tombstonesUntilMs, caughtUpMs + this.#tombstoneMs);
+    const untilMs = Math.min(tombstonesUntilMs, caughtUpMs + this.settings.deleteRetentionMs);
     if (this.#deps.clock.wallMs() <= untilMs) return;
     throw new CopyStop(
       `the copy was behind for longer than delete.retention.ms (${untilMs - caughtUpMs}), and the source has compacted ` +
@@ -416,9 +420,9 @@ export class PartitionCopy {
     );
   }
 
-  get #tombstoneMs(): number {
+  get settings(): TopicSettings {
     const config = this.#deps.image().topicsById.get(this.held.topicId)?.config;
-    return topicSettings(config ?? new Map<string, string>()).deleteRetentionMs;
+    return topicSettings(config ?? new Map<string, string>());
   }
 
   #append({ bytes, endOffset }: MirroredRun): void {

@@ -49,11 +49,8 @@ import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
-/**
- * The gap after a turn is at least this many times its duration, which outlasts the pause between
- * rounds. Otherwise every round would be a slow turn, and records would wait for the long pauses.
- */
-const TURN_GAP_FACTOR = 12;
+/** The gap after a turn is at least this many times its duration, to spare the registry. */
+const TURN_GAP_FACTOR = 9;
 /** Schema ids that this cluster assigns are at least this far above those of the source. */
 const ID_GAP = 1_000_000;
 const ID_GAPS_MAX = 64;
@@ -84,6 +81,8 @@ interface Progress {
    */
   readonly subjects: Map<string, { readonly versions: string; readonly problems: Problem[] }>;
   nextTurnMs: number;
+  /** The part of the last round that went into single subjects, which later rounds need not repeat. */
+  subjectsMs?: number;
 }
 
 interface Problem {
@@ -157,6 +156,10 @@ export class SchemaCopy {
     return [...warnings];
   }
 
+  subjectsMsOf({ name }: Link): number {
+    return this.#progress.get(name)?.subjectsMs ?? 0;
+  }
+
   /**
    * Tries the registry's URLs in turn. All of `work` uses one URL, because the pages of a list
    * from different servers need not fit together.
@@ -189,7 +192,9 @@ export class SchemaCopy {
     const { subjects } = progress;
     const beganMs = clock.monotonicMs();
     const isTurn = beganMs >= progress.nextTurnMs;
+    progress.subjectsMs = 0;
     const index = await readIndex(get);
+    const listedMs = clock.monotonicMs();
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
     const versionsOf = (subject: string): string => [...(index?.get(subject) ?? [])].join();
@@ -213,8 +218,9 @@ export class SchemaCopy {
         subjects.set(subject, { versions, problems: own });
       }
     }
-    if (!isTurn) return;
     const nowMs = clock.monotonicMs();
+    if (index !== undefined) progress.subjectsMs = nowMs - listedMs;
+    if (!isTurn) return;
     const gapMs = TURN_GAP_FACTOR * (nowMs - beganMs);
     progress.nextTurnMs = nowMs + Math.max(link.options.refreshMs || TURN_MS, gapMs);
   }

@@ -86,10 +86,14 @@ export class SchemaRounds {
     });
   }
 
-  /** Returns the offset up to which these batches may be appended, if the schemas of the records below `copiedTo` are here. */
-  async limitOf(batches: Uint8Array, copiedTo: number): Promise<number> {
-    if (!this.#isLate) return copiedTo;
-    if (!this.#isProbing) void this.#probe();
+  /**
+   * Returns the offset up to which these batches may be appended, if the schemas of the records below
+   * `copiedTo` are here. A compacted topic never waits without need: while the source's compaction
+   * keeps overtaking its copy, the mirror reaches no moment.
+   */
+  async limitOf(batches: Uint8Array, copiedTo: number, isCompacted: boolean): Promise<number> {
+    if (copiedTo === Infinity || !(this.#isLate || isCompacted)) return copiedTo;
+    if (this.#isLate && !this.#isProbing) void this.#probe();
     return Math.max(copiedTo, await firstSchemaUse(batches, this.#deps.codecs));
   }
 
@@ -129,9 +133,9 @@ export class SchemaRounds {
       return await schemaCopy.copy(this.#link);
     } finally {
       this.#endedMs = clock.monotonicMs();
-      const tookMs = this.#endedMs - beganMs;
-      // Base the pause on the faster of the last two schema syncs: many new schemas slow down only
-      // one sync, while a large registry slows down all of them.
+      // Copying new schemas does not count: a longer pause would gather more of them, and so grow
+      // longer still. Neither does a single slow answer.
+      const tookMs = this.#endedMs - beganMs - schemaCopy.subjectsMsOf(this.#link);
       const pauseMs = PAUSE.perRoundMs * Math.min(tookMs, this.#lastTookMs);
       this.#pauseMs = Math.min(Math.max(pauseMs, PAUSE.minMs), PAUSE.maxMs);
       this.#lastTookMs = tookMs;
