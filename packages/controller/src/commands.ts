@@ -15,17 +15,17 @@ import type {
 import type { Actor } from '@relevo/base/rights';
 import type { Timeline } from '@relevo/base/timeline';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
+import type { ClusterImage, LiveTopic } from './image.ts';
+import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';
+import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
+import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
 import type { MetadataRecord } from './records.ts';
-import type { ClusterImage, LiveTopic } from './image.ts';
-import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
-import type { BrokerSettingsState } from './parts/broker-settings.ts';
-import type { TopicSettings } from './topic-config.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
-import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';
+import type { TopicSettings } from './topic-config.ts';
 
 /**
  * The defaults in the active controller's configuration. They are used to turn commands into

@@ -1,4 +1,5 @@
 /** What brokers ask the controller to change about mirrors. */
+import type { Timeline } from '@relevo/base/timeline';
 import type {
   Cut,
   MirrorCheckpoint,
@@ -6,7 +7,6 @@ import type {
   MirrorMoment,
   TopicMoment,
 } from './parts/mirrors.ts';
-import type { Timeline } from '@relevo/base/timeline';
 
 export interface MirrorChange {
   readonly name: string;

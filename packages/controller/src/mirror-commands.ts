@@ -7,8 +7,11 @@ import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
+import { branch, timelineOf } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/base/timeline';
 import { decided } from './commands.ts';
 import type { ClusterDefaults, Decision, Nothing } from './commands.ts';
+import { hasTimelines } from './features.ts';
 import type { ClusterImage } from './image.ts';
 import type {
   AlterMirror,
@@ -18,25 +21,22 @@ import type {
   MirrorTransition,
   TopicTransition,
 } from './mirror-changes.ts';
+import { commitMoment, cutAt, NO_CUT, selectionChanged, unusedMoments } from './mirror-moments.ts';
 import { FOLLOWED_SETTINGS, FROZEN_SETTING, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
 import { checkpointOf, followsSource, readOnlyTopic, topicsOfMirror } from './parts/mirrors.ts';
 import type { MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
 import { serialOf } from './producer-id-commands.ts';
 import type { MetadataRecord } from './records.ts';
 import { replay } from './replay.ts';
+import { rewindOf } from './rewinds.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
   decideCreateTopic,
   decideDeleteTopic,
 } from './topic-commands.ts';
-import { restorationOf } from './undo-commands.ts';
-import { branch, timelineOf } from '@relevo/base/timeline';
-import type { Timeline } from '@relevo/base/timeline';
-import { hasTimelines } from './features.ts';
-import { commitMoment, cutAt, NO_CUT, selectionChanged, unusedMoments } from './mirror-moments.ts';
-import { rewindOf } from './rewinds.ts';
 import type { LiveTopic } from './topic-image.ts';
+import { restorationOf } from './undo-commands.ts';
 
 const MIRRORS_MAX = 100;
 /**

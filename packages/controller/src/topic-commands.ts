@@ -38,12 +38,12 @@ import {
   ZONES_LEVEL,
   levelOf,
 } from './features.ts';
-import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
+import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from './image.ts';
 import { FOLLOWED_SETTINGS, checkNotMirrored } from './mirror-rules.ts';
 import { targetOf } from './moves.ts';
-import { placeReplicas } from './placement.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
+import { placeReplicas } from './placement.ts';
 import { byLeaderRank, checkRackSettings, rackPolicyOf } from './racks.ts';
 import type { RackPolicy } from './racks.ts';
 import type { MetadataRecord } from './records.ts';

@@ -4,8 +4,8 @@
  * may have taken since.
  */
 import type { Uuid } from '@relevo/base/ids';
-import type { PartitionImage } from './parts/partitions.ts';
 import type { Timeline } from '@relevo/base/timeline';
+import type { PartitionImage } from './parts/partitions.ts';
 
 /** A topic that has replicas on brokers, whether or not clients can see it. */
 export type StoredTopic = LiveTopic | HiddenTopic;

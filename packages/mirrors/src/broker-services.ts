@@ -11,9 +11,9 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
 import type { AccessRule } from '@relevo/controller/parts/security';
 import type { SchemaChange, SubjectCopy } from '@relevo/controller/schemas/schema-commands';
+import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { RemoteVersion } from '@relevo/schema/remote-registry';
-import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 
 /**
  * The identity of the client that requests an operation. Pass the object on unchanged, because the

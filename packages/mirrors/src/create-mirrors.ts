@@ -6,13 +6,13 @@ import type { GroupOffsetsDeps } from './group-offsets.ts';
 import { MetadataChanges } from './metadata-changes.ts';
 import { MirrorHost } from './mirror-host.ts';
 import type { MirrorHostDeps } from './mirror-host.ts';
-import { SchemaCopy } from './schema-copy.ts';
-import type { SchemaCopyDeps } from './schema-copy.ts';
 import { Mirrors } from './mirrors.ts';
 import type { MirrorsDeps } from './mirrors.ts';
-import { StateImport } from './state/state-import.ts';
 import { SourceMoments } from './moments/source-moments.ts';
 import type { SourceMomentsDeps } from './moments/source-moments.ts';
+import { SchemaCopy } from './schema-copy.ts';
+import type { SchemaCopyDeps } from './schema-copy.ts';
+import { StateImport } from './state/state-import.ts';
 
 type Parts =
   'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy' | 'stateImport' | 'sourceMoments';

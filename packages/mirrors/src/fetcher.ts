@@ -5,6 +5,7 @@ import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { isCompacted } from '@relevo/controller/topic-config';
 import { isPaused } from './link.ts';
 import type { Link } from './link.ts';
 import { CopyStop, divergence } from './mirrored-run.ts';
@@ -15,7 +16,6 @@ import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourcePosition, SourceRead } from './source/source.ts';
 import { makeStorable } from './storable-batches.ts';
 import type { StorableDeps } from './storable-batches.ts';
-import { isCompacted } from '@relevo/controller/topic-config';
 
 const FETCH_BYTES_MAX = 8 * 2 ** 20;
 const FETCH_BYTES_MIN = 4 * 2 ** 10;

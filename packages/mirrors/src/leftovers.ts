@@ -2,7 +2,9 @@
  * Measures data at a mirror's source that is not being copied: partitions that do not exist in this
  * cluster yet, and writes and consumption that continue there after a topic's promotion.
  */
+import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import { timelineOf } from '@relevo/base/timeline';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   checkpointOf,
@@ -12,15 +14,13 @@ import {
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsets, SourceGroup } from './group-offsets.ts';
+import { STRANDED_PREFIX } from './handover/stranded-records.ts';
 import type { Link } from './link.ts';
+import { describeAtSource } from './moments/ask-source.ts';
 import { boundsOf, selectedTopics } from './source-topics.ts';
 import type { SourceMetadata } from './source/source.ts';
-import { timelineOf } from '@relevo/base/timeline';
-import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
-import { STRANDED_PREFIX } from './handover/stranded-records.ts';
-import { ApiError } from '@relevo/base/errors';
-import { describeAtSource } from './moments/ask-source.ts';
 
 /** A mirror, its connection to the source cluster, and a snapshot of that cluster's metadata. */
 export interface SourceView {

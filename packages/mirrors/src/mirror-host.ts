@@ -10,13 +10,13 @@ import { mirrorNamed } from '@relevo/controller/mirror-rules';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { HeldPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
+import { saveRoute } from './handover/stranded-records.ts';
 import { measureMirrors } from './mirror-metrics.ts';
+import type { SourceMoments } from './moments/source-moments.ts';
 import { PartitionCopy } from './partition-copy.ts';
 import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
 import type { RunningMirrorDeps } from './running-mirror.ts';
-import { saveRoute } from './handover/stranded-records.ts';
-import type { SourceMoments } from './moments/source-moments.ts';
 
 /**
  * The interval of the mirrors' periodic work. A tick visits all mirrored partitions led here, so

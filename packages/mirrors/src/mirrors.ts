@@ -3,13 +3,20 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
-import { checkNewMirror } from '@relevo/controller/mirror-commands';
+import { hasTimelines } from '@relevo/controller/features';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
+import { checkNewMirror } from '@relevo/controller/mirror-commands';
+import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { checkHasMirrors, checkHasTimelines, mirrorNamed } from '@relevo/controller/mirror-rules';
 import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
+import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
+import { changeFreeze, freeze, planSwitch } from './handover/planned-switch.ts';
+import { planRejoin } from './handover/rejoin-plan.ts';
+import { savedTopicFor } from './handover/stranded-records.ts';
+import { checkNoFollowers } from './leftovers.ts';
 import {
   checkDefinition,
   openLink,
@@ -27,13 +34,6 @@ import { SourceError } from './source/source.ts';
 import { statusOf } from './status.ts';
 import { verifyTopics } from './verify.ts';
 import type { VerifyDeps } from './verify.ts';
-import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
-import { hasTimelines } from '@relevo/controller/features';
-import { NO_CUT } from '@relevo/controller/mirror-moments';
-import { changeFreeze, freeze, planSwitch } from './handover/planned-switch.ts';
-import { planRejoin } from './handover/rejoin-plan.ts';
-import { savedTopicFor } from './handover/stranded-records.ts';
-import { checkNoFollowers } from './leftovers.ts';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;

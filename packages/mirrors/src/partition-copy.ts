@@ -5,6 +5,7 @@
  * copying stops whenever that is in doubt.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -12,6 +13,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/topic-config';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {
   AppendOutcome,
@@ -25,10 +27,8 @@ import type {
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MetadataChanges } from './metadata-changes.ts';
 import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
-import type { SourcePosition, SourceRead } from './source/source.ts';
-import { uuidFromBytes } from '@relevo/base/ids';
 import { areDifferent } from './same-batch.ts';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { SourcePosition, SourceRead } from './source/source.ts';
 
 /**
  * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the

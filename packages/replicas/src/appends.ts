@@ -20,21 +20,25 @@ import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import { checkNotFrozen, isFrozen } from '@relevo/controller/mirror-rules';
 import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import { isRepeated } from '@relevo/log/producers/batch-decision';
-import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
 import { LogError } from '@relevo/log/files/log-error';
+import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
+import { isRepeated } from '@relevo/log/producers/batch-decision';
 import type { AppendResult } from '@relevo/log/segment/log-types';
 import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
+import type { RemoteReads } from './archive/remote-reads.ts';
 import { DecompressionLanes, needsWork } from './decompression-lanes.ts';
 import type { CheckedBatch } from './decompression-lanes.ts';
+import type { LeaderRole, WaitingAppend } from './leader-role.ts';
 import { leaseRefusal } from './lease.ts';
 import type { Lease } from './lease.ts';
+import { appendRun, checkWritable } from './mirrored-logs.ts';
 import type {
   AppendOptions,
   AppendOutcome,
@@ -44,16 +48,12 @@ import type {
   TransactionMarker,
   Verification,
 } from './partition-io.ts';
-import type { LeaderRole, WaitingAppend } from './leader-role.ts';
-import { appendRun, checkWritable } from './mirrored-logs.ts';
-import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import type { RemoteReads } from './archive/remote-reads.ts';
 import type { PartitionTable } from './partition-table.ts';
+import type { Partition } from './partition.ts';
 import { ProducerChecks } from './producer-checks.ts';
 import { InvalidRecords, refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
-import { checkNotFrozen, isFrozen } from '@relevo/controller/mirror-rules';
 
 /**
  * The minimum timeout of an append without `acks=all`; clients usually wait this long. A request's

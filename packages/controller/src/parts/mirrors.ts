@@ -14,10 +14,10 @@
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
+import type { Fork, Timeline } from '@relevo/base/timeline';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
-import type { Fork, Timeline } from '@relevo/base/timeline';
 
 export interface MirrorsState {
   readonly mirrors: ReadonlyMap<string, MirrorEntry>;

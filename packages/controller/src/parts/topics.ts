@@ -12,6 +12,7 @@ import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
+import type { Timeline } from '@relevo/base/timeline';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
 import { isHiddenTopic, isLiveTopic, lastNameOf } from '../topic-image.ts';
 import type { HiddenTopic, LiveTopic, Rewind, StoredTopic } from '../topic-image.ts';
@@ -25,7 +26,6 @@ import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 import { partitionRecords } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
-import type { Timeline } from '@relevo/base/timeline';
 
 export interface TopicsState {
   /** The live topics, which are all that clients may see. */

@@ -11,9 +11,9 @@ import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
+import { MIRROR_CLIENT_ID } from '@relevo/kafka/mirror-source-api';
 import { Decoder } from '@relevo/kafka/wire';
 import { SourceError, UnsupportedApi } from './source.ts';
-import { MIRROR_CLIENT_ID } from '@relevo/kafka/mirror-source-api';
 
 const SETUP_TIMEOUT_MS = 5_000;
 const SILENCE_MS = 15_000;

@@ -3,6 +3,7 @@
  * what only the last restore point has. It yields after each read, so that the caller sets the pace.
  */
 import { partitionsOf } from '@relevo/archive/backups';
+import { randomHex, sparesFolder } from '@relevo/archive/keys';
 import { extentOf } from '@relevo/archive/manifest';
 import { unlessLost } from '@relevo/archive/objects';
 import { firstDamage, problemOf, readBack } from '@relevo/archive/read-back';
@@ -15,7 +16,6 @@ import type {
   PartitionPlace,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { randomHex, sparesFolder } from '@relevo/archive/keys';
 
 /** The offsets of one partition that were read. */
 export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;

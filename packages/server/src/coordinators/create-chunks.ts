@@ -9,9 +9,9 @@ import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import { localShardCall } from '../peers/calls/local-shard-call.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps } from './coordinators.ts';
-import { localShardCall } from '../peers/calls/local-shard-call.ts';
 
 const DEADLINE_MS = 10_000;
 const METHODS = { read: methods.readChunk, write: methods.writeChunk };

@@ -10,12 +10,12 @@ import type { Moves } from '../../services/core/moves.ts';
 import type { Offsets } from '../../services/core/offsets.ts';
 import type { ProducerIds } from '../../services/core/producer-ids.ts';
 import type { Produces } from '../../services/core/produces.ts';
+import type { Topics } from '../../services/core/topics.ts';
+import type { SourceMoments } from '../../services/mirrors/create-mirror-services.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { SecurityServices } from '../../services/security/create-security.ts';
-import type { Topics } from '../../services/core/topics.ts';
 import type { Endpoints } from './endpoints.ts';
 import type { Workarounds } from './workarounds.ts';
-import type { SourceMoments } from '../../services/mirrors/create-mirror-services.ts';
 
 /** Dependencies of the Kafka API handlers for records, topics, settings and the cluster. */
 export interface ApiDeps extends SecurityServices {

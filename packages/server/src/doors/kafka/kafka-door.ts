@@ -4,10 +4,10 @@ import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports'
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
-import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
-import type { ShareSessions } from '../../services/queues/share-sessions.ts';
 import type { Routing } from '../../services/core/routing.ts';
+import type { GroupServices } from '../../services/groups/create-group-services.ts';
+import type { ShareSessions } from '../../services/queues/share-sessions.ts';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
 import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
@@ -25,6 +25,7 @@ import { SYNC_GROUP } from './apis/14-sync-group.ts';
 import { describeGroups } from './apis/15-describe-groups.ts';
 import { listGroups } from './apis/16-list-groups.ts';
 import { saslHandshake } from './apis/17-sasl-handshake.ts';
+import { mirrorSource } from './apis/17000-mirror-source.ts';
 import { apiVersions } from './apis/18-api-versions.ts';
 import { createTopics } from './apis/19-create-topics.ts';
 import { deleteTopics } from './apis/20-delete-topics.ts';
@@ -59,8 +60,6 @@ import { describeQuorum } from './apis/55-describe-quorum.ts';
 import { describeCluster } from './apis/60-describe-cluster.ts';
 import { describeProducers } from './apis/61-describe-producers.ts';
 import { unregisterBroker } from './apis/64-unregister-broker.ts';
-import { addRaftVoter } from './apis/80-add-raft-voter.ts';
-import { removeRaftVoter } from './apis/81-remove-raft-voter.ts';
 import { describeTransactions } from './apis/65-describe-transactions.ts';
 import { listTransactions } from './apis/66-list-transactions.ts';
 import { CONSUMER_GROUP_HEARTBEAT } from './apis/68-consumer-group-heartbeat.ts';
@@ -71,6 +70,8 @@ import { SHARE_GROUP_HEARTBEAT } from './apis/76-share-group-heartbeat.ts';
 import { shareGroupDescribe } from './apis/77-share-group-describe.ts';
 import { shareFetch } from './apis/78-share-fetch.ts';
 import { shareAcknowledge } from './apis/79-share-acknowledge.ts';
+import { addRaftVoter } from './apis/80-add-raft-voter.ts';
+import { removeRaftVoter } from './apis/81-remove-raft-voter.ts';
 import { describeShareGroupOffsets } from './apis/90-describe-share-group-offsets.ts';
 import { alterShareGroupOffsets } from './apis/91-alter-share-group-offsets.ts';
 import { deleteShareGroupOffsets } from './apis/92-delete-share-group-offsets.ts';
@@ -81,7 +82,6 @@ import { Forwarding } from './proxy/forwarding.ts';
 import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { Workarounds } from './workarounds.ts';
-import { mirrorSource } from './apis/17000-mirror-source.ts';
 
 export interface KafkaDoorDeps
   extends

@@ -3,6 +3,8 @@ import { createMirrors } from '@relevo/mirrors/create-mirrors';
 import type { CreateMirrorsDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
 import type { Groups } from '../../coordinators/groups.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
+import { listTransactions } from '../../transactions/transaction-coordinators.ts';
+import type { TransactionCoordinators } from '../../transactions/transaction-coordinators.ts';
 import { callerFor } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
@@ -13,8 +15,6 @@ import { loadFormats } from '../schemas/parsed-schemas.ts';
 import { checkSubject } from '../schemas/schemas.ts';
 import type { SecurityAdmin } from '../security/security-admin.ts';
 import { aclRecord } from '../security/security-records.ts';
-import { listTransactions } from '../../transactions/transaction-coordinators.ts';
-import type { TransactionCoordinators } from '../../transactions/transaction-coordinators.ts';
 import { removeReaders } from './remove-readers.ts';
 
 export type Mirrors = MirrorServices['mirrors'];

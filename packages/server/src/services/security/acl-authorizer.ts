@@ -12,12 +12,12 @@ import { CLIENT_ID_PLACEHOLDER, filterFor, isPlaceholder } from '@relevo/base/mq
 import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import type { SecurityState } from '@relevo/controller/parts/security';
+import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { namesIn } from '../../config/security-config.ts';
 import type { SecurityConfig } from '../../config/security-config.ts';
 import type { Authorizer, MqttMessages } from '../core/access.ts';
 import { canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 
 export interface Verdict {
   readonly allowed: boolean;

@@ -12,12 +12,12 @@ import {
 } from '@relevo/kafka/gen/api-versions-response';
 import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
 import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
+import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
 import type { Topics } from '../../../services/core/topics.ts';
-import { errorNumber } from '../error-numbers.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
 import type { Workarounds } from '../workarounds.ts';
-import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
 
 /**
  * The Kafka features that ApiVersions reports. Each is finalized at `level` once this cluster's
