@@ -287,7 +287,7 @@ export class PartitionChecker {
 
   async #probe(broker: number, io: PartitionIo, ledger: Ledger, led: LedPartition): Promise<void> {
     const { report, count } = this.#deps;
-    const { topicId, partition, name, end } = ledger;
+    const { topicId, partition, name, end, rewoundEpoch } = ledger;
     const [[latest], read] = await Promise.all([
       io.offsetsFor([{ topicId, partition, leaderEpoch: -1, spec: 'latest' }]),
       io.read(ledger, {
@@ -297,6 +297,8 @@ export class PartitionChecker {
         atLeastOne: true,
       }),
     ]);
+    // An answer that waited through a rewind may be from either side of it.
+    if (ledger.rewoundEpoch !== rewoundEpoch) return;
     count('checked: ends of logs');
     if (latest?.kind === 'found' && latest.offset < end)
       report([
