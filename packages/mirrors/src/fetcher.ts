@@ -304,7 +304,8 @@ export class Fetcher {
     // successful fetch does not show that the source's registry works again.
     if (position.offset >= limit) copy.problem = problem;
     const next = copy.position()?.offset ?? -1;
-    if (next >= limit || next === position.offset)
+    // An answer without batches, as while the source loads them from its store, needs no schemas.
+    if (next >= limit || (next === position.offset && read.batches.length > 0))
       void this.#awaitSchemas(fetched, read.highWatermark);
   }
 

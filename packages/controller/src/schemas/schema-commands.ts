@@ -196,7 +196,7 @@ function writableMode(state: SchemasState, subject: string): string {
 export function isLocalSubject(image: ClusterImage, subject: string): boolean {
   const topic = topicOf(image, subject);
   const entry = topic && image.mirroredTopics.get(topic.id);
-  return topic !== undefined && !(entry && followsSource(entry));
+  return topic !== undefined && !(entry && (followsSource(entry) || entry.phase === 'rejoining'));
 }
 
 const topicOf = ({ topicsByName }: ClusterImage, subject: string): LiveTopic | undefined =>
