@@ -9,6 +9,7 @@ import { recordOf } from '../record-of.ts';
 import type { GroupChange } from './group-change.ts';
 import { hasPartition } from './partitions.ts';
 import type { Moves } from './partitions.ts';
+import { storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** In one change. For more, the members decide. */
@@ -43,7 +44,9 @@ export function startsOfAdded(
         known.some((target) => hasPartition(target, topicId, partition)) ||
         hasOffset(group, topic, partition);
       if (isKnown || records.length >= ADDED_MAX) continue;
-      records.push(startOf({ group, topic, partition }, topicId, now));
+      records.push(
+        startOf({ group, topic: storageNameOf(topics, topic), partition }, topicId, now),
+      );
     }
   }
   return records;
@@ -62,7 +65,9 @@ export function startsOfGrown(
     for (let partition = count; partition < partitionCount; partition++) {
       if (records.length >= ADDED_MAX) return records;
       if (hasOffset(group, topic, partition)) continue;
-      records.push(startOf({ group, topic, partition }, topicId, now));
+      records.push(
+        startOf({ group, topic: storageNameOf(topics, topic), partition }, topicId, now),
+      );
     }
   }
   return records;
