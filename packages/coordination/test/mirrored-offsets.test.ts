@@ -102,3 +102,29 @@ test('offsets do not expire while mirrored, and get a full retention time afterw
   coordinator.advance(DAY_MS);
   expect(stored()).toEqual([]);
 });
+
+test.for([false, true])('a permanent offset stays (with a topic id: %s)', (hasTimelines) => {
+  isMirrored = false;
+  commitForGood(hasTimelines);
+  // Older nodes know a permanent offset only in version 1 of the record.
+  expect(coordinator.log.at(-1).value[1]).toBe(hasTimelines ? 4 : 1);
+  coordinator.failOver();
+  coordinator.advance(30 * DAY_MS);
+  expect(stored()).toMatchObject([{ offset: 36, leaderEpoch: -1 }]);
+});
+
+test('a permanent offset does not pass to a new topic of the same name', () => {
+  commitForGood(true);
+  coordinator.topics.delete('orders');
+  coordinator.topics.set('orders', 1);
+  coordinator.failOver();
+  expect(stored()).toEqual([]);
+  begin();
+  expect(copy(8)).toEqual([]);
+  expect(stored()).toMatchObject([{ offset: 8 }]);
+});
+
+function commitForGood(hasTimelines: boolean) {
+  Object.assign(coordinator.topics, { hasTimelines: () => hasTimelines });
+  coordinator.call('commitOffsets', { ...own(36), retentionMs: Number.MAX_SAFE_INTEGER });
+}

@@ -48,7 +48,7 @@ export async function findPosition(deps: Deps, signal: AbortSignal): Promise<Sin
   const from = { topic, topicId: id, timelineAt, partition, offset, checkpoint, signal };
   const ids = idsOf(history);
   if (committedId !== undefined && !ids.includes(committedId)) {
-    // An offset that never expires can outlive its topic, if that is deleted and created again at once.
+    // An offset from before metadata.version 17 can outlive its topic, if that is deleted and created again at once.
     if (ids.length > 1)
       requireAccepted(deps.pipeline, history.timeline, {
         problem: `its offset ${offset} in ${partitionName(topic, partition)} is from the timeline ${committedId}, which the topic does not know`,

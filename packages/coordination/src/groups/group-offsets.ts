@@ -33,7 +33,7 @@ import type {
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { MirroredOffsets } from './mirrored-offsets.ts';
-import { decodeOffset } from './offset-codec.ts';
+import { NEVER_MS, PERMANENT_EPOCH, decodeOffset } from './offset-codec.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
@@ -95,8 +95,10 @@ export class GroupOffsets {
     const records: CoordinatorRecord[] = [];
     const { retentionMs } = request;
     const expireTimestamp =
-      retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, Number.MAX_SAFE_INTEGER);
-    const version = retentionMs === undefined ? undefined : EXPIRING_VERSION;
+      retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, NEVER_MS);
+    // Without its topic id, an offset could pass to a new topic of the same name.
+    const isPermanent = expireTimestamp === NEVER_MS && this.#topics.hasTimelines?.() === true;
+    const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     let bytes = 0;
     for (const offset of request.offsets) {
       const { topic, partition } = offset;
@@ -111,7 +113,7 @@ export class GroupOffsets {
       }
       const value = {
         offset: offset.offset,
-        leaderEpoch: offset.leaderEpoch,
+        leaderEpoch: isPermanent ? PERMANENT_EPOCH : offset.leaderEpoch,
         metadata: offset.metadata,
         commitTimestamp: now.wallMs,
         expireTimestamp,

@@ -6,6 +6,9 @@ import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 import type { StoredOffset } from './committed-offsets.ts';
 
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
+/** No version of the format has both a topic id and an expiry time, so this epoch means "never expires". */
+export const PERMANENT_EPOCH = -4;
+export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
 
 /** Only an offset with the origin `client` keeps its leader epoch. */
 export const encodeOffset = (stored: StoredOffset, topicId: string): OffsetCommitValue => ({
@@ -23,10 +26,10 @@ export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
   leaderEpoch: Math.max(value.leaderEpoch, -1),
   metadata: value.metadata,
   committedMs: value.commitTimestamp,
-  expiresMs: value.expireTimestamp,
+  expiresMs: value.leaderEpoch === PERMANENT_EPOCH ? NEVER_MS : value.expireTimestamp,
 });
 
 function originOf({ leaderEpoch }: OffsetCommitValue): StoredOffset['origin'] {
-  if (leaderEpoch >= -1) return 'client';
+  if (leaderEpoch >= -1 || leaderEpoch === PERMANENT_EPOCH) return 'client';
   return leaderEpoch === EPOCH_OF_ORIGIN.mirror ? 'mirror' : 'clientWhileMirrored';
 }

@@ -23,6 +23,8 @@ export interface TopicCatalog {
   isMirrored?(topicId: string): boolean;
   /** Whether the topic is a mirror's copy, and not yet promoted. Default: false. */
   isReadOnly?(topicId: string): boolean;
+  /** Whether all nodes can read the records of metadata.version 17. Default: false. */
+  hasTimelines?(): boolean;
   /** Says why groups and queues must stand still in the topic, if they must. */
   holdOn?(topicId: string, action: string): CallRefusal | undefined;
 }

@@ -1,4 +1,5 @@
 import type { Uuid } from '@relevo/base/ids';
+import { hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { followsSource, readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -41,6 +42,10 @@ export class ImageCatalog implements TopicCatalog {
 
   isReadOnly(topicId: string): boolean {
     return readOnlyTopic(this.#image(), topicId as Uuid) !== undefined;
+  }
+
+  hasTimelines(): boolean {
+    return hasTimelines(this.#image());
   }
 
   holdOn(topicId: string, action: string): CallRefusal | undefined {
