@@ -13,7 +13,8 @@ const stateDir = mkdtempSync(join(tmpdir(), 'relevo-streams-'));
 const json = { value: serializers.json() };
 
 beforeAll(async () => {
-  cluster = await startCluster({ brokers: 3 });
+  // Some events are from 1970, and retention would delete them.
+  cluster = await startCluster({ brokers: 3, settings: { 'log.retention.ms': -1 } });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
 });
 

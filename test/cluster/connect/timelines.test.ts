@@ -13,7 +13,9 @@ import { until } from '../../lib/wait.ts';
 import { postgresStage } from './postgres-stage.ts';
 import { connectStage } from './stage.ts';
 
-const [old, next] = [connectStage(), connectStage()];
+/** The events of the stream applications are from 1970, and retention would delete them. */
+const KEEPING = { 'log.retention.ms': -1 };
+const [old, next] = [connectStage(KEEPING), connectStage(KEEPING)];
 const range = (from, end) => Array.from({ length: end - from }, (_, at) => from + at);
 const orders = (from, end) =>
   range(from, end).map((id) => ({ key: `${id}`, value: JSON.stringify({ id }) }));
@@ -288,7 +290,7 @@ test('a receipt verifies at the copy, and is lost beyond the fork', async () => 
 });
 
 describe('a restore', () => {
-  const settings = { 'archive.store': join(old.directory, 'store') };
+  const settings = { ...KEEPING, 'archive.store': join(old.directory, 'store') };
   const [lost, restored] = [connectStage(settings), connectStage(settings)];
 
   test('of a cluster keeps the topic ids, but nothing trusts what came after the point', async () => {
