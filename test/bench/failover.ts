@@ -165,7 +165,11 @@ function moves(move: (sites: Sites, acks: readonly Ack[], note: Note) => Promise
       } else await to.mirrors.rejoin(MIRROR, from.definitionFor(TOPIC), { execute: true });
       const { acks, stop } = await startApplications(from);
       await untilMoment(to, MIRROR);
-      await move(sites, acks, note).finally(stop);
+      try {
+        await move(sites, acks, note);
+      } finally {
+        await stop();
+      }
     }
   };
 }

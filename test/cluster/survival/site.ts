@@ -29,7 +29,11 @@ export class Site {
   async write(topic, ids: number[], more = (_id: number): object => ({})) {
     const producer = this.relevo.producer();
     const recordOf = (id) => ({ topic, key: `${id}`, value: JSON.stringify({ id }), ...more(id) });
-    return producer.send(ids.map(recordOf)).finally(() => producer.close());
+    try {
+      return await producer.send(ids.map(recordOf));
+    } finally {
+      await producer.close();
+    }
   }
 
   /** Returns the values of the committed records, which must be JSON. */

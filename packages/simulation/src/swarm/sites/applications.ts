@@ -146,7 +146,11 @@ async function runPipeline({ client, stage }: App): Promise<void> {
     transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
     handler: ({ key, value }, { send }) => send({ topic: INVOICES, key, value }),
   });
-  await processor.run().finally(() => processor.close());
+  try {
+    await processor.run();
+  } finally {
+    await processor.close();
+  }
 }
 
 function received({ stage: { model } }: App, reader: Reader, id: string): void {
