@@ -51,7 +51,9 @@ export async function checkNoFollowers(
   entries: readonly MirroredTopic[],
 ): Promise<void> {
   const promoted = entries.filter(({ phase }) => phase === 'promoted');
-  const described = promoted.length > 0 ? await describeAtSource(link.source, promoted) : undefined;
+  if (promoted.length === 0) return;
+  // The comparison itself retries and reports a source that does not answer.
+  const described = await describeAtSource(link.source, promoted).catch(() => undefined);
   const { name } = promoted.find((one) => isFollower(image, described?.get(one.name))) ?? {};
   if (name === undefined) return;
   throw new ApiError(

@@ -464,6 +464,8 @@ export interface PartitionIo {
    */
   knowsLatest(at: PartitionAddress): boolean;
 
+  /** Like `knowsLatest`, for a caller who checks afterwards that no other leader was elected. */
+  knowsCommitted(at: PartitionAddress): boolean;
   /** Keeps all high watermarks of this broker still, until the returned function is called, once. */
   holdWatermarks(): () => void;
   /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */

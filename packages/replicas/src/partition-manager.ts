@@ -438,10 +438,12 @@ export class PartitionManager implements PartitionIo {
     };
   }
 
-  knowsLatest({ topicId, partition }: PartitionAddress): boolean {
-    return (
-      this.#deps.lease.isCertain() && this.#table.find(topicId, partition)?.knowsLatest === true
-    );
+  knowsLatest(at: PartitionAddress): boolean {
+    return this.#deps.lease.isCertain() && this.knowsCommitted(at);
+  }
+
+  knowsCommitted({ topicId, partition }: PartitionAddress): boolean {
+    return this.#table.find(topicId, partition)?.knowsLatest === true;
   }
 
   untilCertain(): Promise<void> {

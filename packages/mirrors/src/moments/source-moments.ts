@@ -139,11 +139,11 @@ export class SourceMoments {
       );
     let answers = await askAll(methods.prepareMoment);
     if (holds) {
-      try {
-        answers = await askAll(methods.holdMoment);
-      } finally {
-        await askAll(methods.releaseMoment);
-      }
+      answers = await askAll(methods.holdMoment).catch(async (error: unknown) => {
+        await Promise.allSettled([askAll(methods.releaseMoment)]);
+        throw error;
+      });
+      await askAll(methods.releaseMoment);
     }
     const all = answers.flatMap(({ marks }) => marks).sort((a, b) => a.partition - b.partition);
     const marks = new Map(groupBy(all, ({ topicId }) => topicId));
@@ -164,7 +164,6 @@ export class SourceMoments {
     const { admin, image, partitions, localState, abortTransactions } = this.#deps;
     await admin.untilImage(({ index }) => index >= step.metadataIndex, STEP_MS);
     if (image().index < step.metadataIndex) throw noMoment('a broker lacks the latest metadata');
-    await partitions.untilCertain();
     if (step.isFinal) {
       const open = partitions
         .openTransactions()
@@ -197,7 +196,7 @@ export class SourceMoments {
         if (leader !== nodeId) return [];
         const at = { topicId, partition };
         const led = partitions.led(at);
-        if (led === undefined || !partitions.knowsLatest(at))
+        if (led === undefined || !partitions.knowsCommitted(at))
           throw noMoment(`the leader of ${name}-${partition} does not know yet what is committed`);
         const {
           leaderEpoch,
