@@ -92,6 +92,8 @@ export function rewinding(run: (stage: RewindStage) => Promise<void>, seed = 1, 
     await source.create('other', {});
     await new MirrorStage(source, stage).create({ topics: ['other'] });
     await stage.admin.mirrors.pause('old');
+    // Without its source, the mirror cannot finish a rejoin, and so leaves the rewinds to the test.
+    await source.cluster.process(0).kill({ unsynced: 'keep' });
     await run(stage);
   });
 }
