@@ -10,6 +10,7 @@ import {
   LOG_STARTS_FILE,
   LOG_SUFFIX,
   METADATA_FILE,
+  REWIND_FILE,
   TRUNCATION_FILE,
   parsePartitionName,
 } from '@relevo/log/files/file-names';
@@ -62,6 +63,9 @@ export function holdsBatch(
   { name, topicId }: { readonly name: string; readonly topicId: string },
   header: Uint8Array,
 ): boolean {
+  // A rewind below the log start empties the log in steps. It is checked again when that is done.
+  const directory = durableDirectory(disk, directoryOf(dataDir, name));
+  if (durableText(directory, REWIND_FILE)?.includes('emptying') === true) return true;
   const log = durablePartition(disk, dataDir, name);
   if (log?.topicId !== topicId) return false;
   const { start, batches, compactedBelow } = log;
