@@ -35,7 +35,7 @@ const MIRROR = 'other';
 const APPS = 'apps';
 /** The operator interrupts a command after this time, and repeats it. */
 const CALL = { timeoutMs: 8_000 };
-/** A switch may wait for two rounds of schemas. */
+/** A switch may wait for two rounds of schemas, and a rejoin reads the whole registry. */
 const SLOW_CALL = { timeoutMs: 30_000 };
 const LOOK_MS = 500;
 const QUEUE_SETTINGS = {
@@ -164,8 +164,9 @@ class Operator {
       this.#startApplications();
     });
     faults.begin('rejoin');
+    const limit = this.#plan.applications.includes('schemas') ? SLOW_CALL : CALL;
     await this.#command('rejoin', (mirrors) =>
-      mirrors.rejoin(MIRROR, this.#definition(), { ...CALL, execute: true }),
+      mirrors.rejoin(MIRROR, this.#definition(), { ...limit, execute: true }),
     );
     if (kind !== 'drill') await this.#checkSaved(stranded);
     await faults.end();
