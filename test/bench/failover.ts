@@ -263,8 +263,11 @@ async function startSite(name: string, more = {}) {
     relevo,
     connect,
     mirrors: relevo.admin.mirrors,
-    createTopic: (topic: string) =>
-      relevo.admin.createTopic({ topic, partitions: PARTITIONS, replicationFactor: 3 }),
+    createTopic: async (topic: string) => {
+      await relevo.admin.createTopic({ topic, partitions: PARTITIONS, replicationFactor: 3 });
+      // This waits for the leaders, which a new mirror asks only once.
+      await relevo.admin.listOffsets({ topic });
+    },
     definitionFor: (topic: string) => ({
       source: { bootstrap: cluster.kafka.split(',') },
       options: { topics: [topic] },
