@@ -201,7 +201,10 @@ test('a job that is killed halfway has not run', async () => {
 
 test('no second signal cuts the clean-up of a stopped job short', async () => {
   const cleanUp = 'trap - TERM; touch ../cleaning; sleep 0.5; touch ../clean';
-  const table = [job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; wait`)];
+  // The shell must outlive its child, which may get the signal first.
+  const table = [
+    job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; wait; sleep 0.2; true`),
+  ];
   const interrupt = new AbortController();
   const running = run('a', table, { signal: interrupt.signal });
   await untilSleeper();
