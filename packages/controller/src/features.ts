@@ -45,6 +45,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 16: partial restore points, heartbeats, repairs and redacted copies in the object store; the
  *   deadline for erasure.
  * - 17: timelines of topics; frozen topics; the moments of mirrors, and rewinds of logs.
+ * - 18: contexts of the schema registry, and unchecked schemas.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -184,7 +185,7 @@ export const hasTimelines = ({ features }: { readonly features: FeatureLevels })
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 17 }],
+  [METADATA_VERSION, { min: 0, max: 18 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
