@@ -26,7 +26,7 @@ import { firstSchemaUse } from './schema-use.ts';
 const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
 const DEADLINE_MS = 120_000;
 /** After this wait for a round, it is worth decompressing records to see whether they need it. */
-const PATIENCE_MS = 5_000;
+const LATE_AFTER_MS = 5_000;
 
 interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly nodeId: BrokerId;
@@ -79,7 +79,7 @@ export class SchemaRounds {
   nextInTime(): Promise<boolean> {
     const done = this.next().then(() => true);
     if (this.#isLate) return done;
-    const late = sleep(this.#deps.timers, PATIENCE_MS).then(() => false);
+    const late = sleep(this.#deps.timers, LATE_AFTER_MS).then(() => false);
     return Promise.race([done.catch(() => false), late]).then((isDone) => {
       this.#isLate ||= !isDone;
       return isDone;
