@@ -63,15 +63,15 @@ export interface TimelinePosition {
  * - `forked`: it may lack what the reader has taken since `from`. Its new records begin at `resumeAt`.
  * - `unrelated`: the position is from another topic, or from a timeline that this one does not know.
  */
-export type Standing =
+export type PositionCheck =
   | { readonly kind: 'shared' | 'unrelated' }
   | { readonly kind: 'forked'; readonly from: number; readonly resumeAt: number };
 
 /** Says what a stored position means in the topic as it is now. */
-export function standingOf(
+export function checkPosition(
   topic: TopicHistory,
   { id, partition, offset }: TimelinePosition,
-): Standing {
+): PositionCheck {
   const forks = forksSince(topic, id);
   if (forks?.[0] === undefined) return { kind: forks ? 'shared' : 'unrelated' };
   const [from = 0, end = 0] = [forks[0].stables[partition], forks[0].ends[partition]];

@@ -1,7 +1,7 @@
 /** Reads records outside the pipeline's group. */
 import type { Relevo } from '@relevo/client';
 import type { DeliveredRange, SinkRecord } from './connector.ts';
-import { idsOf, standingOf } from '@relevo/base/timeline';
+import { checkPosition, idsOf } from '@relevo/base/timeline';
 
 /** All that the topic has now. */
 export async function* readTopic(
@@ -30,8 +30,8 @@ export async function rangesOf({ admin }: Relevo, topic: string): Promise<Delive
     const from = starts.find((start) => start.partition === partition)?.offset ?? 0;
     const timelineEnds = new Map<string, number>();
     for (const id of idsOf(history)) {
-      const standing = standingOf(history, { id, partition, offset: Infinity });
-      timelineEnds.set(id, standing.kind === 'forked' ? standing.resumeAt : Infinity);
+      const checked = checkPosition(history, { id, partition, offset: Infinity });
+      timelineEnds.set(id, checked.kind === 'forked' ? checked.resumeAt : Infinity);
     }
     return { topic, topicId: history.timeline.id, partition, from, until, timelineEnds };
   });

@@ -5,7 +5,7 @@
  * A token names no timeline, and a topic keeps its id through a restore and on the way back. So an offset beyond the fork of
  * that id may be a lost record or a later one. Only the producer's own batch tells them apart.
  */
-import { standingOf, timelineOf } from '@relevo/base/timeline';
+import { checkPosition, timelineOf } from '@relevo/base/timeline';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { Judgement, ReplicaCopy } from './verdict.ts';
@@ -28,16 +28,16 @@ export function judgeMoved(
     copies.some(({ state }) => state === wanted);
   const topicId = topic?.topicId ?? '';
   const history = { topicId, timeline: timelineOf({ id: topicId, timeline }) };
-  const standing = standingOf(history, { id, partition, offset: offset + 1 });
+  const checked = checkPosition(history, { id, partition, offset: offset + 1 });
   if (has('identical') || local.verdict === 'unknown') return local;
   // The timelines do not list the id that the topic had in a cluster where it was promoted.
-  if (standing.kind === 'unrelated' && history.timeline.ancestors.length === 0) return undefined;
+  if (checked.kind === 'unrelated' && history.timeline.ancestors.length === 0) return undefined;
   if (isMirrored && local.verdict === 'lost' && !has('different'))
     return {
       verdict: 'unknown',
       message: 'the mirror has not copied this offset: try again later',
     };
-  if (standing.kind === 'shared' || (standing.kind === 'forked' && offset < standing.resumeAt))
+  if (checked.kind === 'shared' || (checked.kind === 'forked' && offset < checked.resumeAt))
     return local;
   const fork = 'the topic has changed its timeline';
   const keepsBatches = config.some(

@@ -11,7 +11,7 @@
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
-import { idsOf, standingOf } from '@relevo/base/timeline';
+import { checkPosition, idsOf } from '@relevo/base/timeline';
 import type { TopicHistory } from '@relevo/base/timeline';
 import type { Admin } from '@relevo/client';
 import type { SinkPartition, SinkWriter } from '../connector.ts';
@@ -137,14 +137,14 @@ class TakeOver {
         { partition: name, offset: from.offset },
       );
     const offset = stored ?? from.offset;
-    const standing = standingOf(history, { id, partition: from.partition, offset });
-    if (standing.kind !== 'forked') return offset;
+    const checked = checkPosition(history, { id, partition: from.partition, offset });
+    if (checked.kind !== 'forked') return offset;
     requireAccepted(pipeline, history.timeline, {
-      problem: `the target has got the offsets ${standing.from} to ${offset - 1} of ${name} before a failover or restore, and the topic does not have all of those records any more. Keep or remove them in the target`,
-      outcome: `go on with the new records from offset ${standing.resumeAt}`,
+      problem: `the target has got the offsets ${checked.from} to ${offset - 1} of ${name} before a failover or restore, and the topic does not have all of those records any more. Keep or remove them in the target`,
+      outcome: `go on with the new records from offset ${checked.resumeAt}`,
     });
     this.#isForked = true;
-    return standing.resumeAt;
+    return checked.resumeAt;
   }
 
   async #handOver(offset: number): Promise<void> {
