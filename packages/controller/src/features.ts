@@ -174,6 +174,9 @@ const STORE_UPKEEP_LEVEL = 16;
 export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
+/** From this level on, leaders tell other brokers where the partitions of a hidden topic end. */
+export const HIDDEN_ENDS_LEVEL = 18;
+
 /** From this level on, all brokers keep `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;
 

@@ -110,6 +110,8 @@ export interface OffsetLookUp extends Address {
    * The offset to look up. A number means the first record at or after that time, in ms since 1970.
    */
   readonly spec: 'earliest' | 'latest' | number;
+  /** Asks for the last stable offset of a hidden (deleted, but restorable) topic instead. */
+  readonly isHidden?: boolean;
 }
 
 export interface LeaderLookUps {

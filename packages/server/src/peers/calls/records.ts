@@ -109,7 +109,13 @@ export const RELAY_FETCH: Call<LeaderFetch, readonly Fetched[]> = {
 export const RELAY_OFFSETS: Call<LeaderLookUps, readonly OffsetAnswer[]> = {
   name: 'relay.offsets',
   request: object({
-    lookUps: array(object({ ...ADDRESS, spec: union(number, oneOf('earliest', 'latest')) })),
+    lookUps: array(
+      object({
+        ...ADDRESS,
+        spec: union(number, oneOf('earliest', 'latest')),
+        isHidden: optional(boolean),
+      }),
+    ),
     upTo,
   }),
   response: array(union(object({ kind: oneOf('found'), offset: number }), object(refused))),

@@ -12,6 +12,7 @@ import type {
   KnownProducer,
   OffsetOutcome,
   OffsetQuery,
+  PartitionAddress,
   PartitionIo,
   ReadRefusal,
 } from '@relevo/replicas/partition-io';
@@ -47,6 +48,17 @@ export class Offsets {
   ): Promise<readonly OffsetOutcome[]> {
     const { partitions } = this.#deps;
     return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
+  }
+
+  /**
+   * Returns the last stable offset of a partition that this broker leads, also if its topic is
+   * hidden. For other services: no right is checked.
+   */
+  hiddenEnd(at: PartitionAddress): number | undefined {
+    const { partitions } = this.#deps;
+    return partitions.knowsCommitted(at)
+      ? partitions.ledForMarkers(at)?.lastStableOffset
+      : undefined;
   }
 
   /** Looks up the end offsets of leader epochs, as Kafka's OffsetForLeaderEpoch does (KIP-101). */

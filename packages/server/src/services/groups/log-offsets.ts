@@ -1,6 +1,7 @@
 /** Looks up offsets at the leaders of partitions, also while leaders change. */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Random } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
@@ -35,16 +36,33 @@ export class LogOffsets {
    * Returns the offset for `timestampMs`, which is EARLIEST, LATEST, or ms since 1970. A time gives
    * the first record at or after it, or -1 if there is none. Rejects with an ApiError.
    */
-  async find(
+  find(
     name: string,
     partition: number,
     timestampMs: number,
     upTo: ReadEnd = 'committed',
   ): Promise<number> {
+    return this.#retried(() => this.#try(name, partition, timestampMs, upTo));
+  }
+
+  /** Returns the last stable offset in a hidden topic. It does not wait for a leader to be elected. */
+  hiddenEnd(topicId: Uuid, partition: number): Promise<number> {
+    return this.#retried(async () => {
+      const { leader = NO_BROKER } =
+        this.#deps.image().storedTopics.get(topicId)?.partitions[partition] ?? {};
+      if (leader === NO_BROKER)
+        throw new ApiError('LEADER_NOT_AVAILABLE', 'the partition has no leader');
+      const at = { topicId, partition, spec: 'latest', isHidden: true } as const;
+      const answer = await this.#leaders.lookUp(leader, at, 'stable');
+      return answer.kind === 'found' ? answer.offset : new ApiError(answer.code, answer.message);
+    });
+  }
+
+  async #retried(lookUp: () => Promise<number | ApiError>): Promise<number> {
     const { clock, timers, random } = this.#deps;
     const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
     for (let attempt = 0; ; attempt++) {
-      const outcome = await this.#try(name, partition, timestampMs, upTo);
+      const outcome = await lookUp();
       if (typeof outcome === 'number') return outcome;
       if (!ERRORS[outcome.code].retriable || clock.monotonicMs() >= endMs) throw outcome;
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, random);

@@ -134,8 +134,8 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Adds or replaces subscriptions. `ends` are the end offsets of their topics. `status` has the
-   * broker's `$SYS` values, if a request asks for them.
+   * Adds or replaces subscriptions. `ends` are the end offsets of their topics, also of deleted ones.
+   * `status` has the broker's `$SYS` values, if a request asks for them.
    */
   subscribe(
     requests: readonly SubscribeRequest[],
@@ -156,6 +156,7 @@ export class Inbox implements Subscriber {
         this.#pushStatus(status, [{ options: { ...options, from } }], 'retained');
     }
     this.follow(from, ({ partition }) => from[partition.key] ?? 0);
+    this.#keepHidden(Object.entries({ ...from, ...this.#hidden }));
     void this.#sendRetained();
   }
 

@@ -7,6 +7,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
+import { HIDDEN_ENDS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
@@ -120,6 +121,36 @@ export class MappedLogs {
       ),
     );
     return this.#endsOf(opened.flatMap(partitionsOf));
+  }
+
+  /**
+   * Returns the end offsets of the deleted topics that had these names and can still be restored.
+   * A partition that is offline is left out, because a deleted topic must not prevent subscriptions.
+   */
+  async hiddenEnds(names: ReadonlySet<string>): Promise<Offsets> {
+    const { image, offsets, logger } = this.#deps;
+    const ends: Record<string, number> = {};
+    if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return ends;
+    const topics = [...image().hiddenTopics.values()].filter(({ deletion }) =>
+      names.has(deletion.name),
+    );
+    const lookUps = topics.flatMap(({ id, deletion, partitions }) =>
+      partitions.map(async (_, number) => {
+        try {
+          ends[`${id}/${number}`] = await offsets.hiddenEnd(id, number);
+        } catch (error) {
+          logger.warn(
+            'if this deleted partition is restored, a new MQTT subscription gets its old messages',
+            {
+              partition: partitionName(deletion.name, number),
+              reason: messageOf(error),
+            },
+          );
+        }
+      }),
+    );
+    await Promise.all(lookUps);
+    return ends;
   }
 
   /**

@@ -64,7 +64,9 @@ export class Subscriptions {
     await Promise.all(shared.map((request) => this.#join({ ...request, from: {} }).untilJoined()));
     const own = admitted.filter(({ filter }) => !isShared(filter));
     const status = own.some(asksForStatus) ? await this.#deps.status.current() : [];
-    this.#owner.inbox.subscribe(own, await this.#deps.logs.ends(this.#topicsOf(own)), status);
+    const [{ logs }, topics] = [this.#deps, this.#topicsOf(own)];
+    const ends = await logs.ends(topics);
+    this.#owner.inbox.subscribe(own, { ...(await logs.hiddenEnds(topics)), ...ends }, status);
     return outcomes.map((outcome) => (outcome instanceof ApiError ? outcome : outcome.qos));
   }
 

@@ -76,11 +76,17 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
         release();
       });
     });
-  const lookUp = ({ lookUps, upTo }: LeaderLookUps): ReturnType<Leaders['offsets']> =>
-    offsets.list(
+  const lookUp = async ({ lookUps, upTo }: LeaderLookUps): ReturnType<Leaders['offsets']> => {
+    const answers = await offsets.list(
       CLUSTER,
       lookUps.map((at) => ({ ...at, leaderEpoch: -1, upTo })),
     );
+    return answers.map((answer, index) => {
+      const at = lookUps[index];
+      const offset = at?.isHidden === true ? offsets.hiddenEnd(at) : undefined;
+      return offset === undefined ? answer : { kind: 'found', offset };
+    });
+  };
   return {
     append: brokerCalls.define(RELAY_APPEND, append, {
       lane: 'produce',

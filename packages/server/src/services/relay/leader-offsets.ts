@@ -60,7 +60,7 @@ export class LeaderOffsets {
       lane = { leader, upTo, queued: new Map(), inFlight: 0, isScheduled: false };
       this.#lanes.set(name, lane);
     }
-    const key = `${at.topicId}/${at.partition}/${at.spec}`;
+    const key = `${at.topicId}/${at.partition}/${at.spec}/${at.isHidden}`;
     const question = lane.queued.get(key) ?? { at, waiters: [] };
     lane.queued.set(key, question);
     this.#schedule(lane);
