@@ -61,7 +61,7 @@ export class AnyBroker {
   readonly #connections: Connections;
   readonly #addresses: () => readonly string[];
   #next = 0;
-  #closed = false;
+  #closedError: RelevoError | undefined;
 
   /** `addresses`: the brokers to try, at least one. */
   constructor(
@@ -76,8 +76,8 @@ export class AnyBroker {
   }
 
   /** Running calls fail before their next attempt. */
-  close(): void {
-    this.#closed = true;
+  close(error: RelevoError = closedError('the client')): void {
+    this.#closedError = error;
   }
 
   /** Rejects with a RelevoError. */
@@ -109,7 +109,7 @@ export class AnyBroker {
     let timeouts = 0;
     for (let attempt = 0; ; attempt++) {
       if (options.signal?.aborted === true) throw abortedError(options.what);
-      if (this.#closed) throw new CallFailure(closedError('the client'), retriedBlindly);
+      if (this.#closedError) throw new CallFailure(this.#closedError, retriedBlindly);
       const { preferred } = this.#connections;
       const isPreferred = attempt === 0 && preferred !== undefined && preferred !== options.avoid;
       const address = isPreferred ? preferred : this.pick(options.avoid);

@@ -86,10 +86,12 @@ export class StatusKeeper {
     this.#timer = this.#lookIn(SILENCE_MAX_MS - this.#silentMs());
   }
 
-  close(): void {
+  /** Listeners are told only if the client has stopped by itself, for the reason `failure`. */
+  close(failure?: string): void {
     this.#timer?.cancel();
     const sinceMs = Math.round(this.#deps.ports.clock.wallMs());
-    this.#status = { state: 'disconnected', sinceMs, reason: 'the client is closed' };
+    this.#status = { state: 'disconnected', sinceMs, reason: failure ?? 'the client is closed' };
+    if (failure !== undefined) this.#change(this.#status);
     for (const listeners of Object.values(this.#listeners)) listeners.clear();
   }
 

@@ -35,6 +35,7 @@ import {
   isLoginRefusal,
 } from './errors.ts';
 import { Watch } from './metadata-watch.ts';
+import { RollbackCheck } from './rollback-check.ts';
 import { bounded, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
@@ -76,6 +77,10 @@ export class Metadata {
   readonly contact: StatusKeeper;
   readonly view: ClusterView = new ClusterView();
   readonly anyBroker: AnyBroker;
+  readonly #rollbackCheck: RollbackCheck;
+  /** Why the client has stopped by itself, if it has. */
+  #failure: RelevoError | undefined;
+  readonly #failureListeners = new Set<(error: RelevoError) => void>();
   readonly #ports: ClientPorts;
   readonly #connections: Connections;
   readonly #bootstrap: readonly string[];
@@ -113,6 +118,13 @@ export class Metadata {
     this.#connections = connections;
     this.#bootstrap = bootstrap;
     this.anyBroker = new AnyBroker(ports, connections, () => this.#candidates());
+    const { view, anyBroker } = this;
+    this.#rollbackCheck = new RollbackCheck({
+      ports,
+      view,
+      anyBroker,
+      onRollback: (error) => this.#fail(error),
+    });
     this.#ready.promise.catch(() => undefined);
     this.contact = new StatusKeeper({ ports, connections, reason: () => this.#reasons() });
   }
@@ -128,13 +140,35 @@ export class Metadata {
   }
 
   close(): void {
+    if (this.#closed) return;
     this.#closed = true;
-    this.contact.close();
-    this.anyBroker.close();
+    this.contact.close(this.#failure?.message);
+    this.anyBroker.close(this.#failure);
     this.#retryTimer?.cancel();
     this.#watch?.cancel();
     for (const watch of this.#late.values()) watch.cancel();
     this.#listeners.clear();
+  }
+
+  /** Throws if the client has stopped by itself. */
+  checkNotFailed(): void {
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** Calls `listener` if the client stops by itself; returns a function that removes the listener. */
+  onFailure(listener: (error: RelevoError) => void): () => void {
+    this.#failureListeners.add(listener);
+    return () => this.#failureListeners.delete(listener);
+  }
+
+  /** Closes the connections first, so that no consumer commits a position that has lost its meaning. */
+  #fail(error: RelevoError): void {
+    if (this.#closed) return;
+    this.#failure = error;
+    this.#ports.logger.error(error.message);
+    this.close();
+    this.#connections.close();
+    for (const listener of [...this.#failureListeners]) listener(error);
   }
 
   /** Calls `listener` after each change; returns a function that stops this. */
@@ -186,6 +220,7 @@ export class Metadata {
    * reporting that it does not exist.
    */
   async waitForTopic(name: string, options: WaitForTopic): Promise<TopicView> {
+    this.checkNotFailed();
     const known = this.view.topic(name);
     if (known !== undefined) return known;
     const { clock, timers } = this.#ports;
@@ -368,6 +403,7 @@ export class Metadata {
     this.#wrongPorts.clear();
     this.contact.heard(address);
     this.#publish(this.view.apply(update));
+    this.#rollbackCheck.onUpdate(update);
     if (!update.full || this.#isReady) return;
     this.#isReady = true;
     this.#ready.resolve();

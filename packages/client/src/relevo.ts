@@ -358,6 +358,7 @@ export class Relevo {
   }
 
   #checkOpen(): void {
+    this.#metadata.checkNotFailed();
     if (this.#closing !== undefined) throw closedError('the client');
   }
 

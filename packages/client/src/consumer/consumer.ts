@@ -78,6 +78,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   readonly #subscribed = new Map<string, TopicView>();
   readonly #abort = new AbortController();
   #stopListening: () => void = () => undefined;
+  #ignoreFailure: () => void = () => undefined;
   #stopFollowing: () => void = () => undefined;
   #starting: Promise<void> | undefined;
   /** Whether the consumer fetches, and listens to changes. */
@@ -356,6 +357,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     const { signal } = this.#options;
     onOpened(this);
     this.#isAttached = true;
+    this.#ignoreFailure = metadata.onFailure((error) => this.#close(error));
     this.#stopListening = metadata.onChange((change) => this.#onMetadata(change));
     this.#partitions.start();
     this.#stopFollowing = onAbort(signal, this.#onAborted);
@@ -372,6 +374,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#isAttached = false;
     this.#stopFollowing();
     this.#stopListening();
+    this.#ignoreFailure();
     this.#partitions.stop();
     this.#deps.onClosed(this);
   }

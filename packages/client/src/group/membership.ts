@@ -64,6 +64,7 @@ export class Membership {
   readonly #events: MembershipEvents;
   readonly #state: MemberState;
   readonly #link: CoordinatorLink;
+  readonly #ignoreFailure: () => void;
   #intervalMs = FIRST_INTERVAL_MS;
   #timer: TimerHandle | undefined;
   #nextMs = 0;
@@ -87,6 +88,7 @@ export class Membership {
     this.#events = events;
     this.#state = new MemberState(facts);
     this.#joined.promise.catch(() => undefined);
+    this.#ignoreFailure = deps.metadata.onFailure((error) => this.#fail(error));
     this.#link = new CoordinatorLink(facts.group, deps, {
       onOpened: () => this.#onOpened(),
       onEnded: (how) => {
@@ -353,6 +355,7 @@ export class Membership {
   }
 
   #end(error: RelevoError): void {
+    this.#ignoreFailure();
     this.#isOver = true;
     this.#timer?.cancel();
     this.#joined.reject(error);

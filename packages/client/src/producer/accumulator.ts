@@ -83,6 +83,7 @@ export class Accumulator {
   #expiryTimer: TimerHandle | undefined;
   #closed = false;
   readonly #abort = new AbortController();
+  readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
 
   constructor({ settings, onDelivery, transactional }: AccumulatorOptions, deps: AccumulatorDeps) {
@@ -98,6 +99,9 @@ export class Accumulator {
     this.#identity = needsId ? this.#newIdentity() : undefined;
     this.#waiting = this.#newWaitingRoom();
     this.#context = this.#newContext(transactional);
+    this.#ignoreFailure = metadata.onFailure(({ code, message }) =>
+      this.reset((outcomeUnknown) => new RelevoError(code, message, { outcomeUnknown })),
+    );
     this.#stopListening = metadata.onChange((change) => this.#onMetadata(change));
   }
 
@@ -155,6 +159,7 @@ export class Accumulator {
     this.#abort.abort();
     this.#identity?.close();
     this.#stopListening();
+    this.#ignoreFailure();
     this.#linger.close();
     this.#stalls.close();
     this.#expiryTimer?.cancel();
@@ -178,6 +183,7 @@ export class Accumulator {
       record.trace(record, handle, this);
       return;
     }
+    this.#metadata.checkNotFailed();
     if (handle === undefined) this.#checkOverfull(record);
     else handle.timestamp = record.timestamp;
     const topic = this.#waiting.tryComplete(record) ? this.#topics.get(record.topic) : undefined;

@@ -41,6 +41,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #feed: JobFeed;
   readonly #membership: QueueMembership;
   readonly #context: JobContext<Key, Value>;
+  readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
   /** Resolves when closing need not wait for started jobs any longer. */
   readonly #mayLeave = deferred<void>();
@@ -74,6 +75,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     });
     const { signal } = options;
     const abort = (): void => this.#fail(abortedError(this.#name, { cause: signal?.reason }));
+    this.#ignoreFailure = deps.metadata.onFailure((error) => this.#fail(error));
     this.#stopListening = onAbort(signal, abort);
     if (signal?.aborted === true) abort();
   }
@@ -161,6 +163,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#isClosing = true;
     for (const end of this.#schemaWaits) end();
     this.#stopListening();
+    this.#ignoreFailure();
     await Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
     await this.#feed.leave();
     await this.#membership.leave();

@@ -70,6 +70,7 @@ async function callOnce<Request, Response>(
   { what, topic, key, method, request, signal }: CoordinatorCall<Request, Response>,
   deadlineMs: number,
 ): Promise<Response> {
+  metadata.checkNotFailed();
   if (metadata.view.topic(topic) === undefined) {
     // The broker creates the topic, and passes the call on.
     return metadata.anyBroker.call(method, request, {

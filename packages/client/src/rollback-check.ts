@@ -1,0 +1,80 @@
+/**
+ * Notices that the cluster has gone back in time, as after a restore of its directories. The view
+ * never returns to an older leader epoch, so the client would find no leader any more.
+ *
+ * An older epoch usually means that the watched broker lags. If it lasts, DescribeTopics decides,
+ * which a broker answers only when it has caught up with the controller.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import { AdminService } from '@relevo/rpc/gen/client/admin';
+import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
+import type { AnyBroker } from './any-broker.ts';
+import type { ClientPorts } from './client-ports.ts';
+import type { ClusterView, PartitionView } from './cluster-view.ts';
+import { RelevoError } from './errors.ts';
+
+/** How long the watched broker may lag before a check, and the pause after one. */
+const LAG_MAX_MS = 2_000;
+const CHECK_TIMEOUT_MS = 5_000;
+
+interface RollbackCheckDeps {
+  readonly ports: ClientPorts;
+  readonly view: ClusterView;
+  readonly anyBroker: AnyBroker;
+  readonly onRollback: (error: RelevoError) => void;
+}
+
+export class RollbackCheck {
+  readonly #deps: RollbackCheckDeps;
+  /** The partitions in which the view is ahead of the watched broker, by name. */
+  readonly #ahead = new Map<string, PartitionView & { readonly topic: string }>();
+  #dueMs = 0;
+
+  constructor(deps: RollbackCheckDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call it with each message of the watched broker. */
+  onUpdate({ full, topics }: MetadataUpdate): void {
+    const { ports, view } = this.#deps;
+    const nowMs = ports.clock.monotonicMs();
+    if (this.#ahead.size === 0) this.#dueMs = nowMs + LAG_MAX_MS;
+    if (full) this.#ahead.clear();
+    for (const { name: topic, topicId, partitions } of topics)
+      for (const { partition, leaderEpoch } of partitions) {
+        const [name, known] = [partitionName(topic, partition), view.partition(topicId, partition)];
+        if (known && known.leaderEpoch > leaderEpoch) this.#ahead.set(name, { ...known, topic });
+        else this.#ahead.delete(name);
+      }
+    if (nowMs >= this.#dueMs) void this.#check();
+  }
+
+  async #check(): Promise<void> {
+    const { ports, view, anyBroker, onRollback } = this.#deps;
+    const known = [...this.#ahead.values()].find(({ topicId }) => view.topicById(topicId));
+    if (known === undefined) return;
+    const name = partitionName(known.topic, known.partition);
+    this.#dueMs = Infinity;
+    try {
+      const options = { what: `checking the leader epoch of ${name}`, timeoutMs: CHECK_TIMEOUT_MS };
+      const { topics } = await anyBroker.call(
+        AdminService.describeTopics,
+        { topics: [known.topic] },
+        options,
+      );
+      const { topicId, partitions = [] } = topics[0]?.topic ?? {};
+      const epoch = partitions.find((one) => one.partition === known.partition)?.leaderEpoch;
+      this.#ahead.delete(name);
+      if (topicId !== known.topicId || epoch === undefined || epoch >= known.leaderEpoch) return;
+      const message =
+        `the client has stopped, because the cluster was restored from an older copy: ${name} is back from leader epoch ${known.leaderEpoch} to ${epoch}. ` +
+        'Records may be lost, and their offsets used again: restart the application';
+      onRollback(new RelevoError('CLOSED', message));
+    } catch (error) {
+      ports.logger.debug('a leader epoch could not be checked', { error: messageOf(error) });
+    } finally {
+      this.#dueMs = ports.clock.monotonicMs() + LAG_MAX_MS;
+    }
+  }
+}
