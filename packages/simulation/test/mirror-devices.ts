@@ -5,7 +5,11 @@ import type { Stage } from './archive-stage.ts';
 let devices = 0;
 
 /** Connects with a persistent session for a second, and returns what arrives. */
-export async function visit({ world, cluster }: Stage, clientId: string, ...packets: object[]) {
+export async function visit(
+  { world, cluster }: Stage,
+  client: string | { clientId: string; clean: boolean },
+  ...packets: object[]
+) {
   const { sockets } = await world.boot(`device-${devices++}`);
   const seen: string[] = [];
   let socket;
@@ -22,7 +26,11 @@ export async function visit({ world, cluster }: Stage, clientId: string, ...pack
     socket = opened;
     return { onBytes: (bytes) => void incoming.parse(Buffer.from(bytes)), onEnd: () => undefined };
   });
-  send({ cmd: 'connect', clientId, clean: false });
+  send({
+    cmd: 'connect',
+    clean: false,
+    ...(typeof client === 'string' ? { clientId: client } : client),
+  });
   await world.sleep(2500);
   socket.destroy();
   await world.sleep(200);

@@ -107,9 +107,16 @@ export class SessionShard implements Shard<
   readonly #placeWill: PlaceWill;
   readonly #owners: SessionOwners;
   readonly #holdOn: HoldOn | undefined;
+  readonly #mappedTopics: readonly string[];
   #tickMs = 0;
 
-  constructor(placeWill: PlaceWill, users?: UserCatalog, holdOn?: HoldOn) {
+  constructor(
+    placeWill: PlaceWill,
+    users?: UserCatalog,
+    holdOn?: HoldOn,
+    mappedTopics: readonly string[] = [],
+  ) {
+    this.#mappedTopics = mappedTopics;
     this.#holdOn = holdOn;
     this.#owners = new SessionOwners(users);
     this.#placeWill = placeWill;
@@ -259,12 +266,9 @@ export class SessionShard implements Shard<
     if (previous !== undefined && !isSameConnection(previous.connection, request.replaces))
       return this.#decision(reply(to, null));
     const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
-    const isResumed =
-      !request.cleanStart &&
-      left?.state === 'offline' &&
-      !isExpired(left, now) &&
-      this.#owners.mayResume(request.client, left);
-    const held = isResumed && this.#ifHeld(this.#stateOf(left).progress?.topics ?? [], to);
+    const exists = left?.state === 'offline' && !isExpired(left, now);
+    const isResumed = exists && !request.cleanStart && this.#owners.mayResume(request.client, left);
+    const held = exists && this.#ifHeld(this.#topicsThatHold(left, isResumed), to);
     if (held) return held;
     const client: StoredClient = {
       ...request.client,
@@ -281,6 +285,18 @@ export class SessionShard implements Shard<
       ],
       outbox: left && (!isResumed || this.#isWillDue(left, now)) ? this.#will(left) : [],
     });
+  }
+
+  /**
+   * Returns the topics whose freeze refuses a connection to this session. That includes a clean
+   * start, because a switch may have carried the session already, and would bring it back.
+   */
+  #topicsThatHold(client: StoredClient, isResumed: boolean): readonly string[] {
+    const { subscriptions, progress } = this.#stateOf(client);
+    const { topics = [], received = [] } = progress ?? {};
+    if (isResumed || topics.length > 0) return topics;
+    // A session that has only shared subscriptions or packet ids moves with any topic.
+    return subscriptions.length + received.length > 0 ? this.#mappedTopics : [];
   }
 
   #ifHeld(topics: readonly string[], to: CallId): SessionDecision | undefined {

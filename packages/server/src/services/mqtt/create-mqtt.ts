@@ -78,6 +78,7 @@ export function createMqtt(
         userCatalog(node.image),
         (topic) =>
           holdOn(node.image(), node.image().topicsByName.get(topic)?.id, 'use its MQTT sessions'),
+        mapping.topics,
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
