@@ -268,6 +268,7 @@ export class GroupOffsets {
           partition,
           offset: -1,
           metadata: '',
+          isPermanent: false,
         })),
       }),
     );

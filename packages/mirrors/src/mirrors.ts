@@ -13,7 +13,7 @@ import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirror
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
-import { changeFreeze, freeze, planSwitch } from './handover/planned-switch.ts';
+import { freeze, planSwitch, prepareThaw } from './handover/planned-switch.ts';
 import { planRejoin } from './handover/rejoin-plan.ts';
 import { savedTopicFor } from './handover/stranded-records.ts';
 import { checkNoFollowers } from './leftovers.ts';
@@ -239,12 +239,16 @@ export class Mirrors {
     });
   }
 
-  /** The change of the mirror comes first. It fences a switch that still runs, so no promoted topic is thawed. */
+  /**
+   * No promoted topic may be thawed. The change of the mirror fences a switch that still runs. A
+   * later switch freezes after the thaw was prepared, and so fences the thaw.
+   */
   async #cancelSwitch(
     caller: Caller,
     mirror: MirrorEntry,
     request: api.SwitchMirrorRequest,
   ): Promise<api.MirrorPlan> {
+    const thaw = await prepareThaw(() => this.#deps.host.running(mirror.name).link);
     const following = (): MirroredTopic[] =>
       this.#topics(mirror.name, request.topics).filter(followsSource);
     const topics = following().map(({ topicId }) => topicEnds({ topicId }));
@@ -254,7 +258,7 @@ export class Mirrors {
       { ...request, cancel: true },
     ]);
     const entries = following();
-    await changeFreeze(this.#deps.host.running(mirror.name).link, entries, 'thaw');
+    await thaw(entries);
     return { ...NO_PLAN, topics: this.#planned(entries) };
   }
 

@@ -14,6 +14,7 @@ import {
   offsetFetchRequestGroup,
   offsetFetchRequest,
 } from '@relevo/kafka/gen/offset-fetch-request';
+import { PERMANENT_EPOCH } from '@relevo/kafka/mirror-source-api';
 import { groupBy, tryEach } from './copy-support.ts';
 import type { Link } from './link.ts';
 import { SourceError } from './source/source.ts';
@@ -45,6 +46,7 @@ interface SourceOffset {
   readonly partition: number;
   readonly offset: number;
   readonly metadata: string;
+  readonly isPermanent: boolean;
 }
 
 /**
@@ -145,14 +147,16 @@ export async function fetchOffsets(
             for (const {
               partitionIndex: partition,
               committedOffset: offset,
+              committedLeaderEpoch,
               metadata,
               errorCode,
             } of partitions) {
               if (errorCodeOf(errorCode) === 'UNSTABLE_OFFSET_COMMIT' && !final.has(topic))
                 continue;
+              const isPermanent = committedLeaderEpoch === PERMANENT_EPOCH;
               if (errorCode !== 0) failures.push(refusal(`group "${group}"`, errorCode));
               else if (offset >= 0)
-                offsets.push({ topic, partition, offset, metadata: metadata ?? '' });
+                offsets.push({ topic, partition, offset, metadata: metadata ?? '', isPermanent });
             }
           }
           offsets.sort((a, b) => compare(a.topic, b.topic) || a.partition - b.partition);

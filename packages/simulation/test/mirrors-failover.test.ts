@@ -1,10 +1,20 @@
 /** A failover to one moment, a planned switch, and the way back. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
+import { MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
+import { SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
+import { KafkaSource } from '@relevo/mirrors/source/kafka-source';
 import { numbers } from './archive-stage.ts';
 import { mirrored, MirrorStage } from './mirrors-stage.ts';
 
 const THREE = { sourceBrokers: 3, targetBrokers: 3 };
 const WITHOUT_MOMENTS = { source: { 'metadata.version.max': '16' } };
+
+const call = Reflect.get(KafkaSource.prototype, 'call');
+const isThaw = (api, request) =>
+  api === IncrementalAlterConfigsApi ||
+  (api === MirrorSourceApi &&
+    SourceQuestionCodec.decode(request().authBytes).thawAfter !== undefined);
 
 const select = (stage, options) =>
   stage.mirrors.alter('old', { options: stage.definition(options).options });
@@ -178,6 +188,34 @@ test('a switch that was left halfway is named, and can be cancelled', () =>
     await mirrors.switch('old', { cancel: true });
     await source.write('t', 1, 2);
     expect(await source.read('t')).toEqual([0, 1]);
+  }));
+
+test('a late thaw does not undo the freeze of a later switch', () =>
+  mirrored(async (stage) => {
+    const { source, mirrors, world } = stage;
+    await source.create('t', {});
+    await stage.create();
+    await stage.untilCopied('t');
+    // The thaw leaves the new site only after the switch, as if its broker had stalled.
+    let release: (() => void) | undefined;
+    const calls = vi.spyOn(KafkaSource.prototype, 'call').mockImplementation(async function (
+      ...args
+    ) {
+      if (isThaw(args[1], args[2])) {
+        calls.mockRestore();
+        await new Promise<void>((resolve) => (release = resolve));
+      }
+      return call.apply(this, args);
+    });
+    onTestFinished(() => calls.mockRestore());
+    const cancelled = mirrors.switch('old', { cancel: true }).catch((error: unknown) => error);
+    await stage.until('t', () => release !== undefined);
+    await mirrors.switch('old', { execute: true });
+    release?.();
+    const outcome = await cancelled;
+    await world.sleep(500);
+    await expect(source.write('t', 0, 1)).rejects.toThrow('topic.frozen');
+    expect(outcome.message).toContain('overtaken');
   }));
 
 test('rejoin refuses a namesake, a copy that is not promoted, and the wrong site', () =>

@@ -253,6 +253,60 @@ test('groups, queues and sessions stand still while their topic is frozen', () =
     expect(await visit(source, 'lamp')).toEqual(['resumed', '1']);
   }, BOTH));
 
+test('a clean start does not end a session that a switch carries', () =>
+  mirrored(async ({ source }) => {
+    await visit(source, 'lamp', subscribe('door'));
+    await visit(source, 'member', subscribe('$share/all/door'));
+    await visit(source, 'sensor', publish('1', { qos: 2 }));
+    for (const isFrozen of [true, false]) {
+      await source.admin.alterTopicConfig({ topic: 'mqtt', set: { 'topic.frozen': isFrozen } });
+      for (const clientId of ['lamp', 'member', 'sensor'])
+        expect(await visit(source, { clientId, clean: true })).toEqual([
+          isFrozen ? 'refused' : 'new',
+        ]);
+      expect(await visit(source, { clientId: 'guest', clean: true })).toEqual(['new']);
+    }
+  }, BOTH));
+
+const BRIEF_OFFSETS = {
+  'offsets.retention.minutes': '1',
+  'offsets.retention.check.interval.ms': '1000',
+};
+
+test.each(
+  Object.entries({
+    ...MOVES,
+    switch: ({ mirrors }: MirrorStage) => mirrors.switch('old', { execute: true }),
+    'failover as copied': ({ mirrors }: MirrorStage) =>
+      mirrors.failover('old', { force: true, asCopied: true }),
+  }),
+)('the position of a redrive does not expire after a %s, or the way back', (_, move) =>
+  mirrored(
+    async (stage) => {
+      const { source, target, world } = stage;
+      for (const name of [topic, 'dead']) await source.create(name, {});
+      await source.write(topic, 0, 1);
+      await work(source, { deadLetterTopic: 'dead' }, () => true);
+      expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 1 });
+      await commit(source, 'billing', 1);
+      await stage.create();
+      await stage.untilMoment();
+      const expectKept = async ({ admin }: Stage) => {
+        await world.sleep(65_000);
+        const groups = (await admin.listGroups()).groups.map(({ group }) => group);
+        expect(groups).not.toContain('billing');
+        expect(groups).toContainEqual(expect.stringContaining('redrive'));
+      };
+      await move(stage);
+      await expectKept(target);
+      await move(await rejoined(stage));
+      await expectKept(source);
+      expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 0 });
+    },
+    { source: BRIEF_OFFSETS, target: BRIEF_OFFSETS },
+  ),
+);
+
 test('the settings of a queue carry over before its first read', () =>
   mirrored(async (stage) => {
     await stage.source.create(topic, {});

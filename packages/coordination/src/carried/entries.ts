@@ -24,7 +24,14 @@ export const MOVED_QUEUES = 'these queues have moved with an earlier part';
 interface Fields {
   /** Something that the operator should be told, because it is not carried. */
   gap: { text: string };
-  offset: { group: string; topicId: string; partition: number; offset: number; metadata: string };
+  offset: {
+    group: string;
+    topicId: string;
+    partition: number;
+    offset: number;
+    metadata: string;
+    isPermanent?: boolean;
+  };
   queue: {
     group: string;
     topicId: string;

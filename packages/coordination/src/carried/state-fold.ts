@@ -14,6 +14,7 @@ import {
   shareUpdateRecord,
   shareWriterRecord,
 } from '@relevo/kafka/gen/record-kinds';
+import { NEVER_MS, decodeOffset } from '../groups/offset-codec.ts';
 import { PendingOffsets } from '../groups/pending-offsets.ts';
 import { unpackRow } from '../mqtt/table.ts';
 import type { CoordinatorRecord, ReplayedAt, Shard } from '../shard.ts';
@@ -147,7 +148,16 @@ export class StateFold {
     this.idleMs.delete(offsetKey(committedId, partition, group));
     // An earlier topic can have had the same storage name. Commits of old clients have no topic id.
     const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
-    const entry: Entry = { type: 'offset', group, topicId, partition, offset, metadata };
+    const isPermanent = value !== undefined && decodeOffset(value).expiresMs === NEVER_MS;
+    const entry: Entry = {
+      type: 'offset',
+      group,
+      topicId,
+      partition,
+      offset,
+      metadata,
+      isPermanent,
+    };
     this.#rows.set(`offsets/${topic}`, nameOf(key), counts ? entry : null);
   }
 

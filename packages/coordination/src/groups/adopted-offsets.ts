@@ -5,11 +5,11 @@ import { BEYOND_CUT, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { Steps } from '../shard.ts';
-import type { CommittedOffsets, StoredOffset } from './committed-offsets.ts';
+import type { CommittedOffsets } from './committed-offsets.ts';
 import { commitRecord } from './mirrored-offsets.ts';
+import type { Position } from './mirrored-offsets.ts';
+import { NEVER_MS } from './offset-codec.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
-
-type Position = Pick<StoredOffset, 'offset' | 'metadata' | 'origin'>;
 
 interface Place {
   readonly group: string;
@@ -34,7 +34,8 @@ export function* adoptOffsets(
     const key = { group, topic: topic.storageName, partition };
     const stored = committed.topics(group).get(key.topic);
     const found = stored?.isOf(topic.topicId) === true ? stored.get(partition) : undefined;
-    const known = stored && found && { ...found, origin: stored.originOf(partition) };
+    const isPermanent = found?.expiresMs === NEVER_MS;
+    const known = stored && found && { ...found, isPermanent, origin: stored.originOf(partition) };
     if (!cutsLogs(adoption)) {
       if (known?.origin === 'mirror' && !carried && selectsGroup(group))
         note(MAY_HAVE_EXPIRED, group);
@@ -68,13 +69,14 @@ function positionOf(
   if (phase === 'rejoining')
     return known && selectsGroup(group) ? { ...known, origin: 'mirror' } : known;
   if (known === undefined || known.origin === 'mirror') {
-    const source = carried ?? (known && { offset: topic.startOf(partition), metadata: '' });
+    const source =
+      carried ?? (known && { ...known, offset: topic.startOf(partition), metadata: '' });
     return source && { ...source, origin: 'mirror' };
   }
   // The mirror may have raised an offset of this origin past the moment, which would skip work.
   const mayBeRaised = known.origin === 'clientWhileMirrored';
   return mayBeRaised && carried && carried.offset < known.offset
-    ? { ...carried, origin: known.origin }
+    ? { ...known, offset: carried.offset, metadata: carried.metadata }
     : known;
 }
 

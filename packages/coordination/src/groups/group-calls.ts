@@ -101,7 +101,9 @@ export interface CopyOffsets extends OffsetRound {
   readonly group: string;
   readonly topicId: string;
   /** The offset -1 says that the source has deleted it. That needs metadata.version 17. */
-  readonly offsets: readonly Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'>[];
+  readonly offsets: readonly (Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'> & {
+    readonly isPermanent?: boolean;
+  })[];
 }
 
 export interface FetchedOffset extends CommittedOffset {
@@ -112,6 +114,8 @@ export interface FetchedOffset extends CommittedOffset {
 export interface FetchOffsets extends MemberClaim {
   /** Report the partitions for which an open transaction has an offset. Default: false. */
   readonly requireStable?: boolean;
+  /** Report offsets that never expire with the leader epoch `PERMANENT_EPOCH`. Default: false. */
+  readonly marksPermanent?: boolean;
   /** Undefined: all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
 }

@@ -15,6 +15,7 @@ import {
 import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { PERMANENT_EPOCH } from '@relevo/kafka/mirror-source-api';
 import type { Adoption } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
@@ -33,7 +34,7 @@ import type {
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { MirroredOffsets } from './mirrored-offsets.ts';
-import { NEVER_MS, PERMANENT_EPOCH, decodeOffset } from './offset-codec.ts';
+import { NEVER_MS, decodeOffset } from './offset-codec.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
@@ -192,7 +193,9 @@ export class GroupOffsets {
       for (const partition of partitions.length === 0 ? offsets.partitions() : partitions) {
         const stored = offsets.get(partition);
         if (stored === undefined) continue;
-        const { offset, leaderEpoch, metadata } = stored;
+        const { offset, metadata, expiresMs } = stored;
+        const isMarked = request.marksPermanent === true && expiresMs === NEVER_MS;
+        const leaderEpoch = isMarked ? PERMANENT_EPOCH : stored.leaderEpoch;
         found.push({ topic, partition, offset, leaderEpoch, metadata });
       }
     }

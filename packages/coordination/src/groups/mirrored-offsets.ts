@@ -1,7 +1,7 @@
 /**
  * The offsets of groups in mirrored topics. They do not expire while the topic is mirrored; see `OffsetOrigin`.
  * The first search for expired offsets after the promotion commits each again with the origin `client`, so it
- * gets a full retention time.
+ * gets a full retention time. The copy of a permanent offset stays permanent.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
@@ -10,7 +10,7 @@ import { recordOf } from '../record-of.ts';
 import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
 import type { CommittedOffsets, StoredOffset, TopicOffsets } from './committed-offsets.ts';
 import type { CopyOffsets, OffsetRound, OffsetToCommit } from './group-calls.ts';
-import { encodeOffset } from './offset-codec.ts';
+import { NEVER_MS, encodeOffset } from './offset-codec.ts';
 import type { OffsetRules } from './offset-rules.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -59,14 +59,22 @@ export class MirroredOffsets {
       const key = { group, topic, partition };
       const known = stored?.isOf(topicId) === true ? stored.get(partition) : undefined;
       const isOwn = known !== undefined && stored?.originOf(partition) !== 'mirror';
+      const wasPermanent = known?.expiresMs === NEVER_MS;
+      const isPermanent =
+        (copied.isPermanent === true && topics.hasTimelines?.() === true) ||
+        (isOwn && wasPermanent);
       if (offset < 0) {
         if (known && !isOwn && !pending.has(key)) records.push(recordOf(offsetCommitRecord, key));
       } else if (pending.has(key) || (isOwn && known.offset > offset)) isAhead = true;
-      else if (known?.offset !== offset || (!isOwn && known.metadata !== metadata)) {
+      else if (
+        known?.offset !== offset ||
+        isPermanent !== wasPermanent ||
+        (!isOwn && known.metadata !== metadata)
+      ) {
         const refusal = refusalOf({ ...copied, topic: name, leaderEpoch: -1 });
         if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
         const origin = isOwn ? 'clientWhileMirrored' : 'mirror';
-        records.push(commitRecord(key, topicId, { offset, metadata, origin }, nowMs));
+        records.push(commitRecord(key, topicId, { offset, metadata, origin, isPermanent }, nowMs));
       }
     }
     if (rulesOf(group).reads(name)) {
@@ -101,7 +109,7 @@ export class MirroredOffsets {
       const record = commitRecord(
         { group, topic, partition },
         found.topicId,
-        { ...known, origin },
+        { ...known, origin, isPermanent: known.expiresMs === NEVER_MS },
         nowMs,
       );
       renewal.records.push(record);
@@ -112,12 +120,17 @@ export class MirroredOffsets {
   }
 }
 
+export interface Position extends Pick<StoredOffset, 'offset' | 'metadata' | 'origin'> {
+  readonly isPermanent?: boolean;
+}
+
 export function commitRecord(
   key: OffsetCommitKey,
   topicId: string,
-  offset: Pick<StoredOffset, 'offset' | 'metadata' | 'origin'>,
+  offset: Position,
   nowMs: number,
 ): CoordinatorRecord {
-  const stored = { ...offset, leaderEpoch: -1, committedMs: nowMs, expiresMs: -1 };
+  const expiresMs = offset.isPermanent === true ? NEVER_MS : -1;
+  const stored = { ...offset, leaderEpoch: -1, committedMs: nowMs, expiresMs };
   return recordOf(offsetCommitRecord, key, encodeOffset(stored, topicId));
 }

@@ -20,7 +20,7 @@ import { SourceError } from '../source/source.ts';
 
 /** Kafka's codes in IncrementalAlterConfigs. */
 const TOPIC_RESOURCE = 2;
-const OPERATIONS = { freeze: 0, check: 0, thaw: 1 };
+const SET_OPERATION = 0;
 const POLL_MS = 50;
 /** Writes pause while the copy catches up, so a switch is refused if that takes longer. */
 const CATCH_UP_MS = 3_000;
@@ -136,12 +136,28 @@ export async function freeze(
   throw new ApiError('POLICY_VIOLATION', `the source has not come to rest: ${why}`);
 }
 
-export async function changeFreeze(
+/**
+ * Returns a function that thaws topics at the source. However late its request arrives there, it
+ * undoes no freeze that came after this call. If the source does not answer now, that function rejects.
+ */
+export async function prepareThaw(
+  link: () => Link,
+): Promise<(entries: readonly MirroredTopic[]) => Promise<void>> {
+  const asked = askSource(link().source, {});
+  await Promise.allSettled([asked]);
+  return async (entries) => {
+    const thawAfter = (await asked)?.lastClaim;
+    if (thawAfter !== undefined)
+      await askSource(link().source, { topics: entries.map(({ name }) => name), thawAfter });
+  };
+}
+
+async function changeFreeze(
   { source }: Link,
   entries: readonly MirroredTopic[],
-  change: keyof typeof OPERATIONS,
+  change: 'freeze' | 'check',
 ): Promise<void> {
-  const configs = [{ name: FROZEN_SETTING, configOperation: OPERATIONS[change], value: 'true' }];
+  const configs = [{ name: FROZEN_SETTING, configOperation: SET_OPERATION, value: 'true' }];
   const resources = entries.map(({ name }) => ({
     resourceType: TOPIC_RESOURCE,
     resourceName: name,

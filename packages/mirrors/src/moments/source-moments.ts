@@ -86,8 +86,9 @@ export class SourceMoments {
     const topics = topicsNamed(image, question.topics).filter(({ name }) =>
       access.allows(caller, 'listOffsets', 'topic', name),
     );
+    const { lastClaim } = image;
     if (!question.wantsMoment || topics.length === 0)
-      return sourceAnswer({ topics: topics.map((one) => described(image, one)) });
+      return sourceAnswer({ lastClaim, topics: topics.map((one) => described(image, one)) });
 
     const mayRead = (name: string): boolean => access.allows(caller, 'fetch', 'topic', name);
     const allState = stateTopicsOf(image);
@@ -97,6 +98,7 @@ export class SourceMoments {
     const options = { isFinal: question.isFinal, holds: mayRead(GROUPS_TOPIC) };
     const marks = await this.#find(image, [...topics, ...state], options);
     return {
+      lastClaim,
       timeMs,
       topics: topics.map((one) => described(image, one, marks.get(one.id))),
       stateTopics: state.map((one) => described(image, one, marks.get(one.id))),

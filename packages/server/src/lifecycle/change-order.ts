@@ -36,6 +36,8 @@ export interface Arrival {
    * at a time, in the order in which the client sent them.
    */
   readonly pipeline?: symbol | undefined;
+  /** The sequence number of the last admin change that the client knew, if it has named one. */
+  readonly basis?: number;
 }
 
 export interface ChangeOrderDeps extends Pick<Ports, 'clock' | 'timers'> {
@@ -73,7 +75,8 @@ export class ChangeOrder {
     if (this.#forwarded.size > FORWARDED_KEPT) this.#forwarded.delete(oldest);
   }
 
-  mayFollow({ atMs, isAbandoned, pipeline }: Arrival, sequence: number): boolean {
+  mayFollow({ atMs, isAbandoned, pipeline, basis }: Arrival, sequence: number): boolean {
+    if (basis !== undefined) return sequence <= basis;
     // Refuse a request that its client has given up on. The network may have delayed it for any
     // length of time, so it could be older than the conflicting change.
     if (isAbandoned) return false;

@@ -668,6 +668,8 @@ export interface CopiedOffset {
   readonly partition: number;
   readonly offset: number;
   readonly metadata: string;
+  /** The offset never expires. */
+  readonly isPermanent: boolean;
 }
 
 /** Creates a CopiedOffset. Missing fields get proto3's default. */
@@ -675,6 +677,7 @@ export const copiedOffset = (init: Partial<CopiedOffset> = {}): CopiedOffset => 
   partition: init.partition ?? 0,
   offset: init.offset ?? 0,
   metadata: init.metadata ?? '',
+  isPermanent: init.isPermanent ?? false,
 });
 
 export const CopiedOffsetCodec: MessageCodec<CopiedOffset> = messageCodec(
@@ -688,6 +691,7 @@ function sizeCopiedOffset(message: CopiedOffset, encoder: Encoder): number {
   if (message.partition !== 0) size += 1 + int32Size(message.partition);
   if (message.offset !== 0) size += 1 + int64Size(message.offset);
   if (message.metadata !== '') size += 1 + encoder.stringSize(message.metadata);
+  if (message.isPermanent) size += 1 + 1;
   return size;
 }
 
@@ -704,12 +708,17 @@ function writeCopiedOffset(message: CopiedOffset, encoder: Encoder): void {
     encoder.byte(26);
     encoder.string(message.metadata);
   }
+  if (message.isPermanent) {
+    encoder.byte(32);
+    encoder.bool(message.isPermanent);
+  }
 }
 
 function readCopiedOffset(decoder: Decoder, end: number): CopiedOffset {
   let partition: number = 0;
   let offset: number = 0;
   let metadata: string = '';
+  let isPermanent: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -722,12 +731,15 @@ function readCopiedOffset(decoder: Decoder, end: number): CopiedOffset {
       case 26:
         metadata = decoder.string();
         break;
+      case 32:
+        isPermanent = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { partition, offset, metadata };
+  return { partition, offset, metadata, isPermanent };
 }
 
 export interface OffsetCopyOutcome {

@@ -27,6 +27,10 @@ export interface SourceQuestion {
   readonly wantsMoment: boolean;
   /** The moment must include all that the coordinators have accepted so far. */
   readonly isFinal: boolean;
+  /**
+   * First thaw the topics. That fails for a topic that was frozen after the answer with this `last_claim`.
+   */
+  readonly thawAfter: number | undefined;
 }
 
 /** Creates a SourceQuestion. Missing fields get proto3's default. */
@@ -34,6 +38,7 @@ export const sourceQuestion = (init: Partial<SourceQuestion> = {}): SourceQuesti
   topics: init.topics ?? [],
   wantsMoment: init.wantsMoment ?? false,
   isFinal: init.isFinal ?? false,
+  thawAfter: init.thawAfter,
 });
 
 export const SourceQuestionCodec: MessageCodec<SourceQuestion> = messageCodec(
@@ -47,6 +52,7 @@ function sizeSourceQuestion(message: SourceQuestion, encoder: Encoder): number {
   for (const item of message.topics) size += 1 + encoder.stringSize(item);
   if (message.wantsMoment) size += 1 + 1;
   if (message.isFinal) size += 1 + 1;
+  if (message.thawAfter !== undefined) size += 1 + int64Size(message.thawAfter);
   return size;
 }
 
@@ -63,12 +69,17 @@ function writeSourceQuestion(message: SourceQuestion, encoder: Encoder): void {
     encoder.byte(24);
     encoder.bool(message.isFinal);
   }
+  if (message.thawAfter !== undefined) {
+    encoder.byte(32);
+    encoder.int64(message.thawAfter);
+  }
 }
 
 function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
   const topics: string[] = [];
   let wantsMoment: boolean = false;
   let isFinal: boolean = false;
+  let thawAfter: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -81,16 +92,21 @@ function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
       case 24:
         isFinal = decoder.bool();
         break;
+      case 32:
+        thawAfter = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topics, wantsMoment, isFinal };
+  return { topics, wantsMoment, isFinal, thawAfter };
 }
 
 export interface SourceAnswer {
   readonly topics: readonly DescribedTopic[];
+  /** The sequence number of the source's latest admin change. */
+  readonly lastClaim: number;
   /** The other fields belong to the moment. The time is that of the source's clock. */
   readonly timeMs: number;
   /** The internal topics of the coordinators. */
@@ -104,6 +120,7 @@ export interface SourceAnswer {
 /** Creates a SourceAnswer. Missing fields get proto3's default. */
 export const sourceAnswer = (init: Partial<SourceAnswer> = {}): SourceAnswer => ({
   topics: init.topics ?? [],
+  lastClaim: init.lastClaim ?? 0,
   timeMs: init.timeMs ?? 0,
   stateTopics: init.stateTopics ?? [],
   deniedTopics: init.deniedTopics ?? [],
@@ -120,6 +137,7 @@ function sizeSourceAnswer(message: SourceAnswer, encoder: Encoder): number {
   let size = 0;
   for (const item of message.topics)
     size += 1 + encoder.close(encoder.open(), sizeDescribedTopic(item, encoder));
+  if (message.lastClaim !== 0) size += 1 + int64Size(message.lastClaim);
   if (message.timeMs !== 0) size += 1 + int64Size(message.timeMs);
   for (const item of message.stateTopics)
     size += 1 + encoder.close(encoder.open(), sizeDescribedTopic(item, encoder));
@@ -134,6 +152,10 @@ function writeSourceAnswer(message: SourceAnswer, encoder: Encoder): void {
     encoder.byte(10);
     encoder.nested();
     writeDescribedTopic(item, encoder);
+  }
+  if (message.lastClaim !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.lastClaim);
   }
   if (message.timeMs !== 0) {
     encoder.byte(16);
@@ -157,6 +179,7 @@ function writeSourceAnswer(message: SourceAnswer, encoder: Encoder): void {
 
 function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
   const topics: DescribedTopic[] = [];
+  let lastClaim: number = 0;
   let timeMs: number = 0;
   const stateTopics: DescribedTopic[] = [];
   const deniedTopics: string[] = [];
@@ -166,6 +189,9 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
     switch (tag) {
       case 10:
         topics.push(readDescribedTopic(decoder, decoder.end()));
+        break;
+      case 48:
+        lastClaim = decoder.int64();
         break;
       case 16:
         timeMs = decoder.int64();
@@ -184,7 +210,7 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
     }
   }
   decoder.close(end);
-  return { topics, timeMs, stateTopics, deniedTopics, groupSettings };
+  return { topics, lastClaim, timeMs, stateTopics, deniedTopics, groupSettings };
 }
 
 export interface DescribedTopic {

@@ -180,7 +180,12 @@ export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('c
     }),
   ],
   fetchOffsets: [
-    object({ ...claim, requireStable: optional(boolean), topics: optional(topics) }),
+    object({
+      ...claim,
+      requireStable: optional(boolean),
+      marksPermanent: optional(boolean),
+      topics: optional(topics),
+    }),
     array(object({ ...COMMITTED_OFFSET, isUnstable: optional(boolean) })),
   ],
   removeMember: [

@@ -22,6 +22,7 @@ import type {
   OffsetFetchResponseGroup,
   OffsetFetchResponsePartitions,
 } from '@relevo/kafka/gen/offset-fetch-response';
+import { MIRROR_CLIENT_ID } from '@relevo/kafka/mirror-source-api';
 import { checkCount } from '../../../services/core/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
@@ -135,6 +136,7 @@ async function fetchGroup(
       memberEpoch,
       instanceId: undefined,
       requireStable,
+      marksPermanent: caller.clientId === MIRROR_CLIENT_ID,
       topics: group.topics?.flatMap((topic) => {
         const name = find(topic);
         const partitions = topic.partitionIndexes;
