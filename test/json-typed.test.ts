@@ -92,7 +92,9 @@ describe('standardSchema', () => {
     const schema = z.object({ id: z.uuid().default(() => randomUUID()), at: date });
     expect(roundTrip(schema, { at }).stored).toHaveProperty('id');
     expect(registered(schema).canonical).toBe(registered(schema).canonical);
-    const unstable = z.object({ n: z.number().default(Math.random).transform(String) });
+    const before = z.object({ n: z.number().default(Math.random).transform(String) });
+    expect(roundTrip(before, {}).stored).toEqual({ n: expect.any(Number) });
+    const unstable = z.object({ n: z.string().transform(Number).default(Math.random) });
     expect(() => roundTrip(unstable, {})).toThrow('computed default');
   });
 

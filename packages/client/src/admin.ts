@@ -187,7 +187,11 @@ export class Admin {
     checkNewTopic(named);
     const created = await this.#create({ ...named, config: withValidation(topic, options.config) });
     if (topic.register && options.validateOnly !== true)
-      await registryOf(this.#deps).register(topic, { timeoutMs, ...(signal && { signal }) });
+      await registryOf(this.#deps).register(
+        topic,
+        { timeoutMs, ...(signal && { signal }) },
+        { isEmpty: created.created },
+      );
     return created;
   }
 

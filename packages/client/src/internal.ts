@@ -37,6 +37,10 @@ export {
 } from './producer/prepared-record.ts';
 export type { PreparedRecord } from './producer/prepared-record.ts';
 export { partDecoder, withoutIds } from './schemas/decoding.ts';
+export { readingsOf } from './schemas/forwarding.ts';
+export type { Readings } from './schemas/forwarding.ts';
+export { copyReading, noteReading, readingOf } from '@relevo/schema/json/readings';
+export { withNewTopicKey } from './schemas/keys.ts';
 export { isSchemaPending } from './schemas/registry.ts';
 export type { Registry } from './schemas/registry.ts';
 export { isTopic } from './schemas/topic.ts';

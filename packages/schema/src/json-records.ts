@@ -17,7 +17,9 @@ interface SubjectQuery {
 /** Asks the registry. It rejects with the code RESOURCE_NOT_FOUND only if it is certain. */
 export type GetSchema = (
   query: Query,
-) => Promise<SchemaSource & { readonly id: number; readonly type: SchemaType }>;
+) => Promise<
+  SchemaSource & { readonly id: number; readonly type: SchemaType; readonly metadata?: string }
+>;
 
 export interface RawRecord extends Readonly<Record<RecordPart, Uint8Array | null>> {
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
@@ -26,6 +28,7 @@ export interface RawRecord extends Readonly<Record<RecordPart, Uint8Array | null
 interface Writer {
   readonly id: number;
   readonly schema: Schema;
+  readonly metadata?: string | undefined;
 }
 
 /** Returns undefined if that part names no schema. Throws a `PayloadError` if its schema does not exist. */
@@ -108,20 +111,24 @@ export async function encoderOf(
   choice: string,
 ): Promise<Encode> {
   const { message, ...query } = parseSchemaChoice(choice);
-  const { id, schema } = await writerOf(get, {
+  const { id, schema, metadata } = await writerOf(get, {
     ...query,
     subject: query.subject || `${topic}-${part}`,
   });
+  const { hasCanonicalKeys, keyFromJson } = await import('./key-form.ts');
+  const isCanonical = part === 'key' && hasCanonicalKeys(metadata);
+  const encode = (json: string): Uint8Array =>
+    framed(id, isCanonical ? keyFromJson(schema, json, message) : schema.fromJson(json, message));
   return (data) => {
     if (typeof data !== 'string' && !isUtf8(data))
       throw new PayloadError({ path: '', message: 'it is not UTF-8 text' });
     const text = typeof data === 'string' ? data : Buffer.from(data).toString();
     try {
-      return framed(id, schema.fromJson(text, message));
+      return encode(text);
     } catch (error) {
       // A broken object must not pass as a string.
       if (!(error instanceof PayloadError) || /^\s*["[{]/.test(text)) throw error;
-      return framed(id, schema.fromJson(JSON.stringify(text), message));
+      return encode(JSON.stringify(text));
     }
   };
 }
@@ -129,7 +136,7 @@ export async function encoderOf(
 async function writerOf(get: GetSchema, query: Query): Promise<Writer> {
   const found = await get(query);
   const { parseSchema } = await import('./formats.ts');
-  return { id: found.id, schema: parseSchema(found.type, found) };
+  return { id: found.id, metadata: found.metadata, schema: parseSchema(found.type, found) };
 }
 
 const headerOf = ({ headers }: RawRecord, part: RecordPart): Uint8Array | undefined =>

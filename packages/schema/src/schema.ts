@@ -64,6 +64,8 @@ export interface Schema {
   toJson(payload: Payload, options?: { readonly asRow?: boolean }): string;
   /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
   fromJson(json: string, message?: string): Payload;
+  /** Only JSON Schema has it: a valid payload in the form of `key-form.ts`. */
+  canonicalKey?(payload: Payload): Payload;
 }
 
 /** A schema is invalid, or above a limit. The message has the position and the cause. */

@@ -12,6 +12,17 @@ export interface SchemaDefinition {
   }[];
 }
 
+/** What is known about a value that is to be written. */
+export interface Forwarding {
+  /**
+   * `read`: it is the value that was read from `source`. `derived`: a handler of that value has made it. `input` and
+   * `output`: the user has said that it is what writers give, or what readers get.
+   */
+  readonly kind: 'read' | 'derived' | 'input' | 'output';
+  /** The JSON of the record that was read, if a definition has changed it. */
+  readonly source?: unknown;
+}
+
 export interface TypedSchema<In, Out = In> {
   readonly schemaType: SchemaType;
   readonly definition: SchemaDefinition;
@@ -19,6 +30,12 @@ export interface TypedSchema<In, Out = In> {
   readonly recordName: string | undefined;
   /** Throws a `PayloadError` if the value does not fit. */
   readonly encode: (value: In) => Payload;
+  /** Encodes a key for a topic without canonical keys, if those bytes can differ from `encode`'s. */
+  readonly encodeAsSent?: (key: In) => Payload;
+  /** Only schemas with transforms have it: turns the parts of a value that were read back into inputs. */
+  readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
+  /** Whether values of Avro or Protobuf can contain a map, whose order changes the bytes. */
+  readonly hasMaps?: boolean;
   /**
    * A function that reads payloads of `writer` into this schema, or throws a `PayloadError`. For Protobuf, the texts are
    * serialized descriptors. Plain JSON has no writer.

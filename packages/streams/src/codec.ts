@@ -3,6 +3,9 @@
  * Packed values are marked, so those that were kept before a step had a serializer stay readable.
  */
 import { Buffer } from 'node:buffer';
+import type { Topic } from '@relevo/client';
+import { readingOf, readingsOf } from '@relevo/client/internal';
+import type { Readings } from '@relevo/client/internal';
 import type { SourceOptions, StateSerializer } from './api.ts';
 import { fieldOf } from './output-format.ts';
 import { Serialized, hasInstances, isThenable } from './values.ts';
@@ -11,7 +14,11 @@ export type Codec =
   /** It is used for every value. */
   | { readonly kind: 'storedAs'; readonly serializer: StateSerializer<unknown> }
   /** The values are as a source has read them. Those with instances of classes are kept as the bytes of their records. */
-  | { readonly kind: 'source'; readonly serializer: NonNullable<SourceOptions<unknown>['value']> }
+  | {
+      readonly kind: 'source';
+      readonly serializer: NonNullable<SourceOptions<unknown>['value']>;
+      readonly topic?: Topic;
+    }
   | undefined;
 
 /** No record is to blame, so the application stops whatever its policy for errors. */
@@ -48,6 +55,30 @@ export function unpack(codec: Codec, stored: unknown): unknown {
   const value = immediate(codec.serializer.deserialize(bytes));
   if (codec.kind === 'source') rememberBytes(value, bytes);
   return value;
+}
+
+type Carried = { readonly value: unknown; readonly read?: Readings | undefined };
+
+/** What the event's record holds, if a definition has converted that into the event's value. Otherwise it is the value. */
+export function unconverted({ value, read }: Carried): unknown {
+  const reading = readingOf(value) ?? read?.value;
+  return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
+}
+
+/** Like `pack`, but a converted number or string is also kept as its record has it. */
+export function packEvent(codec: Codec, event: Carried): unknown {
+  const { value } = event;
+  const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;
+  if (!isScalar || unconverted(event) === value) return pack(codec, value);
+  return new Serialized(Buffer.from(JSON.stringify(unconverted(event))).toString('base64'));
+}
+
+/** What a definition has changed in a value that `unpack` has made of `stored`. */
+export function readingsIn(codec: Codec, stored: unknown, value: unknown): Readings | undefined {
+  if (typeof value === 'object') return readingOf(value) && { value: readingOf(value) };
+  if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof Serialized)) return undefined;
+  const record = { key: null, value: Buffer.from(stored.base64, 'base64'), headers: [] };
+  return readingsOf(codec.topic, record, { key: null, value });
 }
 
 function immediate(result: unknown): unknown {

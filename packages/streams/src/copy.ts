@@ -1,5 +1,6 @@
 /** Copies of values that a function of the user may change in place. */
 import { types } from 'node:util';
+import { copyReading } from '@relevo/client/internal';
 import { isPlain } from './values.ts';
 
 /** Instances of other classes than Array, Map, Set and Date stay shared; `structuredClone` would drop their methods. */
@@ -10,6 +11,7 @@ export function copyOf(value: unknown, copies?: Map<object, unknown>): unknown {
   const copy = shallowCopyOf(value);
   if (copy === undefined) return value;
   copies.set(value, copy);
+  copyReading(value, copy);
   if (copy instanceof Map) for (const [key, item] of copy) copy.set(key, copyOf(item, copies));
   for (const [name, item] of Object.entries(copy))
     if (typeof item === 'object') Reflect.set(copy, name, copyOf(item, copies));

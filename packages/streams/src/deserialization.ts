@@ -1,5 +1,6 @@
 /** Turns the bytes of an input record into its key and value. Only an asynchronous serializer costs a promise. */
 import type { Buffer } from 'node:buffer';
+import type { Readings } from '@relevo/client/internal';
 import type { RecordInfo, SourceOptions } from './api.ts';
 import { rememberBytes } from './codec.ts';
 import { losesDigits } from './large-integers.ts';
@@ -20,6 +21,7 @@ export interface RecordBytes {
 export interface Fields {
   readonly key: string | null;
   readonly value: unknown;
+  readonly read?: Readings | undefined;
 }
 
 export function deserialize(

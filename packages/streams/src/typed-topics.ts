@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
 import { defineTopic, serializers } from '@relevo/client';
 import type { Topic } from '@relevo/client';
-import { encodeRecord, isTopic, partDecoder } from '@relevo/client/internal';
+import { encodeRecord, isTopic, partDecoder, readingsOf } from '@relevo/client/internal';
 import type { Registry } from '@relevo/client/internal';
 import type { Codec } from './codec.ts';
 import { CodecError, keepBytes, rememberBytes } from './codec.ts';
@@ -30,7 +30,11 @@ export function decodeFields(
   const value = record.value && (partDecoder(topic.value, record, registry)() ?? null);
   if (topic.value.serializer && record.value) rememberBytes(value, record.value);
   if (topic.value.schema?.schemaType === 'JSON' && record.value) keepBytes(value, record.value);
-  return { key: keyText(typeof key === 'object' && key !== null ? outputOf(key) : key), value };
+  return {
+    key: keyText(typeof key === 'object' && key !== null ? outputOf(key) : key),
+    value,
+    read: readingsOf(topic, record, { key, value }),
+  };
 }
 
 /**
@@ -52,11 +56,10 @@ export function topicCodec({ name, value: { schema, serializer } }: Topic): Code
     }
   };
   if (schema.schemaType !== 'AVRO') {
-    const kind = schema.schemaType === 'JSON' ? 'source' : 'storedAs';
-    return {
-      kind,
-      serializer: { serialize: write, deserialize: (bytes: Buffer) => read(() => bytes) },
-    };
+    const asBytes = { serialize: write, deserialize: (bytes: Buffer) => read(() => bytes) };
+    return schema.schemaType === 'JSON'
+      ? { kind: 'source', serializer: asBytes, topic }
+      : { kind: 'storedAs', serializer: asBytes };
   }
   const version = createHash('sha256')
     .update(JSON.stringify(schema.definition))

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
 import { messageOf } from '@relevo/base/errors';
-import { invalid } from '@relevo/client/internal';
+import { invalid, noteReading, readingOf } from '@relevo/client/internal';
 import { parse, stringify } from 'devalue';
 
 export const VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
@@ -33,11 +33,19 @@ const REDUCERS = {
   Uint8Array: (value: unknown): ArrayBufferLike | false =>
     types.isUint8Array(value) && value.slice().buffer,
   Serialized: (value: unknown): string[] | false => value instanceof Serialized && [value.base64],
+  // Without its input, a converted value would be converted again by the topic that it is written to.
+  Read(value: unknown): unknown[] | false {
+    const reading = readingOf(value);
+    if (!reading?.keepsType) return false;
+    if (Array.isArray(value)) return [[...value], reading.input];
+    return isPlain(Object(value)) && [Object.assign({}, value), reading.input];
+  },
   Avro: (value: unknown): object | false => isAvroRecord(value) && Object.assign({}, value),
 };
 const REVIVERS = {
   Buffer: ([text]: [string]): Buffer => Buffer.from(text, 'base64'),
   Serialized: ([text]: [string]): Serialized => new Serialized(text),
+  Read: ([value, input]: unknown[]): unknown => noteReading(value, input)?.output ?? value,
   Avro: (fields: object): object => fields,
 };
 
@@ -122,7 +130,7 @@ export function isJson(value: unknown, depth = 0): boolean {
   if (typeof value === 'number') return Number.isFinite(value);
   if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean';
   if (value === null) return true;
-  if (depth > JSON_DEPTH_MAX) return false;
+  if (depth > JSON_DEPTH_MAX || readingOf(value)?.keepsType) return false;
   if (Array.isArray(value)) {
     for (const item of value) if (!isJson(item, depth + 1)) return false;
     return true;

@@ -13,13 +13,15 @@ import { RecordPreparer, checkedRecord } from '../producer/prepared-record.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { isList, prepareAll } from '../producer/send-all.ts';
-import type { Fields } from '../schemas/topic.ts';
+import { readingsOf } from '../schemas/forwarding.ts';
+import type { Readings } from '../schemas/forwarding.ts';
+import type { Fields, Topic } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 
 export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
   /** Only records of defined topics have it. The consumer has loaded their schemas. */
-  readonly decode?: () => Fields;
+  readonly decode?: (() => Fields) & { readonly topic?: Topic };
 }
 
 /** What to write for the input at an offset. */
@@ -82,6 +84,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
     }
     const records: PreparedRecord[] = [];
+    const read = raw.decode?.topic && readingsOf(raw.decode.topic, raw, record);
+    const prepare = (output: ProducerRecord<OutKey, OutValue>) => this.#prepare(output, read);
     let isOver = false;
     const send: ProcessorContext<OutKey, OutValue>['send'] = (output) => {
       if (isOver) {
@@ -90,8 +94,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
           'send was called after its handler had finished; await all work in the handler',
         );
       }
-      if (!isList(output)) records.push(this.#prepare(output));
-      else for (const each of prepareAll(output, this.#prepare)) records.push(each);
+      if (!isList(output)) records.push(prepare(output));
+      else for (const each of prepareAll(output, prepare)) records.push(each);
     };
     try {
       await this.#handler(record, { send, signal, attempt });
@@ -124,8 +128,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
   }
 
   /** Copies the bytes, because the handler may reuse its buffers before the commit. */
-  readonly #prepare = (output: ProducerRecord<OutKey, OutValue>): PreparedRecord => {
-    const record = this.#outputs.prepare(output);
+  #prepare(output: ProducerRecord<OutKey, OutValue>, read: Readings | undefined): PreparedRecord {
+    const record = this.#outputs.prepare(output, read);
     const topic = this.#deps.metadata.view.topic(record.topic);
     return {
       ...checkedRecord(record, topic, this.#settings.maxRecordBytes),
@@ -133,7 +137,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       value: copyOf(record.value),
       headers: record.headers.map(([name, value]) => [name, copyOf(value)]),
     };
-  };
+  }
 }
 
 const decoded = ({ decode, ...record }: RawRecord): ConsumedRecord<unknown, unknown> =>

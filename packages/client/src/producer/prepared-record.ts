@@ -12,6 +12,10 @@ import { RelevoError } from '../errors.ts';
 import { foreignNameHint } from '../foreign-names.ts';
 import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
+import { inputFor } from '../schemas/forwarding.ts';
+import type { Readings } from '../schemas/forwarding.ts';
+import { canonicalKeyOf } from '../schemas/keys.ts';
+import type { Keyed } from '../schemas/keys.ts';
 import { TOMBSTONE_HINT, isTopic } from '../schemas/topic.ts';
 import type { Fields, Topic, TopicPart } from '../schemas/topic.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
@@ -27,7 +31,7 @@ import type {
   RecordHeaders,
 } from './producer-options.ts';
 
-export interface PreparedRecord extends PartitionChoice {
+export interface PreparedRecord extends PartitionChoice, Keyed {
   readonly topic: string;
   readonly key: FieldInput;
   readonly value: FieldInput;
@@ -111,20 +115,24 @@ export class RecordPreparer<Key, Value> {
   }
 
   /** Throws a RelevoError: SERIALIZATION_FAILED or INVALID_ARGUMENT. */
-  prepare(input: AnyRecord<Key, Value>): PreparedRecord {
-    const record = isDefined(input) ? this.#defined(input) : this.#named(input);
+  prepare(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+    const record = isDefined(input) ? this.#defined(input, read) : this.#named(input);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
-  #defined(input: DefinedRecord): PreparedRecord {
+  #defined(input: DefinedRecord, read: Readings | undefined): PreparedRecord {
     const { topic, key, value, ...rest } = input;
     const record = this.#named({ ...rest, topic: topic.name });
     // The producer's partitioner also sees these records, whatever their types.
     const choose =
       record.choose && this.#chooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
-    return Object.assign(record, encodeRecord(topic, { key, value, headers: record.headers }), {
-      choose,
-    });
+    return Object.assign(
+      record,
+      encodeRecord(topic, { key, value, headers: record.headers }, read),
+      {
+        choose,
+      },
+    );
   }
 
   #named(input: ProducerRecord<Key, Value>): PreparedRecord {
@@ -175,9 +183,12 @@ const isDefined = <Key, Value>(input: AnyRecord<Key, Value>): input is DefinedRe
 export function encodeRecord(
   definition: Topic,
   record: Fields,
-): Fields<FieldInput> & { readonly definition: Topic } {
+  read?: Readings,
+): Fields<FieldInput> & Keyed & { readonly definition: Topic } {
   let { headers } = record;
-  const encode = ({ name, schema, serializer, isNullable }: TopicPart): FieldInput => {
+  let canonicalKey: Keyed['canonicalKey'];
+  const encode = (part: TopicPart): FieldInput => {
+    const { name, schema, serializer, isNullable } = part;
     const data = (record[name] ?? null) as never;
     const header = SCHEMA_ID_HEADERS[name];
     const plain = serializer === undefined || data === null ? null : field(serializer, data, name);
@@ -186,7 +197,9 @@ export function encodeRecord(
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
     try {
-      const payload = schema.encode(data);
+      const input = inputFor(part, data, definition.takes, read?.[name]) as never;
+      const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
+      if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);
       if (definition.schemaIdIn === 'payload') return framed(0, payload);
       headers = [...headers, [header, frameHead(NO_GUID, payload.message)]];
       return payload.bytes;
@@ -196,7 +209,13 @@ export function encodeRecord(
       throw new RelevoError('SERIALIZATION_FAILED', message, { cause });
     }
   };
-  return { key: encode(definition.key), value: encode(definition.value), headers, definition };
+  return {
+    key: encode(definition.key),
+    value: encode(definition.value),
+    headers,
+    definition,
+    canonicalKey,
+  };
 }
 
 const FIELDS: NamesOf<ProducerRecord<never, never>> = {

@@ -29,10 +29,16 @@ export function recordDecoder(
   topic: Topic,
   record: Fields<Buffer | null>,
   registry: Registry,
-): () => Fields {
+): (() => Fields) & { readonly topic: Topic } {
   const key = partDecoder(topic.key, record, registry);
   const value = partDecoder(topic.value, record, registry);
-  return () => ({ key: key(), value: value(), headers: withoutIds(topic, record.headers) });
+  const decode = (): Fields => ({
+    key: key(),
+    value: value(),
+    headers: withoutIds(topic, record.headers),
+  });
+  decode.topic = topic;
+  return decode;
 }
 
 /** Without a registry, the data counts as written with the part's own schema. */

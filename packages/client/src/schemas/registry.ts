@@ -3,6 +3,7 @@ import { assert } from '@relevo/base/assert';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';
+import { CANONICAL_KEYS } from '@relevo/schema/key-form';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import { AdminCalls } from '../admin-calls.ts';
@@ -10,6 +11,8 @@ import type { AdminCallOptions } from '../admin-options.ts';
 import type { ClientPorts } from '../client-ports.ts';
 import { RelevoError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';
+import { hasKeyForms, keyFormOf } from './keys.ts';
+import type { Keyed } from './keys.ts';
 import { SchemasAdmin } from './schemas-admin.ts';
 import type { RegisteredSchema, SubjectVersion } from './schemas-admin.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
@@ -24,6 +27,8 @@ const ATTEMPT = { timeoutMs: 20_000 };
 const WRITERS_MAX = 1_000;
 /** An id that does not exist may be imported later. */
 const UNKNOWN_ID_MS = 5_000;
+const AS_SENT =
+  "the topic has its keys as they are sent, so write their properties in one order everywhere; { keyForm: 'as-sent' } turns this warning off";
 
 /** A schema is being loaded, or cannot be used. This says nothing about the record, so it must not be skipped. */
 export class SchemaPending extends Error {
@@ -62,13 +67,18 @@ export class Registry {
   }
 
   /** Writes the ids into the room that `encodeRecord` has left for them. False: call `register` first. */
-  writeIds(record: Fields<FieldInput>, topic: Topic): boolean {
+  writeIds(record: Fields<FieldInput> & Keyed, topic: Topic): boolean {
+    if (record.canonicalKey !== undefined) this.#current().keyForms.get(topic)?.(record);
     return this.#writeId(record, topic, topic.key) && this.#writeId(record, topic, topic.value);
   }
 
   /** Finds the ids of a topic's schemas, and registers them if the definition allows that. */
-  async register(topic: Topic, call: AdminCallOptions = ATTEMPT): Promise<void> {
-    const { ids } = this.#current();
+  async register(
+    topic: Topic,
+    call: AdminCallOptions = ATTEMPT,
+    { isEmpty = false }: { readonly isEmpty?: boolean } = {},
+  ): Promise<void> {
+    const { ids, keyForms } = this.#current();
     for (const part of [topic.key, topic.value]) {
       const { schema, subject } = part;
       if (schema === undefined) continue;
@@ -77,11 +87,23 @@ export class Registry {
         part === topic.key &&
         (await unlessMissing(this.#admin.get({ subject, ...call }))) !== undefined;
       const method = topic.register && !isFixed ? 'register' : 'lookUp';
-      const finding = this.#finder(method, schema.schemaType, call)(subject, schema.definition);
+      const hasForms = part === topic.key && hasKeyForms(schema);
+      const metadata =
+        hasForms && method === 'register' ? await this.#keyMetadata(topic, isEmpty, call) : '';
+      const finding = this.#finder(method, schema.schemaType, call)(
+        subject,
+        schema.definition,
+        metadata,
+      );
       const found = await (isFixed ? unlessMissing(finding) : finding);
       if (found === undefined) {
         const message = `subject "${subject}" has another schema; a new version changes the bytes of the keys, and so their partitions and what compaction keeps; if you want that, add it with "relevo schema register"`;
         throw new RelevoError('INCOMPATIBLE_SCHEMA', message);
+      }
+      if (hasForms) {
+        const registered = await this.#admin.get({ id: found.id, ...call });
+        const warn = (): void => this.#deps.ports.logger.warn(AS_SENT, { topic: topic.name });
+        keyForms.set(topic, keyFormOf(topic, registered, warn));
       }
       ids.set(part, frameHead(topic.schemaIdIn === 'header' ? found.guid : found.id, []));
     }
@@ -119,16 +141,27 @@ export class Registry {
     }
   }
 
+  /** The metadata for the first version of a key's subject. It asks for canonical keys unless that could move existing ones. */
+  async #keyMetadata(topic: Topic, isEmpty: boolean, call: AdminCallOptions): Promise<string> {
+    if (topic.keyForm !== undefined) return topic.keyForm === 'canonical' ? CANONICAL_KEYS : '';
+    const { subject } = topic.key;
+    const deleted = await unlessMissing(this.#admin.get({ subject, deleted: true, ...call }));
+    if (deleted !== undefined) return deleted.metadata;
+    // With its id in a header, a key can have the bytes of one that was written without a schema.
+    return isEmpty || topic.schemaIdIn === 'payload' ? CANONICAL_KEYS : '';
+  }
+
   /** Returns a function that finds a schema after its references. Each is sent once, although many may refer to it. */
   #finder(
     method: 'register' | 'lookUp',
     type: SchemaType,
     call: AdminCallOptions,
-  ): (subject: string, definition: SchemaDefinition) => Promise<SubjectVersion> {
+  ): (subject: string, definition: SchemaDefinition, metadata: string) => Promise<SubjectVersion> {
     const versions = new Map<string, SubjectVersion>();
     const find = async (
       subject: string,
       { text, references: needed }: SchemaDefinition,
+      metadata = '',
     ): Promise<SubjectVersion> => {
       const references = [];
       for (const { definition, ...reference } of needed) {
@@ -137,7 +170,7 @@ export class Registry {
         versions.set(key, found);
         references.push({ ...reference, version: found.version });
       }
-      return this.#admin[method]({ subject, type, text, references, ...call });
+      return this.#admin[method]({ subject, type, text, references, metadata, ...call });
     };
     return find;
   }
@@ -166,6 +199,7 @@ export class Registry {
 class Cache {
   readonly clusterId: string;
   readonly ids = new WeakMap<TopicPart, Uint8Array>();
+  readonly keyForms = new WeakMap<Topic, (record: Keyed) => void>();
   /** A number says until when the id counts as unknown, in monotonic ms. */
   readonly writers = new Map<SchemaId, RegisteredSchema | number>();
 

@@ -14,7 +14,12 @@ import type { Serializer } from '../serializers.ts';
 export type DataFormat =
   Parameters<typeof standardSchema>[0] | TypedSchema<never, unknown> | Serializer<never, unknown>;
 
-export interface TopicOptions<Key = DataFormat, Value = DataFormat, Tombstones = boolean> {
+export interface TopicOptions<
+  Key = DataFormat,
+  Value = DataFormat,
+  Tombstones = boolean,
+  Takes = 'input' | 'output',
+> {
   /** The schema or serializer of the values. */
   readonly value: Value;
   /** The schema or serializer of the keys. With a schema, each record needs a key. Default: UTF-8 text, or null. */
@@ -29,6 +34,10 @@ export interface TopicOptions<Key = DataFormat, Value = DataFormat, Tombstones =
   readonly register?: boolean;
   /** Where written records name their schema. Readers accept both. Default: payload. */
   readonly schemaIdIn?: 'payload' | 'header';
+  /** Whether values are given before or after their transforms. Default: before, and a field that could be either is refused. */
+  readonly takes?: Takes;
+  /** The form of the keys, if this definition registers their first schema. Default: canonical, where that moves no key. */
+  readonly keyForm?: 'canonical' | 'as-sent';
 }
 
 /** How the keys or the values of a topic are written and read. It has either `schema` or `serializer`. */
@@ -47,6 +56,8 @@ export interface Topic<Key = unknown, Value = unknown, KeyInput = never, ValueIn
   readonly value: TopicPart<ValueInput, Value>;
   readonly register: boolean;
   readonly schemaIdIn: 'payload' | 'header';
+  readonly takes?: 'input' | 'output' | undefined;
+  readonly keyForm?: 'canonical' | 'as-sent' | undefined;
 }
 
 /** The keys that readers of a topic get: `TopicKey<typeof orders>`. */
@@ -114,6 +125,8 @@ const NAMES: NamesOf<TopicOptions> = {
   valueSubject: true,
   register: true,
   schemaIdIn: true,
+  takes: true,
+  keyForm: true,
 };
 
 /**
@@ -124,14 +137,15 @@ export function defineTopic<
   Value extends DataFormat,
   Key extends DataFormat = typeof string,
   Tombstones extends boolean = false,
+  Takes extends 'input' | 'output' = 'input',
 >(
   name: string,
-  options: TopicOptions<Key, Value, Tombstones>,
+  options: TopicOptions<Key, Value, Tombstones, Takes>,
 ): Topic<
   TypesOf<Key>[1],
   TypesOf<Value>[1] | Tombstone<Tombstones>,
   TypesOf<Key>[0],
-  TypesOf<Value>[0] | Tombstone<Tombstones>
+  TypesOf<Value>[[Takes] extends ['output'] ? 1 : 0] | Tombstone<Tombstones>
 >;
 export function defineTopic(name: string, options: TopicOptions): Topic {
   text('the name of a topic', name);
@@ -142,6 +156,8 @@ export function defineTopic(name: string, options: TopicOptions): Topic {
     tombstones = false,
     register = true,
     schemaIdIn = 'payload',
+    takes,
+    keyForm,
   } = options;
   const { keySubject = `${name}-key`, valueSubject = `${name}-value` } = options;
   return Object.freeze({
@@ -156,6 +172,8 @@ export function defineTopic(name: string, options: TopicOptions): Topic {
     ),
     register: flag('register', register),
     schemaIdIn: oneOf('schemaIdIn', schemaIdIn, ['payload', 'header']),
+    ...(takes !== undefined && { takes: oneOf('takes', takes, ['input', 'output']) }),
+    ...(keyForm !== undefined && { keyForm: oneOf('keyForm', keyForm, ['canonical', 'as-sent']) }),
   });
 }
 

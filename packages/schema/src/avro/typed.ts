@@ -62,13 +62,15 @@ export function avro(
     text: isText ? schema : exactJsonText(schema),
     references: references.map(referenceOf),
   };
+  const own = sourceOf(definition);
   // Text may come from a registry that has let an invalid name or default pass.
-  const { root } = parseTypes(sourceOf(definition), isText ? 'none' : 'literal');
+  const { root } = parseTypes(own, isText ? 'none' : 'literal');
   return {
     schemaType: 'AVRO',
     definition,
     name: root.name,
     recordName: root.kind === 'record' ? root.name : undefined,
+    hasMaps: [own, ...own.imports].some(({ text }) => /"type"\s*:\s*"map"/.test(text)),
     encode: (value) => ({
       bytes: new Encoder(CLIENT_STEPS_MAX).payload(root, value, 'typed'),
       message: [],

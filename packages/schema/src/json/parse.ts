@@ -1,5 +1,6 @@
 import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
+import { canonicalJsonKey } from '../key-form.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
 import { incompatibilities } from './compatibility.ts';
@@ -73,6 +74,10 @@ class JsonSchema implements Schema {
     const finding = this.check(payloadOfText(text));
     if (finding) throw new PayloadError(finding);
     return payloadOfText(oneLine(text));
+  }
+
+  canonicalKey(payload: Payload): Payload {
+    return canonicalJsonKey(this.#root, payload);
   }
 
   #rootOf(other: Schema): Node {

@@ -110,6 +110,8 @@ export function checkValue(root: Node, value: unknown): Finding | undefined {
   return found ? findingOf(found) : check(root, value as Json);
 }
 
+export const isJsonValue = (value: unknown): boolean => validateJson(value) === undefined;
+
 export const isRecord = (value: unknown): value is Record<string, unknown> =>
   isJsonObject(value) &&
   Object.prototype.toString.call(value) === '[object Object]' &&

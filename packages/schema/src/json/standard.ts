@@ -1,20 +1,29 @@
 /**
  * Typed topics from any Standard Schema (standardschema.dev) that gives JSON Schema.
  *
- * A record holds the schema's input, and readers run the schema on it. So a transform takes effect once,
- * and its output need not be JSON.
+ * A record holds the schema's input (see `stored-form.ts`), and readers run the schema on it. So a transform
+ * takes effect once, and its output need not be JSON.
  */
-import { isDeepStrictEqual } from 'node:util';
 import type { Json } from '../exact-json.ts';
-import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { Finding } from '../schema.ts';
+import type { Finding, Payload } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
+import { asSent } from './as-sent.ts';
 import { ASYNC, derive } from './derive.ts';
+import { inputOf } from './forwarding.ts';
 import { pathText, titleOf } from './node.ts';
 import type { Node } from './node.ts';
-import { checkValue, decode, encode, isRecord, withDoubles } from './payload.ts';
+import { arkPart } from './parts/arktype.ts';
+import type { ArkNode } from './parts/arktype.ts';
+import { INVALID, Part, refusal } from './parts/part.ts';
+import { valibotPart } from './parts/valibot.ts';
+import { zodPart } from './parts/zod.ts';
+import type { ZodNode } from './parts/zod.ts';
+import { checkValue, decode, encode, isJsonValue, withDoubles } from './payload.ts';
 import { project } from './project.ts';
+import { hasReadings, noteReading } from './readings.ts';
+import { same } from './same.ts';
+import { cleaned, withDefaults } from './stored-form.ts';
 
 /** A schema of zod 4.2 or later, of ArkType, or of Valibot after `toStandardJsonSchema`. */
 export interface StandardSchema<In = unknown, Out = In> {
@@ -38,6 +47,9 @@ interface Issue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
+const COMPUTED_DEFAULT =
+  'a computed default cannot be stored through a transform, so each reader would get another value; give all properties that have defaults';
+
 /** Throws a `SchemaError` if JSON Schema cannot describe the input. */
 export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedSchema<In, Out> {
   const { text, root, known } = derive(schema);
@@ -48,42 +60,46 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
     if (!result.issues) return result.value;
     throw new PayloadError(findingOf(result.issues), { cause: result.issues });
   };
+  const parts = partsOf(schema);
+  const whole = parts ?? new Part({ run: parse, shape: () => ({ kind: 'leaf' }) });
+  const storedForm = (value: unknown): unknown => {
+    const given = hasReadings(value) ? inputOf(whole, value, { kind: 'input' }) : value;
+    const input = withDefaults(whole, given);
+    const output = parse(input);
+    if (parts === undefined) return asSent(whole, root, input, output);
+    if (same(input, output) && isJsonValue(input)) return input;
+    const stored = cleaned(whole, input, output);
+    if (stored === input && !checkValue(root, input)) return input;
+    // ArkType hands undeclared properties to a transform. They can go if they make no difference.
+    const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
+    if (declared !== stored && checkValue(root, declared)) return input;
+    // Clean-ups must not change what is read, unless they fix what differs in each run, as a computed fallback does.
+    return same(whole.run(declared), output) || !same(whole.run(input), output) ? declared : input;
+  };
+  const checked = (stored: unknown): Payload => {
+    if (stored === INVALID) throw refusal([], COMPUTED_DEFAULT);
+    const finding = checkValue(root, stored);
+    if (finding) throw new PayloadError(finding);
+    return encode(stored);
+  };
   return {
     schemaType: 'JSON',
     definition: { text, references: [] },
     recordName: titleOf(root),
-    encode(value) {
-      const output = parse(value);
-      // Defaults and clean-ups such as `trim` are stored, if reading them gives the same output again.
-      const forms = same(value, output)
-        ? []
-        : [
-            () => output,
-            () => pruned(root, filled(value, output, true)),
-            () => pruned(root, filled(value, output)),
-            () => pruned(root, value),
-          ];
-      for (const form of forms) {
-        const stored = form();
-        if (checkValue(root, stored)) continue;
-        const again = run(schema, stored);
-        if (!again.issues && same(again.value, output)) return encode(stored);
-      }
-      const finding = checkValue(root, value);
-      if (finding) throw new PayloadError(finding);
-      if (forms.length > 0 && !same(value, pruned(root, filled(value, output)))) {
-        throw new PayloadError({
-          path: '',
-          message:
-            'a computed default cannot be stored through a transform, so each reader would get another value; give all properties that have defaults',
-        });
-      }
-      return encode(value);
+    encode: (value) => checked(storedForm(value)),
+    encodeAsSent(key) {
+      const input = inputOf(whole, key, { kind: 'input' });
+      const stored = asSent(whole, root, input, parse(input));
+      return checkValue(root, stored) ? checked(storedForm(input)) : encode(stored);
     },
+    inputOf: (value, from) => inputOf(whole, value, from),
     reader: () => (payload) => {
       const { value, exact } = decode(payload);
       const kept = pruned(known, value);
-      return parse(exact ? withDoubles(kept) : kept);
+      const input = exact ? withDoubles(kept) : kept;
+      const output = parse(input);
+      noteReading(output, input);
+      return output;
     },
   };
 }
@@ -112,30 +128,10 @@ function findingOf([issue]: readonly Issue[]): Finding {
   };
 }
 
-/** Compares deeply. A property that is `undefined` counts as absent, as in JSON. */
-function same(a: unknown, b: unknown, depth = 0): boolean {
-  if (a === b) return true;
-  if (depth > DEPTH_MAX) return isDeepStrictEqual(a, b);
-  if (Array.isArray(a) && Array.isArray(b))
-    return a.length === b.length && a.every((item, index) => same(item, b[index], depth + 1));
-  if (!isRecord(a) || !isRecord(b)) return isDeepStrictEqual(a, b);
-  return (
-    Object.keys(a).every((name) => same(a[name], b[name], depth + 1)) &&
-    Object.keys(b).every((name) => b[name] === undefined || Object.hasOwn(a, name))
-  );
-}
-
-/** Adds to the input what only the output has. With `cleaned`, strings are taken from the output too. */
-function filled(input: unknown, output: unknown, cleaned = false): unknown {
-  if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
-  if (input === undefined || input === output) return output;
-  if (Array.isArray(input) && Array.isArray(output))
-    return input.map((item, index) => filled(item, output[index], cleaned));
-  if (!isRecord(input) || !isRecord(output)) return input;
-  return Object.fromEntries(
-    Object.keys({ ...input, ...output }).map((name) => [
-      name,
-      filled(input[name], output[name], cleaned),
-    ]),
-  );
+/** Returns undefined for a library whose structure is unknown. */
+function partsOf(schema: StandardSchema): Part | undefined {
+  const { vendor } = schema['~standard'];
+  if (vendor === 'zod' && '_zod' in schema) return zodPart(schema as unknown as ZodNode);
+  if (vendor === 'arktype' && 'kind' in schema) return arkPart(schema as unknown as ArkNode);
+  return vendor === 'valibot' ? valibotPart(schema) : undefined;
 }

@@ -80,6 +80,7 @@ function typed(
     schemaType: 'PROTOBUF',
     definition,
     recordName: desc.typeName,
+    hasMaps: hasMaps(desc),
     encode(value) {
       validateMessage(desc, value, '', 1);
       return {
@@ -115,6 +116,16 @@ function typed(
       };
     },
   };
+}
+
+function hasMaps(root: DescMessage): boolean {
+  const messages = new Set([root]);
+  for (const { fields } of messages)
+    for (const { fieldKind, message } of fields) {
+      if (fieldKind === 'map') return true;
+      if (message !== undefined) messages.add(message);
+    }
+  return false;
 }
 
 function inLibrary<T>(convert: () => T): T {

@@ -10,6 +10,7 @@ import {
   loadTracing,
   unknownName,
   wholeWithin,
+  withNewTopicKey,
   withoutIds,
 } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
@@ -19,6 +20,7 @@ import { msOf } from '../durations.ts';
 import type { Duration } from '../durations.ts';
 import type { StreamsMetrics } from '../metrics.ts';
 import type { Field } from '../operators/operator.ts';
+import type { Fields } from '../deserialization.ts';
 import { outputOf as plainValue } from '../output-format.ts';
 import { storesOf } from '../queries.ts';
 import type { OpenStore } from '../queries.ts';
@@ -190,7 +192,7 @@ export class TestDriver {
         ({
           ...outputOf(record),
           ...(isTopic(from) && {
-            ...decodeFields(from, record, undefined),
+            ...keyAndValue(decodeFields(from, record, undefined)),
             headers: stringHeaders({ headers: withoutIds(from, record.headers) }),
           }),
           ...(values && { value: values.deserialize(record.value) }),
@@ -218,7 +220,7 @@ export class TestDriver {
       wholeWithin('partition', partition, 0, this.#clean.topic(topic).partitions.length - 1);
     const list = Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)] as const);
     const fields = definition
-      ? encodeRecord(definition, { key, value, headers: list })
+      ? withNewTopicKey(encodeRecord(definition, { key, value, headers: list }))
       : {
           key: await fieldOf(key, options.key, keyText),
           value: await fieldOf(value, options.value, plainValue),
@@ -242,6 +244,8 @@ export class TestDriver {
     await this.#faulty?.run(elapsedMs);
   }
 }
+
+const keyAndValue = ({ key, value }: Fields): Fields => ({ key, value });
 
 const sourcesOf = ({ steps, globalTables }: Graph): Source[] => [
   ...steps.flatMap(({ reads }) => (reads?.kind === 'input' ? reads : [])),

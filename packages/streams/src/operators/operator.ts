@@ -1,6 +1,6 @@
 /** An operator is one step of the topology in one task. */
-import type { Topic } from '@relevo/client';
-import type { DeadLetter } from '@relevo/client/internal';
+import { readingOf } from '@relevo/client/internal';
+import type { DeadLetter, PreparedRecord, Readings } from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
 import type { Codec } from '../codec.ts';
 import type { Spans } from '../spans.ts';
@@ -14,6 +14,8 @@ export interface Event<Key = string | null> extends RecordInfo<Key> {
   readonly partitionTimeMs: number;
   /** The input record that it was made from, in this task. */
   readonly origin: Omit<DeadLetter, 'error'> | undefined;
+  /** What the definition of its topic has changed in the record that it was made from. */
+  readonly read?: Readings | undefined;
 }
 
 export interface Operator {
@@ -75,7 +77,7 @@ export interface TaskContext {
     key: Field,
     value: Field,
     record: Omit<RecordInfo, 'key'>,
-    definition?: Topic,
+    encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void;
   repartition(topic: string, event: Event, watermarkMs: number): void;
   /** Changes the number of events in asynchronous steps, and of such steps that take no more. */
@@ -123,9 +125,17 @@ export const NO_HEADERS: Event['headers'] = [];
 export const NO_TIME = -1;
 
 export const withValue = (
-  { key, timestamp, headers, partitionTimeMs, origin }: Event,
+  { key, timestamp, headers, partitionTimeMs, origin, read }: Event,
   value: unknown,
-): Event => ({ key, value, timestamp, headers, partitionTimeMs, origin });
+): Event => ({
+  key,
+  value,
+  timestamp,
+  headers,
+  partitionTimeMs,
+  origin,
+  read: readingOf(value) ? { ...read, value: readingOf(value) } : read,
+});
 
 /** An event that stands for no single input record. */
 export const result = (

@@ -40,13 +40,13 @@ export const typedSink =
     onEvent(event) {
       const { timestamp, headers } = recordOf(event, options);
       const key = options.key ? synchronous(options.key(event.value, event)) : event.key;
-      const record = encodeRecord(topic, { key, value: event.value ?? null, headers });
+      const record = encodeRecord(topic, { key, value: event.value ?? null, headers }, event.read);
       task.write(
         topic.name,
         record.key,
         record.value,
         { timestamp, headers: record.headers },
-        topic,
+        record,
       );
     },
   });

@@ -1,4 +1,4 @@
-import { pack, unpack } from '../codec.ts';
+import { packEvent, readingsIn, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
 import { keyText } from '../values.ts';
 import { synchronous, withValue } from './operator.ts';
@@ -33,7 +33,7 @@ export const keyBy =
   (handler: EventHandler): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const { value, timestamp, headers, partitionTimeMs, origin } = event;
+      const { value, timestamp, headers, partitionTimeMs, origin, read } = event;
       context.emit({
         key: keyText(synchronous(handler(value, event))),
         value,
@@ -41,6 +41,7 @@ export const keyBy =
         headers,
         partitionTimeMs,
         origin,
+        read,
       });
     },
   });
@@ -70,7 +71,7 @@ export const repartition =
     onEvent: (event) =>
       context.task.repartition(
         topic,
-        withValue(event, needsValues ? pack(codec, event.value) : null),
+        withValue(event, needsValues ? packEvent(codec, event) : null),
         context.watermarkMs,
       ),
   });
@@ -80,6 +81,8 @@ export const readRepartitioned =
   (context) => ({
     onEvent(event) {
       const value = unpack(codec, event.value);
-      context.emit(value === event.value ? event : withValue(event, value));
+      const read = readingsIn(codec, event.value, value);
+      if (read !== undefined) context.emit({ ...event, value, read });
+      else context.emit(value === event.value ? event : withValue(event, value));
     },
   });

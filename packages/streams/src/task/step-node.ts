@@ -7,6 +7,7 @@
 import { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { AssertionError, assert } from '@relevo/base/assert';
+import { unconverted } from '../codec.ts';
 import { copyOf } from '../copy.ts';
 import { NO_TIME, withValue } from '../operators/operator.ts';
 import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
@@ -123,7 +124,7 @@ export class StepNode implements OperatorContext {
     });
     if (writes === undefined) return;
     // With its own timestamp, retention could delete the record at once.
-    this.task.write(writes, event.key, outputOf(event.value ?? null), {
+    this.task.write(writes, event.key, outputOf(unconverted(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],
     });

@@ -3,10 +3,10 @@ import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import type { Topic } from '@relevo/client';
 import { callError, deadLetterHeaders } from '@relevo/client/internal';
 import type { PreparedRecord, Registry, Tracing } from '@relevo/client/internal';
 import type { RecordInfo } from '../api.ts';
+import { unconverted } from '../codec.ts';
 import { Failure } from '../error-policy.ts';
 import { Counters } from '../metrics.ts';
 import { NO_HEADERS } from '../operators/operator.ts';
@@ -140,7 +140,7 @@ export class TaskState implements TaskContext, StoreOwner {
     key: Field,
     value: Field,
     { timestamp, headers }: Omit<RecordInfo, 'key'>,
-    definition?: Topic,
+    encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void {
     const { bytesMax, needsKey, retentionMs, ageMaxMs, aheadMaxMs } = this.host.limitsOf(topic);
     if (needsKey && key === null)
@@ -168,7 +168,8 @@ export class TaskState implements TaskContext, StoreOwner {
       timestamp: time,
       partition: undefined,
       choose: undefined,
-      definition,
+      definition: encoded?.definition,
+      canonicalKey: encoded?.canonicalKey,
     };
     const record = this.spans?.traced(untraced) ?? untraced;
     const size = sizeOf(record, lengthOf);
@@ -238,7 +239,7 @@ export class TaskState implements TaskContext, StoreOwner {
     ] as const;
     const { key, value, headers } = origin ?? {
       ...event,
-      value: deadLetterValue(event.value ?? null),
+      value: deadLetterValue(unconverted(event)),
     };
     this.write(topic, key, value, {
       timestamp: this.wallMs,

@@ -128,7 +128,7 @@ export class TopicInput implements Input {
     this.#node.emitWatermark(clock.timeMs);
   }
 
-  take({ key, value, timestamp, headers, origin }: Event): void {
+  take({ key, value, timestamp, headers, origin, read }: Event): void {
     const { clock } = this;
     const { wallMs, counters } = this.#node.task;
     const excessMs = timestamp - this.#credibleMs;
@@ -141,7 +141,15 @@ export class TopicInput implements Input {
     counters.recordsRead++;
     this.#entries.shift();
     this.hasTaken = true;
-    this.#node.read({ key, value, timestamp, headers, partitionTimeMs: clock.timeMs, origin });
+    this.#node.read({
+      key,
+      value,
+      timestamp,
+      headers,
+      partitionTimeMs: clock.timeMs,
+      origin,
+      read,
+    });
   }
 
   /** False: records that are needed to judge the first one have not been fetched yet. */
@@ -260,6 +268,7 @@ export class TopicInput implements Input {
       headers: definition ? withoutIds(definition, origin.headers) : origin.headers,
       partitionTimeMs: NO_TIME,
       origin,
+      read: fields.read,
     };
   }
 

@@ -11,8 +11,9 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { usesOf } from '@relevo/controller/schemas/lookups';
 import { SCHEMA_ID_HEADERS, framed, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
+import { hasCanonicalKeys, keyFromJson } from '@relevo/schema/key-form';
 import { PayloadError } from '@relevo/schema/schema';
-import type { Payload, Schema } from '@relevo/schema/schema';
+import type { Payload } from '@relevo/schema/schema';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
@@ -221,10 +222,14 @@ export class RecordCodec {
     writer: Writer,
     { messages, reservation }: Encoding,
   ): Work<void> {
+    const { schema } = writer;
+    const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
+    const encode = (json: string): Payload =>
+      isCanonical ? keyFromJson(schema, json, messages.key) : schema.fromJson(json, messages[part]);
     for (const [at, record] of records.entries()) {
       const [json, form] = [record[part], record.forms?.[part]];
       if (json === undefined || form === 'bytes') continue;
-      const payload = fromJson(writer.schema, json, form === 'string', messages[part]);
+      const payload = fromJson(encode, json, form === 'string');
       if (payload instanceof PayloadError)
         throw new ApiError(
           'INVALID_RECORD',
@@ -311,18 +316,17 @@ function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined
  * as JSON text, and so are values with `values=text`.
  */
 function fromJson(
-  schema: Schema,
+  encode: (json: string) => Payload,
   data: Uint8Array,
   isString: boolean,
-  message: string | undefined,
 ): Payload | PayloadError {
   if (!isUtf8(data)) return new PayloadError({ path: '', message: 'it is not UTF-8 text' });
   const text = utf8Decode(data);
   try {
-    return schema.fromJson(isString ? JSON.stringify(text) : text, message);
+    return encode(isString ? JSON.stringify(text) : text);
   } catch (error) {
     if (!(error instanceof PayloadError)) throw error;
     const mayBeJson = isString && /^\s*([[{]|(-?\d[\d.eE+-]*|true|false|null)\s*$)/.test(text);
-    return mayBeJson ? fromJson(schema, data, false, message) : error;
+    return mayBeJson ? fromJson(encode, data, false) : error;
   }
 }

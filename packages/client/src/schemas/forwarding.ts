@@ -1,0 +1,51 @@
+/** Lets streams and processors say which record their output was made from, so that no transform is applied twice. */
+import { Buffer } from 'node:buffer';
+import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import type { RecordPart } from '@relevo/schema/framing';
+import { noteReading, readingOf } from '@relevo/schema/json/readings';
+import type { Reading } from '@relevo/schema/json/readings';
+import type { Fields, Topic, TopicPart } from './topic.ts';
+
+/** The key and the value of a record, where its definition has changed them. */
+export type Readings = { readonly [Part in RecordPart]?: Reading | undefined };
+
+/** Returns undefined if the decoded key and value are what the record holds. */
+export function readingsOf(
+  topic: Topic,
+  record: Fields<Uint8Array | null>,
+  decoded: Omit<Fields, 'headers'>,
+): Readings | undefined {
+  const key = partReading(topic.key, record, decoded.key);
+  const value = partReading(topic.value, record, decoded.value);
+  return key || value ? { key, value } : undefined;
+}
+
+function partReading(
+  { name, schema }: TopicPart,
+  { [name]: bytes, headers }: Fields<Uint8Array | null>,
+  output: unknown,
+): Reading | undefined {
+  if (schema?.inputOf === undefined || bytes === null) return undefined;
+  if (typeof output === 'object') return readingOf(output);
+  const header = headers.findLast(([each]) => each === SCHEMA_ID_HEADERS[name])?.[1] ?? undefined;
+  const isPlain = schemaIdOf(bytes, header) === undefined;
+  const json = isPlain ? bytes : payloadOf('JSON', bytes, header).bytes;
+  return noteReading(output, JSON.parse(Buffer.from(json).toString()));
+}
+
+/** What the part's schema must encode for this key or value. Throws a `PayloadError`. */
+export function inputFor(
+  { name, schema }: TopicPart,
+  data: unknown,
+  takes: Topic['takes'],
+  reading: Reading | undefined,
+): unknown {
+  if (schema?.inputOf === undefined) return data;
+  const source = reading?.input;
+  if (name === 'value' && takes !== undefined)
+    return takes === 'input' ? data : schema.inputOf(data, { kind: takes, source });
+  if (reading === undefined) return data;
+  // A stream has its keys as text, so they have no identity.
+  const isRead = name === 'key' || Object.is(data, reading.output);
+  return schema.inputOf(data, { kind: isRead ? 'read' : 'derived', source });
+}

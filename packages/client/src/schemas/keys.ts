@@ -1,0 +1,72 @@
+/** A key is encoded before the registry has said which form its topic uses, so it is kept in both until then. */
+import { Buffer } from 'node:buffer';
+import type { FieldInput } from '@relevo/record/batch-builder';
+import { framed } from '@relevo/schema/framing';
+import {
+  CANONICAL_KEYS,
+  hasCanonicalKeys,
+  jsonKeyWriter,
+  sourceOf,
+  withSortedMaps,
+} from '@relevo/schema/key-form';
+import type { Payload, SchemaSource } from '@relevo/schema/schema';
+import type { TypedSchema } from '@relevo/schema/typed-schema';
+import type { Topic } from './topic.ts';
+
+export interface Keyed {
+  key: FieldInput;
+  /** The key for a topic with canonical keys. JSON still needs the order of the registered schema. */
+  canonicalKey?: Payload | undefined;
+}
+
+type AnySchema = TypedSchema<never, unknown>;
+
+const SCALARS: readonly unknown[] = ['string', 'number', 'integer', 'boolean'];
+const known = new WeakMap<AnySchema, boolean>();
+
+/** Whether equal keys of this schema could have different bytes. */
+export function hasKeyForms(schema: AnySchema): boolean {
+  if (schema.schemaType !== 'JSON') return schema.hasMaps === true;
+  if (!known.has(schema))
+    known.set(schema, !SCALARS.includes(JSON.parse(schema.definition.text.trim()).type));
+  return known.get(schema) === true;
+}
+
+export function canonicalKeyOf(schema: AnySchema, key: never): Payload | undefined {
+  if (!hasKeyForms(schema)) return undefined;
+  return schema.encode(schema.hasMaps ? withSortedMaps(key) : key);
+}
+
+/** Returns a function that gives a record's key the form that its registered schema names. It warns at most once. */
+export function keyFormOf(
+  { schemaIdIn, keyForm }: Topic,
+  registered: SchemaSource & { readonly type: string; readonly metadata: string },
+  warn?: () => void,
+): (record: Keyed) => void {
+  const isCanonical = hasCanonicalKeys(registered.metadata);
+  const ordered = registered.type === 'JSON' ? jsonKeyWriter(registered) : undefined;
+  let mayWarn = keyForm !== 'as-sent';
+  return (record) => {
+    const { canonicalKey } = record;
+    if (canonicalKey === undefined || !(isCanonical || mayWarn)) return;
+    record.canonicalKey = undefined;
+    const payload = ordered?.(canonicalKey) ?? canonicalKey;
+    const bytes = schemaIdIn === 'payload' ? framed(0, payload) : payload.bytes;
+    if (isCanonical) record.key = bytes;
+    else if (!Buffer.from(record.key ?? '').equals(bytes)) {
+      mayWarn = false;
+      warn?.();
+    }
+  };
+}
+
+/** Gives the key the form that a new topic would have. The test driver of streams has no registry to ask. */
+export function withNewTopicKey<Encoded extends Keyed & { readonly definition: Topic }>(
+  record: Encoded,
+): Encoded {
+  const { definition: topic, canonicalKey } = record;
+  if (!topic.key.schema || !canonicalKey || topic.keyForm === 'as-sent') return record;
+  const { schemaType: type, definition } = topic.key.schema;
+  keyFormOf(topic, { ...sourceOf(definition), type, metadata: CANONICAL_KEYS })(record);
+  return record;
+}

@@ -1,0 +1,105 @@
+/**
+ * Turns values that were read back into inputs. A transform has no inverse, but the JSON that it was given is known. That JSON
+ * takes the place of a field only if the target's definition reads it as the field's present value.
+ */
+import type { Forwarding } from '../typed-schema.ts';
+import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
+import type { Part, Path } from './parts/part.ts';
+import { isRecord } from './payload.ts';
+import { readingOf } from './readings.ts';
+import { same } from './same.ts';
+
+/** Throws a `PayloadError` if a field could be an input or an output, or is an output without a known input. */
+export function inputOf(part: Part, value: unknown, given: Forwarding, path: Path = []): unknown {
+  const reading = readingOf(value);
+  const from: Forwarding = reading
+    ? { source: reading.input, kind: given.kind === 'output' ? 'output' : 'read' }
+    : given;
+  if (value === undefined || (from.kind === 'input' && typeof value !== 'object')) return value;
+  const { shape } = part;
+  if (shape.kind === 'container')
+    return mapMembers(shape, value, (inner, member, step) => {
+      const source = memberOf(from.source, step);
+      return inner ? inputOf(inner, member, { ...from, source }, [...path, step]) : member;
+    });
+  if (shape.kind === 'intersection')
+    return shape.sides.reduce<unknown>((input, side) => inputOf(side, input, from, path), value);
+  if (from.kind === 'input') return fromInside(part, value, from, path);
+
+  const asInput = part.run(value);
+  if (same(asInput, value)) return value;
+  // Without a source, the value may have come from a default. Its text is exact, whereas the default may be computed.
+  const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
+  const reversed = mayReverse ? part.inputFor(value) : INVALID;
+  if (reversed !== INVALID) return reversed;
+  if (from.kind !== 'derived' && same(part.run(from.source), value)) return from.source;
+
+  const inside = fromInside(part, value, from, path);
+  if (from.kind === 'output' ? agrees(part.run(inside), value) : shape.kind === 'wrapper')
+    return inside;
+  const isKnown = from.source !== undefined || from.kind !== 'derived';
+  const restored = isKnown ? overlaid(part, value, inside, from.source) : INVALID;
+  if (restored !== INVALID && (from.kind !== 'output' || agrees(part.run(restored), value))) {
+    const output = part.run(inside);
+    if (from.kind !== 'derived' || output === INVALID) return restored;
+    if (same(part.run(restored), output)) return inside;
+    throw refusal(
+      path,
+      "has the value that was read, which its transform would convert a second time; define the topic with { takes: 'output' } to keep the value, or with { takes: 'input' } to convert it",
+    );
+  }
+  if (from.kind !== 'output' && part.run(inside) !== INVALID) return inside;
+  const input = part.inputFor(value);
+  if (input !== INVALID) return input;
+  // The run of the whole definition says best why a value is invalid.
+  if (from.kind !== 'output' || (asInput === INVALID && shape.kind === 'leaf')) return inside;
+  throw refusal(
+    path,
+    "no input is known that is read as this value; use a codec such as z.codec() in place of the transform, or send inputs to a definition with { takes: 'input' }",
+  );
+}
+
+/** Turns the members into inputs that lie below a wrapper, a union or a transform. */
+function fromInside(part: Part, value: unknown, from: Forwarding, path: Path): unknown {
+  const { shape } = part;
+  if (shape.kind === 'wrapper')
+    return shape.intercepts?.(value) ? value : inputOf(shape.inner, value, from, path);
+  if (typeof value !== 'object') return value;
+  if (shape.kind === 'pipe') {
+    const passed = shape.next && inputOf(shape.next, value, from, path);
+    return passed && passed !== value ? passed : inputOf(shape.inner, value, from, path);
+  }
+  for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
+    // An option that the value does not belong to must not refuse it.
+    const kind = from.kind === 'input' ? 'input' : 'read';
+    const input = inputOf(option, value, { ...from, kind }, path);
+    if (option.run(input) === INVALID) continue;
+    return kind === from.kind ? input : inputOf(option, value, from, path);
+  }
+  return value;
+}
+
+/** For a transform of a whole object: the source, with those properties of `changed` that differ from what it is read as. */
+function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
+  if (same(part.run(source), value)) return source;
+  if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;
+  const read = part.run({ ...changed, ...source });
+  if (!isRecord(read)) return INVALID;
+  const isKept = (name: string): boolean => same(read[name], value[name]);
+  const kept = Object.entries(source).filter(([name]) => isKept(name));
+  const input = { ...changed, ...Object.fromEntries(kept) };
+  const output = part.run(input);
+  const holds = (name: string): boolean =>
+    !isKept(name) || same(memberOf(output, name), value[name]);
+  return output !== INVALID && Object.keys(value).every(holds) ? input : INVALID;
+}
+
+/** Whether readers get the value, apart from properties that the definition adds or drops. */
+function agrees(output: unknown, value: unknown): boolean {
+  if (Array.isArray(output) && Array.isArray(value))
+    return output.length === value.length && value.every((item, at) => agrees(output[at], item));
+  if (!isRecord(output) || !isRecord(value)) return same(output, value);
+  return Object.keys(output).every(
+    (name) => value[name] === undefined || agrees(output[name], value[name]),
+  );
+}

@@ -1,0 +1,90 @@
+/** The parts of an ArkType definition. */
+import { INVALID, Part, cachedParts } from './part.ts';
+import type { Shape, Step } from './part.ts';
+
+/** Each kind has only some of these fields. */
+export interface ArkNode {
+  readonly kind: string;
+  readonly '~standard': { validate(value: unknown): { value?: unknown; issues?: unknown } };
+  readonly allows: (value: unknown) => boolean;
+  readonly encode: (output: unknown) => unknown;
+  readonly pipe: (...stages: Stage[]) => ArkNode;
+  readonly branches: readonly ArkNode[];
+  readonly resolution: ArkNode;
+  /** ArkType 2 has the input of a morph in `in`, and ArkType 3 as the first of `morphs`. */
+  readonly inner: { readonly in?: ArkNode; readonly morphs: readonly Stage[] };
+  readonly structure?: Structure;
+}
+
+type Stage = ArkNode | ((value: unknown) => unknown);
+
+interface Structure {
+  readonly props: readonly { key: string; value: ArkNode; default?: unknown }[];
+  readonly index?: readonly { signature: ArkNode; value: ArkNode }[];
+  readonly sequence?: {
+    readonly prefix?: readonly ArkNode[];
+    readonly defaultables?: readonly (readonly [ArkNode, unknown])[];
+    readonly optionals?: readonly ArkNode[];
+    readonly variadic?: ArkNode;
+  };
+}
+
+export const arkPart: (node: ArkNode) => Part = cachedParts((node) => ({
+  run(given) {
+    const { value, issues } = node['~standard'].validate(given);
+    return issues ? INVALID : value;
+  },
+  shape: () => shapeOf(node),
+  reverse: (output) => node.encode(output),
+}));
+
+function shapeOf(node: ArkNode): Shape {
+  if (node.kind === 'alias') return { kind: 'wrapper', inner: arkPart(node.resolution) };
+  if (node.kind === 'union') return { kind: 'union', optionsFor: () => node.branches.map(arkPart) };
+  if (node.kind === 'morph') return pipeOf([node.inner.in ?? [], node.inner.morphs].flat());
+  return node.structure ? containerOf(node.structure) : { kind: 'leaf' };
+}
+
+function pipeOf([first, ...later]: readonly Stage[]): Shape {
+  const last = later.pop();
+  if (!isType(first)) return { kind: 'leaf' };
+  const inner = arkPart(later.length === 0 ? first : first.pipe(...later));
+  return { kind: 'pipe', inner, next: isType(last) ? arkPart(last) : undefined };
+}
+
+const isType = (stage: Stage | undefined): stage is ArkNode =>
+  stage !== undefined && 'kind' in stage;
+
+function containerOf({ props, index = [], sequence = {} }: Structure): Shape {
+  const { prefix = [], defaultables = [], optionals = [], variadic } = sequence;
+  const items = [
+    ...prefix.map(arkPart),
+    ...defaultables.map((item) => withDefault(...item)),
+    ...optionals.map(arkPart),
+  ];
+  const members = new Map<Step, Part>(items.entries());
+  for (const prop of props) members.set(prop.key, withDefault(prop.value, prop.default));
+  return {
+    kind: 'container',
+    declared: [...members.keys()],
+    at(step) {
+      const rest = variadic ?? index.find(({ signature }) => signature.allows(step))?.value;
+      return members.get(step) ?? (rest && arkPart(rest));
+    },
+  };
+}
+
+function withDefault(node: ArkNode, given: unknown): Part {
+  const inner = arkPart(node);
+  if (given === undefined) return inner;
+  const makeDefault = (): unknown => (typeof given === 'function' ? given() : given);
+  return new Part({
+    run: (value) => inner.run(value === undefined ? makeDefault() : value),
+    shape: () => ({
+      kind: 'wrapper',
+      inner,
+      intercepts: (value) => value === undefined,
+      makeDefault,
+    }),
+  });
+}

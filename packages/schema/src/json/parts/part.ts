@@ -1,0 +1,136 @@
+/**
+ * The structure of a definition, in the same terms for every library. Standard Schema can only run a whole definition, so it
+ * does not tell which default a transform was given, or which field a transform has changed.
+ */
+import { setOwn } from '../../exact-json.ts';
+import { PayloadError } from '../../schema.ts';
+import { pathText } from '../node.ts';
+import { isJsonValue, isRecord } from '../payload.ts';
+import { same } from '../same.ts';
+
+export type Step = string | number;
+export type Path = readonly Step[];
+
+export type Shape =
+  | { readonly kind: 'leaf' }
+  | Container
+  | Wrapper
+  | { readonly kind: 'union'; readonly optionsFor: (value: unknown) => readonly Part[] }
+  | { readonly kind: 'intersection'; readonly sides: readonly Part[] }
+  /** A function of the user, or the schema `next`, gets the result of `inner`. */
+  | { readonly kind: 'pipe'; readonly inner: Part; readonly next?: Part | undefined };
+
+/** An object, record, array or tuple. */
+interface Container {
+  readonly kind: 'container';
+  /** The members that the library also runs when they are absent. */
+  readonly declared: Path;
+  readonly at: (step: Step) => Part | undefined;
+}
+
+/** An optional, nullable or lazy type, or one with a default. */
+interface Wrapper {
+  readonly kind: 'wrapper';
+  readonly inner: Part;
+  /** Whether the library keeps this value from `inner`. */
+  readonly intercepts?: (value: unknown) => boolean;
+  /** Makes the value that takes the place of an intercepted one. */
+  readonly makeDefault?: (() => unknown) | undefined;
+  /** Whether the default is the result itself, and does not pass through `inner`. */
+  readonly isOutput?: boolean;
+}
+
+/** The result of a part that does not accept a value. */
+export const INVALID: unique symbol = Symbol('invalid');
+
+interface PartOptions {
+  readonly run: (value: unknown) => unknown;
+  /** It is called on first use, because a definition can contain itself. */
+  readonly shape: () => Shape;
+  /** Turns an output into an input, if the library has codecs. */
+  readonly reverse?: (output: unknown) => unknown;
+}
+
+export class Part {
+  readonly #options: PartOptions;
+  #shape: Shape | undefined;
+
+  constructor(options: PartOptions) {
+    this.#options = options;
+  }
+
+  get shape(): Shape {
+    return (this.#shape ??= this.#options.shape());
+  }
+
+  /** Returns the output, or `INVALID`. */
+  run(value: unknown): unknown {
+    return attempt(this.#options.run, value);
+  }
+
+  /** Finds JSON that this part reads as `output`: the output itself, what a codec makes of it, or its text. */
+  inputFor(output: unknown): unknown {
+    for (const convert of [() => output, this.#options.reverse, asJson]) {
+      const input = convert && attempt(convert, output);
+      if (isJsonValue(input) && same(this.run(input), output)) return input;
+    }
+    return INVALID;
+  }
+}
+
+/** Keeps one part for each node of a library. */
+export function cachedParts<Node extends object>(
+  describe: (node: Node) => PartOptions,
+): (node: Node) => Part {
+  const parts = new WeakMap<Node, Part>();
+  return (node) => {
+    const known = parts.get(node);
+    if (known !== undefined) return known;
+    const part = new Part(describe(node));
+    parts.set(node, part);
+    return part;
+  };
+}
+
+/** Replaces the members of an object or array. It returns the value itself if none has changed. */
+export function mapMembers(
+  { declared, at }: Container,
+  value: unknown,
+  replace: (part: Part | undefined, member: unknown, step: Step) => unknown,
+): unknown {
+  const isArray = Array.isArray(value);
+  if (!isArray && !isRecord(value)) return value;
+  const steps: Step[] = isArray ? [...value.keys()] : Object.keys(value);
+  for (const step of declared) if (!(step in value)) steps.push(step);
+  let result: object = value;
+  for (const step of steps) {
+    const member = memberOf(value, step);
+    const replaced = replace(at(step), member, step);
+    if (Object.is(replaced, member)) continue;
+    if (result === value) result = isArray ? [...value] : { ...value };
+    if (isArray) Reflect.set(result, step, replaced);
+    else if (replaced === undefined) Reflect.deleteProperty(result, step);
+    else setOwn(result as Record<string, unknown>, String(step), replaced);
+  }
+  return result;
+}
+
+export const memberOf = (value: unknown, step: Step): unknown =>
+  typeof value === 'object' && value !== null && Object.hasOwn(value, step)
+    ? Reflect.get(value, step)
+    : undefined;
+
+export const refusal = (path: Path, message: string): PayloadError =>
+  new PayloadError({ path: pathText(path), message });
+
+const asJson = (value: unknown): unknown =>
+  JSON.parse(JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item)));
+
+function attempt(convert: (value: unknown) => unknown, value: unknown): unknown {
+  try {
+    return convert(value);
+  } catch {
+    // Parts are tried on values that may not be theirs. The run of the whole definition reports real errors.
+    return INVALID;
+  }
+}

@@ -1,0 +1,119 @@
+/** The parts of a zod definition, from the `_zod.def` that zod documents for libraries. */
+import { INVALID, Part, cachedParts, memberOf } from './part.ts';
+import type { Shape } from './part.ts';
+
+/** Each type has only some of these fields. */
+export interface ZodNode {
+  readonly safeParse: (value: unknown) => { readonly success: boolean; readonly data?: unknown };
+  readonly encode: (output: unknown) => unknown;
+  readonly _zod: {
+    readonly innerType: ZodNode;
+    readonly propValues?: Record<string, ReadonlySet<unknown>>;
+    readonly def: Record<'innerType' | 'in' | 'out' | 'left' | 'right', ZodNode> &
+      Partial<Record<'catchall' | 'element' | 'valueType' | 'rest', ZodNode>> & {
+        readonly type: string;
+        readonly checks?: readonly ZodNode[];
+        readonly check?: string;
+        readonly shape?: Record<string, ZodNode>;
+        readonly items?: readonly ZodNode[];
+        readonly keyType?: { readonly _zod: { readonly values?: ReadonlySet<unknown> } };
+        readonly partial?: boolean;
+        readonly options: readonly ZodNode[];
+        readonly discriminator?: string;
+        readonly defaultValue: unknown;
+        readonly transform?: unknown;
+      };
+  };
+}
+
+export const zodPart: (node: ZodNode) => Part = cachedParts((node) => {
+  const run = (value: unknown): unknown => {
+    const { success, data } = node.safeParse(value);
+    return success ? data : INVALID;
+  };
+  const options = {
+    run,
+    shape: () => shapeOf(node),
+    reverse: (output: unknown) => node.encode(output),
+  };
+  const { type, checks = [] } = node._zod.def;
+  // These can change more than their members, such as a record's keys or an array's order.
+  const rewrites = type === 'record' || checks.some(({ _zod }) => _zod.def.check === 'overwrite');
+  return rewrites && type !== 'string'
+    ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
+    : options;
+});
+
+function shapeOf(node: ZodNode): Shape {
+  const { def } = node._zod;
+  switch (def.type) {
+    case 'object':
+    case 'record':
+    case 'array':
+    case 'tuple': {
+      const members = new Map<string | number, ZodNode>(
+        def.items?.entries() ?? Object.entries(def.shape ?? {}),
+      );
+      const rest = def.catchall ?? def.valueType ?? def.element ?? def.rest;
+      const keys = def.partial ? [] : Array.from(def.keyType?._zod.values ?? [], String);
+      return {
+        kind: 'container',
+        declared: [...members.keys(), ...keys],
+        at(step) {
+          const member = members.get(step) ?? rest;
+          return member ? zodPart(member) : undefined;
+        },
+      };
+    }
+    case 'union': {
+      const { options, discriminator: tag } = def;
+      const mayFit = ({ _zod }: ZodNode, given: unknown): boolean =>
+        given === undefined || _zod.propValues?.[tag ?? '']?.has(given) !== false;
+      return {
+        kind: 'union',
+        optionsFor: (value) =>
+          options.filter((option) => mayFit(option, tag && memberOf(value, tag))).map(zodPart),
+      };
+    }
+    case 'intersection':
+      return { kind: 'intersection', sides: [def.left, def.right].map(zodPart) };
+    case 'pipe': {
+      const isFunction = def.transform !== undefined || def.out._zod.def.type === 'transform';
+      return {
+        kind: 'pipe',
+        inner: zodPart(def.in),
+        next: isFunction ? undefined : zodPart(def.out),
+      };
+    }
+    case 'catch':
+      return { kind: 'pipe', inner: zodPart(def.innerType) };
+    case 'lazy':
+      return { kind: 'wrapper', inner: zodPart(node._zod.innerType) };
+    case 'readonly':
+    case 'nonoptional':
+      return { kind: 'wrapper', inner: zodPart(def.innerType) };
+    case 'nullable':
+      return {
+        kind: 'wrapper',
+        inner: zodPart(def.innerType),
+        intercepts: (value) => value === null,
+      };
+    case 'optional': {
+      // A default inside an optional type still applies.
+      const staysAbsent = zodPart(node).run(undefined) === undefined;
+      const intercepts = (value: unknown): boolean => staysAbsent && value === undefined;
+      return { kind: 'wrapper', inner: zodPart(def.innerType), intercepts };
+    }
+    case 'default':
+    case 'prefault':
+      return {
+        kind: 'wrapper',
+        inner: zodPart(def.innerType),
+        intercepts: (value) => value === undefined,
+        makeDefault: () => def.defaultValue,
+        isOutput: def.type === 'default',
+      };
+    default:
+      return { kind: 'leaf' };
+  }
+}

@@ -1,0 +1,138 @@
+/**
+ * A record holds what was sent, with its defaults filled in and its clean-ups done. A clean-up, such as `trim`, is a step whose
+ * result is JSON that the step would leave as it is. Every other step is a conversion, which only readers apply.
+ */
+import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
+import type { Part, Path } from './parts/part.ts';
+import { isJsonValue, isRecord } from './payload.ts';
+import { same } from './same.ts';
+
+/** Two calls of a default are this far apart, so that one that reads the clock gives two values. */
+const CLOCK_TICK_MS = 2;
+/** By part: the input that was last found to give a constant output, and that output. */
+const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
+
+/** Fills in the defaults. Throws a `PayloadError` for a computed one that no record can hold. */
+export function withDefaults(part: Part, value: unknown, path: Path = []): unknown {
+  const { shape } = part;
+  switch (shape.kind) {
+    case 'leaf':
+      return value;
+    case 'container':
+      return mapMembers(shape, value, (inner, member, step) =>
+        inner && inner.shape.kind !== 'leaf'
+          ? withDefaults(inner, member, [...path, step])
+          : member,
+      );
+    case 'wrapper': {
+      const { inner, intercepts, makeDefault, isOutput } = shape;
+      if (!intercepts?.(value)) return withDefaults(inner, value, path);
+      const made = makeDefault?.();
+      if (made === undefined) return value;
+      const input = isOutput ? inner.inputFor(made) : made;
+      return input === INVALID
+        ? leftToReaders(part, value, path)
+        : withDefaults(inner, input, path);
+    }
+    case 'union': {
+      const options = shape.optionsFor(value);
+      const option = chosen(options, value);
+      const filled = option ? withDefaults(option, value, path) : value;
+      if (filled === value || chosen(options, filled) === option) return filled;
+      // With its defaults, the value fits an earlier option.
+      return same(part.run(filled), option?.run(filled))
+        ? filled
+        : leftToReaders(part, value, path);
+    }
+    case 'intersection':
+      return shape.sides.reduce((filled, side) => withDefaults(side, filled, path), value);
+    case 'pipe': {
+      const filled = withDefaults(shape.inner, value, path);
+      if (shape.next === undefined) return filled;
+      const passed = shape.inner.run(filled);
+      const wanted = withDefaults(shape.next, passed, path);
+      if (Object.is(wanted, passed)) return filled;
+      // The first stage may be one that parses JSON.
+      const input = [wanted, isJsonValue(wanted) && JSON.stringify(wanted)].find((each) =>
+        same(shape.inner.run(each), wanted),
+      );
+      return input === undefined ? leftToReaders(part, filled, path) : input;
+    }
+  }
+}
+
+/** Does the clean-ups of a value that has its defaults. `output` is what the part has made of that value. */
+export function cleaned(part: Part, value: unknown, output: unknown, path: Path = []): unknown {
+  if (output === INVALID) return value;
+  const { shape } = part;
+  switch (shape.kind) {
+    case 'leaf':
+      return settled(part, value, output);
+    case 'container':
+      // The library may have read members from a class's getters.
+      return mapMembers(shape, withInherited(value, shape.declared), (inner, member, step) => {
+        const result = memberOf(output, step);
+        if (result === undefined && (inner === undefined || member === undefined)) return undefined;
+        if (inner === undefined || inner.shape.kind === 'leaf')
+          return inner && result !== undefined ? settled(inner, member, result) : member;
+        const stored = cleaned(inner, member, result, [...path, step]);
+        return stored === undefined ? leftToReaders(inner, stored, [...path, step]) : stored;
+      });
+    case 'wrapper':
+      return shape.intercepts?.(value) ? value : cleaned(shape.inner, value, output, path);
+    case 'union': {
+      const option = chosen(shape.optionsFor(value), value);
+      const stored = option ? cleaned(option, value, output, path) : value;
+      return stored === value || same(part.run(stored), output) ? stored : value;
+    }
+    case 'intersection':
+      return shape.sides.reduce((stored, side) => cleaned(side, stored, output, path), value);
+    case 'pipe': {
+      const { inner, next } = shape;
+      const input = settled(part, value, output);
+      const passed = inner.run(input);
+      const stored = cleaned(inner, input, passed, path);
+      if (next === undefined || !same(stored, passed)) return stored;
+      const further = cleaned(next, passed, next.run(passed), path);
+      return same(inner.run(further), further) ? further : stored;
+    }
+  }
+}
+
+const chosen = (options: readonly Part[], value: unknown): Part | undefined =>
+  options.length === 1 ? options[0] : options.find((option) => option.run(value) !== INVALID);
+
+/** Returns the output if the step was a clean-up. A value that JSON cannot hold, such as a Date, becomes JSON that reads alike. */
+function settled(part: Part, value: unknown, output: unknown): unknown {
+  if (!isJsonValue(value)) {
+    const input = output === undefined ? INVALID : part.inputFor(output);
+    return input === INVALID ? value : input;
+  }
+  if (same(value, output) || !isJsonValue(output) || !same(part.run(output), output)) return value;
+  // An output that lacks a default may only read alike because the clock has not moved yet.
+  return withDefaults(part, output) === output ? output : value;
+}
+
+function withInherited(value: unknown, names: Path): unknown {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  if (isRecord(value) && Object.getPrototypeOf(value) === Object.prototype) return value;
+  const known = names.filter((name) => name in value);
+  return { ...value, ...Object.fromEntries(known.map((name) => [name, Reflect.get(value, name)])) };
+}
+
+/** A default that cannot be stored may stay out of the record if it is a constant. Libraries do not say whether it is. */
+function leftToReaders(part: Part, input: unknown, path: Path): unknown {
+  const known = constants.get(part);
+  const output = known && same(known.input, input) ? known.output : part.run(input);
+  const isNew = known === undefined;
+  if (isNew) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CLOCK_TICK_MS);
+  if (same(part.run(input), output)) {
+    // An object could be changed by its owner, so only the outputs for other inputs are compared later.
+    constants.set(part, { input: Object(input) === input ? INVALID : input, output });
+    return input;
+  }
+  throw refusal(
+    path,
+    "a computed default cannot be stored here, so each reader would get another value; give the value, put the default before the transform, or tell the union's options apart by a required field",
+  );
+}

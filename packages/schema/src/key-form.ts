@@ -1,0 +1,95 @@
+/**
+ * The canonical form, in which equal keys have equal bytes. JSON has no spaces, and its properties are in the order of the
+ * registered schema, followed by the others by name. The maps of Avro and Protobuf are sorted by key, with array indexes first.
+ *
+ * The metadata of a key's schema says whether keys have this form. A key names its schema, so the form never changes under
+ * existing keys, and every mirror, backup and import carries it along.
+ */
+import {
+  ExactNumber,
+  decimalOf,
+  exactJsonText,
+  isJsonObject,
+  parseExactJson,
+} from './exact-json.ts';
+import type { Json } from './exact-json.ts';
+import { Budget } from './json/budget.ts';
+import { compile } from './json/compile.ts';
+import type { Node } from './json/node.ts';
+import { decode, isRecord, payloadOfText } from './json/payload.ts';
+import { tooComplex } from './json/validate.ts';
+import { DEPTH_MAX } from './limits.ts';
+import { PayloadError } from './schema.ts';
+import type { Payload, Schema, SchemaSource } from './schema.ts';
+
+export { sourceOf } from './json/compile.ts';
+
+const PROPERTY = 'relevo.key.form';
+export const CANONICAL_KEYS: string = JSON.stringify({ properties: { [PROPERTY]: 'canonical' } });
+
+export const hasCanonicalKeys = (metadata = ''): boolean =>
+  metadata.includes(PROPERTY) && JSON.parse(metadata).properties?.[PROPERTY] === 'canonical';
+
+/** Like `schema.fromJson`, but the result is canonical. */
+export function keyFromJson(schema: Schema, json: string, message?: string): Payload {
+  const payload = schema.fromJson(json, message);
+  if (schema.canonicalKey) return schema.canonicalKey(payload);
+  const value = parseExactJson(json, 2 * (DEPTH_MAX + 1), Infinity);
+  return schema.fromJson(exactJsonText(value, { sorted: true }), message);
+}
+
+/** Copies a valid value of Avro or Protobuf, with sorted maps. */
+export function withSortedMaps<Value>(value: Value): Value {
+  if (Array.isArray(value)) return value.map(withSortedMaps) as Value;
+  if (!isRecord(value)) return value;
+  const names = Object.keys(value).sort();
+  const copy = Object.fromEntries(names.map((name) => [name, withSortedMaps(value[name])]));
+  return Object.setPrototypeOf(copy, Object.getPrototypeOf(value));
+}
+
+/** Returns a function that makes the keys of a registered JSON Schema canonical. */
+export function jsonKeyWriter(source: SchemaSource): (payload: Payload) => Payload {
+  // Nothing is validated here, so the patterns are not needed.
+  const { root } = compile(source, { compilePattern: () => () => true });
+  return (payload) => canonicalJsonKey(root, payload);
+}
+
+export function canonicalJsonKey(root: Node, payload: Payload): Payload {
+  const { value } = decode(payload);
+  try {
+    return payloadOfText(textOf(value, [root], new Budget()));
+  } catch (error) {
+    throw new PayloadError(tooComplex(error));
+  }
+}
+
+function textOf(value: Json, schemas: readonly (Node | undefined)[], budget: Budget): string {
+  budget.spend(schemas.length);
+  if (value instanceof ExactNumber) return numberText(value);
+  if (!Array.isArray(value) && !isJsonObject(value)) return JSON.stringify(value);
+  const all = new Set(schemas.filter((node) => node !== undefined));
+  for (const node of all) for (const each of node.inPlace) all.add(each);
+  const nodes = [...all];
+  budget.spend(nodes.length);
+  if (Array.isArray(value)) {
+    const itemsAt = (at: number) => nodes.map((node) => node.prefixItems[at] ?? node.items);
+    return `[${value.map((item, at) => textOf(item, itemsAt(at), budget)).join()}]`;
+  }
+  const declared = nodes.flatMap((node) => [...node.properties.keys()]);
+  budget.spend(declared.length);
+  const present = declared.filter((name) => Object.hasOwn(value, name));
+  const members = Array.from(new Set([...present, ...Object.keys(value).sort()]), (name) => {
+    const inner = nodes.map((node) => node.properties.get(name) ?? node.additionalProperties);
+    return `${JSON.stringify(name)}:${textOf(value[name] ?? null, inner, budget)}`;
+  });
+  return `{${members.join()}}`;
+}
+
+/** Writes a number as JavaScript does, unless that would lose digits. */
+function numberText(number: ExactNumber): string {
+  const { sign, digits, exponent } = decimalOf(number);
+  const double = Number(number.text);
+  if (decimalOf(double).digits === digits) return String(double);
+  const scale = exponent >= 0 && exponent <= 20 ? '0'.repeat(exponent) : `e${exponent}`;
+  return `${sign < 0 ? '-' : ''}${digits}${scale}`;
+}
