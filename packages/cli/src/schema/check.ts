@@ -7,6 +7,7 @@ import type {
   SubjectVersion,
 } from '@relevo/client';
 import { unlessNotFound } from '@relevo/schema/json-records';
+import { isDerived } from '@relevo/schema/json/derived/versions';
 import { SchemaError, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
@@ -51,9 +52,16 @@ export async function registerSchemas(
   if (!allPass(verdicts, options)) context.out.note('nothing was registered');
   else
     for (const [candidate, verdict] of verdicts) {
-      if (verdict.status === 'unchanged') continue;
+      // An unchanged definition may have new descriptions or patterns. Keys keep their version, and so their bytes.
+      const mayRenew =
+        candidate.type === 'JSON' &&
+        isDerived(candidate.text) &&
+        candidate.uses?.[0] !== undefined &&
+        candidate.uses.every(({ part }) => part === 'value');
+      if (verdict.status === 'unchanged' && !mayRenew) continue;
       const { version, id } = await schemas.register(requestOf(candidate, verdicts));
-      verdicts.set(candidate, { ...verdict, status: 'registered', version, id });
+      if (version !== verdict.version)
+        verdicts.set(candidate, { ...verdict, status: 'registered', version, id });
     }
   return report(context, verdicts, options);
 }

@@ -13,7 +13,7 @@ import { RelevoError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';
 import { hasKeyForms, keyFormOf } from './keys.ts';
 import type { Keyed } from './keys.ts';
-import { SchemasAdmin } from './schemas-admin.ts';
+import { SchemasAdmin, unlessMissing } from './schemas-admin.ts';
 import type { RegisteredSchema, SubjectVersion } from './schemas-admin.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 
@@ -207,9 +207,3 @@ class Cache {
     this.clusterId = clusterId;
   }
 }
-
-const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
-  call.catch((error: unknown) => {
-    if (error instanceof RelevoError && error.code === 'RESOURCE_NOT_FOUND') return undefined;
-    throw error;
-  });

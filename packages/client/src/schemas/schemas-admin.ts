@@ -1,11 +1,13 @@
 /** `admin.schemas`: the schema registry. */
 import * as wire from '@relevo/rpc/gen/client/schemas';
+import { isDerived, versionOfDefinition } from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import type { SchemaType } from '@relevo/schema/schema';
 import { explainOldBroker } from '../admin-calls.ts';
 import type { AdminCalls } from '../admin-calls.ts';
 import { checkCall, checkTopic } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
+import { RelevoError } from '../errors.ts';
 import type { Call } from '../groups-admin.ts';
 import { flag, invalid, list, oneOf, text, wholeWithin } from '../options.ts';
 
@@ -67,19 +69,33 @@ export class SchemasAdmin {
     return { ...schema, type: oneOf('type', schema.type as SchemaType, SCHEMA_TYPES) };
   }
 
-  /** Returns the version that has this schema, and adds one if there is none. Rejects with INVALID_SCHEMA or INCOMPATIBLE_SCHEMA. */
+  /**
+   * Returns the version that has this schema, and adds one if there is none. Rejects with INVALID_SCHEMA or INCOMPATIBLE_SCHEMA.
+   * If `lookUp` finds a definition in other words, the new words are added only after the latest version, and if the registry agrees.
+   */
   async register(schema: NewSchema): Promise<SubjectVersion> {
     const request = checkedSchema('register', schema);
     const what = `registering a schema in subject "${schema.subject}"`;
     // A known schema needs no controller.
-    return this.#calls.anywhere(methods.registerSchema, request, what, schema).catch(explain);
+    const add = (): Promise<SubjectVersion> =>
+      this.#calls.anywhere(methods.registerSchema, request, what, schema).catch(explain);
+    if (!isDefinition(request)) return add();
+    const known = await unlessMissing(this.#find(request, schema));
+    if (known === undefined) return add();
+    if (!known.isRenewable) return known.version;
+    return add().catch((error: unknown) => {
+      // Without the right to add a version, or in a read-only subject, the known version still serves.
+      if (error instanceof RelevoError && !schema.signal?.aborted) return known.version;
+      throw error;
+    });
   }
 
-  /** Like `register`, but rejects with RESOURCE_NOT_FOUND instead of adding a version. */
+  /**
+   * Like `register`, but rejects with RESOURCE_NOT_FOUND instead of adding a version. The schema of a definition
+   * in zod, Valibot or ArkType is also found if it was registered with other descriptions or another version of the library.
+   */
   async lookUp(schema: NewSchema): Promise<SubjectVersion> {
-    const request = checkedSchema('lookUp', schema);
-    const what = `looking up a schema in subject "${schema.subject}"`;
-    return this.#read(methods.lookUpSchema, request, what, schema);
+    return (await this.#find(checkedSchema('lookUp', schema), schema)).version;
   }
 
   /** Compares a schema with the versions that `register` would compare it with, or with `version`. */
@@ -125,8 +141,43 @@ export class SchemasAdmin {
     return this.#read(methods.listViolations, { topic }, what, options);
   }
 
+  /** `isRenewable` says that the version is the latest one, and has the definition in other words. */
+  async #find(
+    request: wire.NewSchema,
+    call: AdminCallOptions,
+  ): Promise<{ version: SubjectVersion; isRenewable: boolean }> {
+    const { subject } = request;
+    const what = `looking up a schema in subject "${subject}"`;
+    const exact = this.#read(methods.lookUpSchema, request, what, call);
+    if (isDefinition(request) && (await unlessMissing(exact)) === undefined) {
+      const query = wire.listSubjectsRequest({ prefix: subject });
+      const { subjects } = await this.#read(methods.listSubjects, query, what, call);
+      const all = [];
+      for (const version of subjects.find((each) => each.subject === subject)?.versions ?? []) {
+        const one = wire.getSchemaRequest({ subject, version: version.version });
+        const stored = await unlessMissing(this.#read(methods.getSchema, one, what, call));
+        if (stored?.type === 'JSON') all.unshift({ version, text: stored.text });
+      }
+      const found = versionOfDefinition(request.text, all);
+      if (found) return { version: found.version, isRenewable: found === all[0] };
+    }
+    return { version: await exact, isRenewable: false };
+  }
+
   readonly #read: Call = (...args) => this.#calls.read(...args).catch(explain);
 }
+
+export const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
+  call.catch((error: unknown) => {
+    if (error instanceof RelevoError && error.code === 'RESOURCE_NOT_FOUND') return undefined;
+    throw error;
+  });
+
+/** An import, or a request with more than the text, means exactly what it says. */
+const isDefinition = (schema: wire.NewSchema): boolean =>
+  schema.type === 'JSON' &&
+  isDerived(schema.text) &&
+  !(schema.id || schema.version || schema.metadata || schema.ruleSet || schema.references[0]);
 
 const explain = (error: unknown): never => explainOldBroker(error, 'keep schemas');
 

@@ -6,6 +6,9 @@
  * Each keyword of the reader must follow from the writer. If that fails, the writer is split at a union,
  * and each case is proved alone. For recursive schemas, a pair that is being compared counts as proved:
  * it comes up again only for a smaller part of the value.
+ *
+ * A typed reader drops the properties that it does not know. The proof allows for that only where the
+ * branches of both sides' unions can still be told apart. Elsewhere it goes on without dropping.
  */
 import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
@@ -16,6 +19,7 @@ import {
   ALL_TYPES,
   ANY,
   NEVER,
+  Node,
   TYPES,
   clipped,
   compareNumbers,
@@ -27,16 +31,28 @@ import {
   typeOf,
   typesText,
 } from './node.ts';
-import type { Bound, Node, Union } from './node.ts';
+import type { Bound, Union } from './node.ts';
 import { findingOf, mayMatch, validate, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
 const FINDINGS_MAX = 20;
 const DISJOINT_DEPTH_MAX = 3;
 
-export function incompatibilities(reader: Node, writer: Node): Finding[] {
+/** How a definition of zod, Valibot or ArkType reads, as opposed to a validator of JSON Schema. */
+interface Reading {
+  /** Whether the reader is such a definition. Otherwise only the writer is. */
+  readonly isTyped?: boolean;
+  /** Whether closed objects drop the properties that they do not know. */
+  readonly drops?: boolean;
+  /** Whether a union takes the first branch that fits after dropping, even if a later one fits better. */
+  readonly takesFirstBranch?: boolean;
+  /** Gives what a subschema of the reader demands of these subschemas of the writer. */
+  readonly adapt?: (reader: Node, written: readonly Node[], budget: Budget) => Node;
+}
+
+export function incompatibilities(reader: Node, writer: Node, reading: Reading = {}): Finding[] {
   try {
-    return new Proof().run(reader, writer).map(findingOf);
+    return new Proof(reading).run(reader, writer).map(findingOf);
   } catch (error) {
     if (!(error instanceof BudgetError)) throw error;
     const message = `the schemas are too complex to compare: ${error.message}; simplify their unions, or set the subject's compatibility to NONE`;
@@ -51,20 +67,40 @@ interface Writer {
   readonly excluded: readonly Node[];
   /** The unions of the parts at which the writer has not been split yet. */
   readonly unions: readonly Union[];
+  /** The branches that come before this one in the unions at which the writer has been split. */
+  readonly earlier: readonly Node[];
 }
 
-const EVERYTHING: Writer = { parts: [], types: ALL_TYPES, excluded: [], unions: [] };
+const EVERYTHING: Writer = { parts: [], types: ALL_TYPES, excluded: [], unions: [], earlier: [] };
 const stricter = (what: string): Violation =>
   violation(
     `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
   );
 
+/** To a reader that drops unknown properties, a closed object is as good as an open one, unless it counts them. */
+const opened = (node: Node): Node =>
+  node.additionalProperties === NEVER && node.bounds.length === 0
+    ? Object.assign(new Node(), node, { additionalProperties: undefined })
+    : node;
+
 class Proof {
-  readonly #budget = new Budget();
-  readonly #equivalence = new Equivalence(this.#budget);
+  readonly #reading: Reading;
+  readonly #budget: Budget;
+  readonly #equivalence: Equivalence;
+  /** The proof for a reader that drops nothing. */
+  readonly #lossless: Proof;
   readonly #results = new Map<string, readonly Violation[]>();
   /** The pairs that count as proved. When one fails, those after it may have relied on it. */
   readonly #assumed: string[] = [];
+
+  constructor(reading: Reading, budget = new Budget(), equivalence = new Equivalence(budget)) {
+    this.#reading = reading;
+    this.#budget = budget;
+    this.#equivalence = equivalence;
+    this.#lossless = reading.drops
+      ? new Proof({ ...reading, drops: false }, budget, equivalence)
+      : this;
+  }
 
   run(reader: Node, writer: Node): readonly Violation[] {
     return this.#equivalence.holds(writer, reader)
@@ -80,6 +116,7 @@ class Proof {
       types: writer.types & types,
       excluded: [...writer.excluded],
       unions: [...writer.unions],
+      earlier: writer.earlier,
     };
     for (const part of parts.slice(writer.parts.length)) {
       result.types &= part.types;
@@ -149,11 +186,55 @@ class Proof {
         keyword === 'oneOf'
           ? writer.excluded.concat(branches.toSpliced(index, 1))
           : writer.excluded;
-      yield* this.#prove(
-        this.#and({ ...writer, excluded, unions: writer.unions.slice(1) }, [branch]),
-        reader,
-      );
+      const earlier = this.#reading.takesFirstBranch
+        ? writer.earlier.concat(branches.slice(0, index))
+        : [];
+      this.#budget.spend(earlier.length >> 3);
+      const one = this.#and({ ...writer, excluded, earlier, unions: writer.unions.slice(1) }, [
+        branch,
+      ]);
+      const found = this.#lossless.#prove(one, reader);
+      const mayDrop =
+        this.#reading.drops &&
+        found.length > 0 &&
+        this.#staysApart(branch, branches.toSpliced(index, 1), reader);
+      yield* mayDrop ? this.#prove(one, reader) : found;
     }
+  }
+
+  /** The objects and arrays among the nodes and the branches of their unions. */
+  #containers(nodes: readonly Node[]): Node[] {
+    return nodes.flatMap((each) => {
+      const node = this.#equivalence.target(each);
+      if (node.unions[0]) return this.#containers(node.unions[0].branches);
+      return node.types >= TYPES.array && !node.values ? [node] : [];
+    });
+  }
+
+  /** Says whether the reader keeps a property that tells the writer's branch from each of its others. */
+  #staysApart(branch: Node, others: readonly Node[], reader: Node): boolean {
+    /** Says whether `node` may write the property, the reader requires it, and `other` refuses it. */
+    const marks = (name: string, node: Node, other: Node): boolean => {
+      const writer = this.#and(EVERYTHING, [node]);
+      const written = this.#and(EVERYTHING, this.#property(writer, name));
+      return (
+        written.types !== 0 &&
+        propertySchemas(other, name, this.#budget).some(
+          (each) => this.#containers([each]).length === 0 && this.#disjoint(written, each),
+        ) &&
+        this.#containers([reader]).every(
+          (each) =>
+            this.#names([each], ({ required }) => required).has(name) ||
+            this.#disjoint(writer, each),
+        )
+      );
+    };
+    const differ = (a: Node, b: Node): boolean => a.required.some((name) => marks(name, a, b));
+    return this.#containers([branch]).every((node) =>
+      this.#containers(others).every(
+        (other) => (other.types & node.types) === 0 || differ(node, other) || differ(other, node),
+      ),
+    );
   }
 
   /** Lists the writer's values, if it has only a few. */
@@ -173,11 +254,13 @@ class Proof {
     );
   }
 
-  *#keywords(writer: Writer, reader: Node): Iterable<Violation> {
+  *#keywords(writer: Writer, given: Node): Iterable<Violation> {
     const { parts, types } = writer;
+    const adapted = this.#reading.adapt?.(given, parts, this.#budget) ?? given;
+    const reader = this.#reading.drops ? opened(adapted) : adapted;
     const values = this.#values(writer);
     for (const value of values ?? []) {
-      if (!validate(reader, value, this.#budget)) continue;
+      if (!validate(given, value, this.#budget)) continue;
       const text = exactJsonText(value);
       this.#budget.spend(text.length);
       yield violation(
@@ -331,7 +414,13 @@ class Proof {
       for (const schema of propertySchemas(reader, name, this.#budget)) {
         const found = this.#descend(name, written, schema);
         if (found.length === 0) continue;
-        if (schema === NEVER) {
+        if (schema === NEVER && this.#reading.isTyped) {
+          yield {
+            path: [name],
+            message:
+              'the reader lacks this property, and might take one branch of a union for another without it; keep the property, or give each branch a required literal',
+          };
+        } else if (schema === NEVER) {
           yield {
             path: [name],
             message:
@@ -407,8 +496,17 @@ class Proof {
         (branch) =>
           (!tags || mayMatch(branch, tags, this.#budget)) && !this.#disjoint(writer, branch),
       );
-      if (possible.length > 1)
+      if (possible.length > 1 && !this.#reading.drops)
         possible = possible.filter((branch) => !this.#excludes(writer, branch));
+      if (this.#reading.drops && (possible.length > 1 || !this.#isTagged(possible, branches))) {
+        yield* this.#lossless.#union(writer, { keyword, branches });
+        continue;
+      }
+      if (tags && keyword === 'anyOf' && this.#reading.takesFirstBranch)
+        yield* this.#overtaken(
+          writer,
+          branches.filter((each) => mayMatch(each, tags, this.#budget)),
+        );
       if (possible.length === 1 && possible[0]) yield* this.#prove(writer, possible[0]);
       else if (!possible.some((branch) => this.#holds(writer, branch))) {
         yield violation(
@@ -419,6 +517,36 @@ class Proof {
           'a value of the writer may match several branches of the reader\'s "oneOf"; use "anyOf", or give each branch a required "const" property',
         );
       }
+    }
+  }
+
+  /** Says whether no value of the `chosen` branches fits another one, whatever it has or lacks beside. */
+  #isTagged(chosen: readonly Node[], branches: readonly Node[]): boolean {
+    const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
+    return this.#containers(chosen).every((node) => {
+      const kept = this.#and(EVERYTHING, [opened(node)]);
+      return others.every((other) => this.#disjoint(kept, other));
+    });
+  }
+
+  /** Finds a branch of the reader that comes before the writer's own, and would now get its objects. */
+  *#overtaken(writer: Writer, branches: readonly Node[]): Iterable<Violation> {
+    const possible = this.#containers(branches).filter(
+      (each) => !this.#disjoint(writer, each, 0, true),
+    );
+    if (possible.length < 2) return;
+    const [own] = possible
+      .filter((each) => this.#holds(writer, each))
+      .sort((a, b) => a.properties.size - b.properties.size);
+    // The writer has sent no object that one of its own earlier branches would have taken.
+    const takesMore = (branch: Node): boolean =>
+      !this.#containers(writer.earlier).some((each) =>
+        this.#holds(this.#and(writer, [opened(branch)]), opened(each)),
+      );
+    if (own && possible.slice(0, possible.indexOf(own)).some(takesMore)) {
+      yield violation(
+        "an earlier branch of the reader's union would take the objects of a later one; keep the order, and add new branches at the end, or give each branch a required literal",
+      );
     }
   }
 
@@ -439,14 +567,15 @@ class Proof {
   }
 
   /** Says whether it is certain that no value of the writer matches the reader. */
-  #disjoint(writer: Writer, reader: Node, depth = 0): boolean {
+  #disjoint(writer: Writer, given: Node, depth = 0, drops = this.#reading.drops): boolean {
+    const reader = drops ? opened(given) : given;
     this.#budget.spend(5 + 2 * writer.parts.length);
     const types = writer.types & reader.types;
     if (types === 0) return true;
     const values = this.#values(writer);
     if (values) return values.every((value) => validate(reader, value, this.#budget));
     const common = { ...writer, types };
-    if (reader.allOf.some((each) => this.#disjoint(common, each, depth))) return true;
+    if (reader.allOf.some((each) => this.#disjoint(common, each, depth, drops))) return true;
     const outside = (bound: Bound): boolean =>
       (types & ~bound.types) === 0 &&
       this.#implies(common, { ...bound, side: -bound.side, exclusive: !bound.exclusive });
@@ -454,7 +583,7 @@ class Proof {
     if (depth === DISJOINT_DEPTH_MAX) return false;
     if (
       reader.unions.some(({ branches }) =>
-        branches.every((each) => this.#disjoint(common, each, depth + 1)),
+        branches.every((each) => this.#disjoint(common, each, depth + 1, drops)),
       )
     )
       return true;
@@ -465,7 +594,7 @@ class Proof {
       return (
         written.types === 0 ||
         propertySchemas(reader, name, this.#budget).some((each) =>
-          this.#disjoint(written, each, depth + 1),
+          this.#disjoint(written, each, depth + 1, drops),
         )
       );
     });

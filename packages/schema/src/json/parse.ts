@@ -3,8 +3,8 @@ import type { Json } from '../exact-json.ts';
 import { canonicalJsonKey } from '../key-form.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
-import { incompatibilities } from './compatibility.ts';
 import { compile } from './compile.ts';
+import { compareVersions } from './derived/versions.ts';
 import { titleOf } from './node.ts';
 import type { Node } from './node.ts';
 import { compilePattern } from './pattern.ts';
@@ -40,7 +40,7 @@ class JsonSchema implements Schema {
   }
 
   incompatibilities(writer: Schema): Finding[] {
-    return incompatibilities(this.#root, this.#rootOf(writer));
+    return compareVersions(this.#root, this.#rootOf(writer));
   }
 
   warnings(writer: Schema): Finding[] {

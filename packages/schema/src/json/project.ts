@@ -3,6 +3,7 @@ import { isJsonObject, setOwn } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import { Budget } from './budget.ts';
+import { notesOf } from './derived/notes.ts';
 import { NEVER, conjunctsOf, keyOf, namesOf, own, propertySchemas } from './node.ts';
 import type { Node } from './node.ts';
 import { isRecord } from './payload.ts';
@@ -48,6 +49,9 @@ function projected(node: Node, value: Json, defaults: boolean, budget: Budget): 
       setOwn(kept, name, schemas.reduce(into, result[name] ?? null));
     }
     if (defaults) fillDefaults(node, kept, budget);
+    else
+      for (const name of notesOf(node.raw, 'undefined'))
+        if (!Object.hasOwn(kept, name)) setOwn(kept, name, undefined);
     result = kept;
   }
   budget.leave(1);

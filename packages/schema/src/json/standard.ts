@@ -9,7 +9,9 @@ import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, Payload } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
 import { asSent } from './as-sent.ts';
-import { ASYNC, derive } from './derive.ts';
+import { branchGuard } from './branches.ts';
+import { derive } from './derive.ts';
+import { ASYNC } from './derived/refusals.ts';
 import { inputOf } from './forwarding.ts';
 import { pathText, titleOf } from './node.ts';
 import type { Node } from './node.ts';
@@ -93,13 +95,17 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
       return checkValue(root, stored) ? checked(storedForm(input)) : encode(stored);
     },
     inputOf: (value, from) => inputOf(whole, value, from),
-    reader: () => (payload) => {
-      const { value, exact } = decode(payload);
-      const kept = pruned(known, value);
-      const input = exact ? withDoubles(kept) : kept;
-      const output = parse(input);
-      noteReading(output, input);
-      return output;
+    reader(writer) {
+      const guard = branchGuard(writer, text);
+      return (payload) => {
+        const { value, exact } = decode(payload);
+        const kept = pruned(known, value);
+        guard?.(value, known === root ? kept : pruned(root, value));
+        const input = exact ? withDoubles(kept) : kept;
+        const output = parse(input);
+        noteReading(output, input);
+        return output;
+      };
     },
   };
 }

@@ -2,6 +2,7 @@
 import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
+import { branchGuard } from './branches.ts';
 import { compile, sourceOf } from './compile.ts';
 import { titleOf } from './node.ts';
 import { compilePattern } from './pattern.ts';
@@ -48,15 +49,19 @@ export function jsonSchema<T = unknown>(
       if (finding) throw new PayloadError(finding);
       return encode(value);
     },
-    reader: () => (payload) => {
-      const { value } = decode(payload);
-      const filled = project(root, value, { defaults: true });
-      const finding = check(root, filled);
-      if (!finding) return withDoubles(filled) as T;
-      // A default can break a rule of its object, such as "oneOf" or "maxProperties".
-      const plain = check(root, value) ? project(root, value, { defaults: false }) : value;
-      if (check(root, plain)) throw new PayloadError(finding);
-      return withDoubles(plain) as T;
+    reader(writer) {
+      const guard = branchGuard(writer, definition.text);
+      return (payload) => {
+        const { value } = decode(payload);
+        guard?.(value, project(root, value, { defaults: false }));
+        const filled = project(root, value, { defaults: true });
+        const finding = check(root, filled);
+        if (!finding) return withDoubles(filled) as T;
+        // A default can break a rule of its object, such as "oneOf" or "maxProperties".
+        const plain = check(root, value) ? project(root, value, { defaults: false }) : value;
+        if (check(root, plain)) throw new PayloadError(finding);
+        return withDoubles(plain) as T;
+      };
     },
   };
 }

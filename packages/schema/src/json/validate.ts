@@ -3,6 +3,7 @@ import { isJsonObject } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import type { Finding } from '../schema.ts';
 import { Budget, BudgetError } from './budget.ts';
+import { notesOf } from './derived/notes.ts';
 import {
   NEVER,
   TYPES,
@@ -71,20 +72,34 @@ export function validate(
   if (node.values?.has(keyOf(value, budget)) === false)
     return violation('is none of the allowed values');
   for (const bound of node.bounds) {
-    if (bound.types & type && !isWithin(bound, value, budget)) {
+    if (
+      bound.types & type &&
+      !isWithin(bound, value, budget) &&
+      !passesInexactly(node, bound.keyword, value)
+    ) {
       return violation(
         `is ${bound.side > 0 ? 'below' : 'above'} the limit (${bound.keyword} ${numberText(bound.limit)})`,
       );
     }
   }
-  if (node.pattern && typeof value === 'string' && !node.pattern.matches(value, budget)) {
+  if (
+    node.pattern &&
+    typeof value === 'string' &&
+    !node.pattern.matches(value, budget) &&
+    !passesInUnits(node, value, budget)
+  ) {
     return violation(
       node.format
         ? `is no valid ${clipped(node.format)}`
         : `does not match the pattern ${clipped(node.pattern.source)}`,
     );
   }
-  if (node.multipleOf && isNumeric(value) && !isMultiple(value, node.multipleOf, budget))
+  if (
+    node.multipleOf &&
+    isNumeric(value) &&
+    !isMultiple(value, node.multipleOf, budget) &&
+    !passesInexactly(node, 'multipleOf', value)
+  )
     return violation(`is no multiple of ${numberText(node.multipleOf)}`);
   if (type < TYPES.array && node.inPlace.length === 0) return undefined;
 
@@ -117,6 +132,21 @@ const wrongType = (expected: number, type: number): Violation =>
       ? 'is not allowed by the schema'
       : `expected ${typesText(expected)}, got ${typesText(type)}`,
   );
+
+/** The library of a definition counts an emoji as two characters, and takes 0.1 + 0.2 for a multiple of 0.1. */
+function passesInexactly({ raw }: Node, keyword: string, value: Json): boolean {
+  if (!notesOf(raw, 'inexact').includes(keyword)) return false;
+  if (typeof value === 'string') return value.length >= Number(raw[keyword]);
+  const ratio = Number(value) / Number(raw[keyword]);
+  return Math.abs(ratio - Math.round(ratio)) < 8 * Number.EPSILON * Math.max(Math.abs(ratio), 1);
+}
+
+/** Matches the pattern again with one character for each UTF-16 unit, as a RegExp without the flag `u` does. */
+function passesInUnits({ raw, pattern }: Node, text: string, budget: Budget): boolean {
+  if (!pattern || !notesOf(raw, 'inexact').includes('pattern')) return false;
+  budget.spend(text.length);
+  return pattern.matches(text.replace(/[\ud800-\udfff]/g, '\ud83d'), budget);
+}
 
 function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: Budget): boolean {
   if (typeof value === 'number' && typeof limit === 'number' && value !== limit)

@@ -1,0 +1,89 @@
+/**
+ * Keeps a reader from taking one branch of a writer's union for another. A refund `{ cents, reason }`
+ * would pass for a payment `{ cents }` once a reader has dropped the `reason` that it does not know.
+ */
+import { isJsonObject } from '../exact-json.ts';
+import type { Json } from '../exact-json.ts';
+import { PayloadError, SchemaError } from '../schema.ts';
+import type { SchemaSource } from '../schema.ts';
+import { Budget } from './budget.ts';
+import { compile } from './compile.ts';
+import { own, propertySchemas } from './node.ts';
+import type { Node } from './node.ts';
+import { compilePattern } from './pattern.ts';
+import { findingOf, inside, mayMatch, tooComplex, validate, violation } from './validate.ts';
+import type { Violation } from './validate.ts';
+
+/** Gets a record's value and what the reader keeps of it. Throws a `PayloadError`. */
+type Guard = (value: Json, kept: Json) => void;
+
+/** The result is undefined if the writer has no union that the reader could mistake. */
+export function branchGuard(
+  writer: SchemaSource | undefined,
+  readerText: string,
+): Guard | undefined {
+  if (writer === undefined || (writer.text === readerText && writer.imports.length === 0))
+    return undefined;
+  if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
+  let root: Node;
+  try {
+    root = compile(writer, { compilePattern }).root;
+  } catch (error) {
+    // The records of an imported schema that cannot be checked must stay readable.
+    if (error instanceof SchemaError) return undefined;
+    throw error;
+  }
+  return (value, kept) => {
+    let found: Violation | undefined;
+    try {
+      found = mistaken(root, value, kept, new Budget());
+    } catch (error) {
+      throw new PayloadError(tooComplex(error));
+    }
+    if (found) throw new PayloadError(findingOf(found));
+  };
+}
+
+function mistaken(node: Node, value: Json, kept: Json, budget: Budget): Violation | undefined {
+  budget.spend(1);
+  if (!hasLost(value, kept)) return undefined;
+  const applied = [...node.allOf];
+  for (const { branches } of node.unions) {
+    const possible = branches.filter((branch) => mayMatch(branch, kept, budget));
+    for (const branch of possible) {
+      if (possible.length === 1 || !validate(branch, value, budget)) applied.push(branch);
+      else if (!validate(branch, kept, budget)) {
+        return violation(
+          "belongs to a branch of the writer's union that this reader would take for another; add that branch to the reader's definition",
+        );
+      }
+    }
+  }
+  budget.enter(1);
+  let found: Violation | undefined;
+  for (const each of applied) found ??= mistaken(each, value, kept, budget);
+  for (const [step, item, keptItem] of pairsOf(value, kept)) {
+    const isItem = typeof step === 'number';
+    for (const each of isItem
+      ? [node.prefixItems[step] ?? node.items]
+      : propertySchemas(node, step, budget)) {
+      if (found || each === undefined || keptItem === undefined) continue;
+      found = mistaken(each, item, keptItem, budget);
+      // The keys of a map are data, which a finding must not show.
+      if (found) inside(isItem || node.properties.has(step) ? step : '*', found);
+    }
+  }
+  budget.leave(1);
+  return found;
+}
+
+const hasLost = (value: Json, kept: Json | undefined): boolean =>
+  kept === undefined ||
+  (value !== kept && pairsOf(value, kept).some(([, item, keptItem]) => hasLost(item, keptItem)));
+
+function pairsOf(value: Json, kept: Json): [string | number, Json, Json | undefined][] {
+  if (Array.isArray(value) && Array.isArray(kept))
+    return value.map((item, index) => [index, item, kept[index]]);
+  if (!isJsonObject(value) || !isJsonObject(kept)) return [];
+  return Object.entries(value).map(([name, item]) => [name, item, own(kept, name)]);
+}

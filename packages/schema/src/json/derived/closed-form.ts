@@ -1,0 +1,143 @@
+/**
+ * Closes the objects of a library's JSON Schema, because only closed objects can gain an optional
+ * property compatibly. Intersections are merged first, as their parts cannot be closed one by one.
+ */
+import { exactJsonText, isJsonObject } from '../../exact-json.ts';
+import type { Json, JsonObject } from '../../exact-json.ts';
+import { Budget, BudgetError } from '../budget.ts';
+import { NEVER, TYPES, conjunctsOf } from '../node.ts';
+import type { Node } from '../node.ts';
+
+/** Every other keyword that a library gives an object is an annotation or a reference. */
+const RULE =
+  /^(type|const|enum|required|not|if|anyOf|oneOf|propertyNames|dependencies|\w*[pP]roperties)$/;
+const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
+
+/** Returns the root of the closed schema. Only its `raw` is up to date: compile that to use it. */
+export function closedForm(text: string, compile: (text: string) => Node): Node {
+  const given = compile(text);
+  for (const { raw } of reachable([given])) {
+    // A default may be computed, such as the time. It would make a new version at every start.
+    delete raw['default'];
+    const { anyOf } = raw;
+    const possible = Array.isArray(anyOf) ? anyOf.filter((each) => !isNever(each)) : [];
+    if (possible.length > 0) raw['anyOf'] = possible;
+  }
+  const root = compile(withMergedIntersections(given));
+  for (const { raw } of closableObjects(root)) raw['additionalProperties'] = false;
+  return root;
+}
+
+/** The objects that say nothing about further properties, and that one subschema describes alone. */
+export function closableObjects(root: Node): Node[] {
+  const all = [...reachable([root])];
+  const isShared = (node: Node): boolean =>
+    node.not !== undefined ||
+    node.condition !== undefined ||
+    node.allOf.length + node.unions.length + Number('properties' in node.raw) > 1;
+  const open = reachable(all.filter(isShared));
+  return all.filter(
+    (node) => 'properties' in node.raw && !('additionalProperties' in node.raw) && !open.has(node),
+  );
+}
+
+export function reachable(from: readonly Node[], budget?: Budget): Set<Node> {
+  const all = new Set(from);
+  for (const node of all) {
+    const parts = [
+      ...node.inPlace,
+      ...node.prefixItems,
+      ...node.properties.values(),
+      ...node.patternProperties.map(([, each]) => each),
+      node.additionalProperties,
+      node.propertyNames,
+      node.items,
+    ];
+    budget?.spend(parts.length);
+    for (const each of parts) if (each) all.add(each);
+  }
+  return all;
+}
+
+const isEmpty = (schema: Json | undefined): boolean =>
+  isJsonObject(schema) && Object.keys(schema).length === 0;
+const isNever = (schema: Json): boolean => isJsonObject(schema) && isEmpty(schema['not']);
+
+/** Merging copies subschemas. If that gets out of hand, the intersections stay as they are. */
+function withMergedIntersections(root: Node): string {
+  const budget = new Budget();
+  const merges = new Map<Json, JsonObject>();
+  const copy = (value: Json): Json => {
+    budget.spend(typeof value === 'string' ? 4 * value.length : 20);
+    budget.enter(5);
+    const source = merges.get(value) ?? value;
+    let result = Array.isArray(source) ? source.map(copy) : source;
+    if (isJsonObject(source))
+      result = Object.fromEntries(Object.entries(source).map((entry) => entry.map(copy)));
+    budget.leave(5);
+    return result;
+  };
+  try {
+    for (const node of reachable([root])) {
+      const one = node.allOf.length > 1 && merged([node], node, budget);
+      const { allOf: _, ...annotations } = node.raw;
+      if (one) merges.set(node.raw, { ...annotations, ...one });
+    }
+    return exactJsonText(copy(root.raw));
+  } catch (error) {
+    if (!(error instanceof BudgetError)) throw error;
+    return exactJsonText(root.raw);
+  }
+}
+
+/** One schema for the values that match all `nodes`, if these are objects or unions of objects. */
+function merged(nodes: readonly Node[], origin: Node, budget: Budget): JsonObject | undefined {
+  const rulesOf = ({ raw }: Node): string[] => {
+    const keywords = Object.keys(raw);
+    budget.spend(20 + 5 * keywords.length);
+    return keywords.filter((keyword) => RULE.test(keyword));
+  };
+  const all = conjunctsOf(nodes, budget);
+  for (const node of all.filter(({ raw }) => '$ref' in raw)) {
+    const inside = reachable(node.allOf, budget);
+    if (inside.has(origin) || inside.has(node)) return undefined;
+  }
+  const inner = (some: readonly Node[]): JsonObject | undefined => {
+    budget.enter(5);
+    const result = merged(some, origin, budget);
+    budget.leave(5);
+    return result;
+  };
+  const parts = all.filter((node) => node === NEVER || rulesOf(node).length > 0);
+  const at = parts.findIndex((part) => part.unions.length === rulesOf(part).length);
+  const union = parts[at]?.unions[0];
+  if (union) {
+    const branches = union.branches.map((branch) => inner(parts.with(at, branch)));
+    return branches.every((each) => each !== undefined) ? { [union.keyword]: branches } : undefined;
+  }
+  const isLoose = ({ raw }: Node): boolean => isEmpty(raw['additionalProperties']);
+  const isPlain = (part: Node): boolean =>
+    part.types === TYPES.object &&
+    'properties' in part.raw &&
+    rulesOf(part).every((keyword) => MERGEABLE.includes(keyword)) &&
+    (!part.raw['additionalProperties'] || isLoose(part));
+  if (parts.length === 0 || !parts.every(isPlain)) return undefined;
+  const property = (name: string): [string, Json] => {
+    budget.spend(20 * parts.length);
+    const declared = parts.flatMap(({ properties }) => properties.get(name) ?? []);
+    const allOf = declared.map((node) => node !== NEVER && node.raw);
+    return [name, (allOf.length === 1 ? allOf[0] : inner(declared)) ?? { allOf }];
+  };
+  const names = new Set(parts.flatMap(({ properties }) => [...properties.keys()]));
+  const required = parts.flatMap((part) => part.required);
+  const comments = all.map(({ raw }) => raw['$comment']).filter((each) => typeof each === 'string');
+  const $comment = comments.join(' ');
+  budget.spend(5 * required.length + $comment.length);
+  return {
+    type: 'object',
+    properties: Object.fromEntries([...names].map(property)),
+    required: [...new Set(required)],
+    ...(parts.some(isLoose) && { additionalProperties: {} }),
+    ...($comment !== '' && { $comment }),
+  };
+}

@@ -1,0 +1,87 @@
+/**
+ * The versions of a library describe one definition in different ways. This file takes from a
+ * reader's subschema the demands in which it differs from the writer's only for that reason.
+ */
+import type { Budget } from '../budget.ts';
+import { NEVER, Node, TYPES } from '../node.ts';
+import { formatsOf } from './formats.ts';
+import { notesOf } from './notes.ts';
+
+/** The first time has no seconds. */
+const TIMES = [
+  '',
+  ':00',
+  ...Array.from({ length: 12 }, (_, at) => `:00.${'0'.repeat(at + 1)}`),
+].map((seconds) => `10:00${seconds}`);
+/** For the formats that have options, these texts show which options a pattern was made with. */
+const SAMPLES = new Map([
+  ['z.time', TIMES],
+  [
+    'z.datetime',
+    TIMES.flatMap((time) => ['Z', '+01:00', ''].map((zone) => `2020-01-01T${time}${zone}`)),
+  ],
+  [
+    'z.uuid',
+    Array.from({ length: 9 }, (_, version) => `11111111-1111-${version}111-8111-111111111111`),
+  ],
+]);
+
+/** With `lacksNotes`, one of the two schemas comes from an SDK that took the library's words as they were. */
+export function withoutDrift(
+  reader: Node,
+  written: readonly Node[],
+  lacksNotes: boolean,
+  budget: Budget,
+): Node {
+  budget.spend(10 + reader.allOf.length);
+  const result = Object.assign(new Node(), reader);
+  // Beside a pattern, `format` is only a label, which comes and goes.
+  if ([reader, ...reader.allOf].some(({ pattern }) => pattern)) result.format = undefined;
+  if (reader.pattern && written.some((part) => hasFormatOf(reader, part, budget)))
+    result.pattern = undefined;
+  if (!lacksNotes) return result;
+
+  const notes = [reader, ...written].flatMap(({ raw }) => [
+    ...notesOf(raw, 'varies'),
+    ...notesOf(raw, 'undefined').map((name) => `required.${name}`),
+  ]);
+  budget.spend(5 * notes.length + reader.required.length * written.length);
+  const varies = new Set(notes);
+  for (const keyword of ['pattern', 'multipleOf', 'propertyNames', 'additionalProperties'] as const)
+    if (varies.has(keyword)) result[keyword] = undefined;
+  const isDeclared = (name: string): boolean => written.some((part) => part.properties.has(name));
+  result.required =
+    varies.has('required') && written.every(({ required }) => required.length === 0)
+      ? []
+      : reader.required.filter((name) => !(varies.has(`required.${name}`) && isDeclared(name)));
+  const stated = written
+    .flatMap(({ bounds }) => bounds)
+    .filter(({ limit }) => Math.abs(Number(limit)) !== Number.MAX_SAFE_INTEGER);
+  result.bounds = reader.bounds.filter(
+    ({ keyword, side }) => !varies.has(keyword) || stated.some((each) => each.side === side),
+  );
+  const isTupleWithoutLength = ({ raw, prefixItems, items }: Node): boolean =>
+    Array.isArray(raw['items']) &&
+    prefixItems.length === reader.prefixItems.length &&
+    items !== NEVER;
+  const tuple = stated.length === 0 && written.find(isTupleWithoutLength);
+  if (tuple) result.bounds = result.bounds.filter(({ types }) => types !== TYPES.array);
+  if (tuple && !tuple.items) result.items = undefined;
+  return result;
+}
+
+/** Says whether the writer has the reader's format, with the same options or narrower ones. */
+function hasFormatOf(reader: Node, writer: Node, budget: Budget): boolean {
+  if (writer.pattern?.source === reader.pattern?.source) return true;
+  const written = formatsOf(writer, budget);
+  const format = formatsOf(reader, budget).find((each) => written.includes(each));
+  if (format === undefined) return false;
+  const samples = (SAMPLES.get(format) ?? []).filter((text) =>
+    writer.pattern?.matches(text, budget),
+  );
+  // Zod 4.5 began to demand the seconds that were optional before.
+  const withSeconds = samples.filter((text) => text.includes('T10:00:00'));
+  return (withSeconds.length > 0 ? withSeconds : samples).every((text) =>
+    reader.pattern?.matches(text, budget),
+  );
+}

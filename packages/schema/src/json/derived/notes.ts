@@ -1,0 +1,57 @@
+/**
+ * Notes say what JSON Schema cannot say about a definition of zod, Valibot or ArkType. They are
+ * words such as `relevo:format=z.email` in `$comment`, because strict validators refuse unknown
+ * keywords. Registered schemas hold them, so their meanings must not change.
+ */
+import type { JsonObject } from '../../exact-json.ts';
+
+type Note =
+  /** At the root: the library of the definition. */
+  | 'library'
+  /** At the root: the digest of the schema that an SDK without notes derives from the definition. */
+  | 'plain'
+  /** The library's name for the format that `pattern` checks. */
+  | 'format'
+  /** A keyword, or `required.NAME`, that some versions of the library state differently. */
+  | 'varies'
+  /** A property that the definition wants as `undefined` if a record lacks it. */
+  | 'undefined'
+  /** A keyword that the library checks in UTF-16 units or in floating point. */
+  | 'inexact';
+
+const INEXACT_KEYWORDS_MAX = 8;
+const NO_NOTES: ReadonlyMap<string, string[]> = new Map();
+const parsed = new WeakMap<JsonObject, ReadonlyMap<string, string[]>>();
+
+export function addNote(schema: JsonObject, note: Note, value: string): void {
+  const words = typeof schema['$comment'] === 'string' ? schema['$comment'].split(' ') : [];
+  const word = `relevo:${new URLSearchParams({ [note]: value }).toString()}`;
+  schema['$comment'] = [...new Set([...words, word])].join(' ');
+  parsed.delete(schema);
+}
+
+export function notesOf(schema: JsonObject, note: Note): readonly string[] {
+  const comment = schema['$comment'];
+  let notes = typeof comment === 'string' ? parsed.get(schema) : NO_NOTES;
+  if (notes === undefined) parsed.set(schema, (notes = parse(comment as string)));
+  return notes.get(note) ?? [];
+}
+
+/** Lets a record lack a property whose value may be `undefined`, which JSON cannot hold. */
+export function allowUndefined(object: JsonObject, name: string): void {
+  const { required } = object;
+  if (Array.isArray(required)) object['required'] = required.filter((each) => each !== name);
+  addNote(object, 'undefined', name);
+}
+
+function parse(comment: string): Map<string, string[]> {
+  const notes = new Map<string, string[]>();
+  for (const [note, value] of new URLSearchParams(comment.match(/(?<=relevo:)\S+/g)?.join('&'))) {
+    const values = notes.get(note) ?? [];
+    values.push(value);
+    notes.set(note, values);
+  }
+  // Validation searches this list for each value, so it must stay short.
+  notes.get('inexact')?.splice(INEXACT_KEYWORDS_MAX);
+  return notes;
+}

@@ -1,0 +1,52 @@
+/** Options for Valibot's converter, which by itself refuses all that JSON Schema cannot say. */
+import { types } from 'node:util';
+import type { JsonObject } from '../../exact-json.ts';
+import { addNote, allowUndefined } from './notes.ts';
+import { notJson } from './refusals.ts';
+
+/** A schema or an action. */
+interface Valibot {
+  readonly type: string;
+  readonly requirement?: unknown;
+  readonly entries?: Record<string, Valibot>;
+  readonly options?: readonly Valibot[];
+  readonly wrapped?: Valibot;
+}
+
+type Override<Name extends string> = Record<Name, Valibot> & {
+  readonly jsonSchema: JsonObject;
+  readonly errors: readonly string[] | undefined;
+};
+
+export const VALIBOT_OPTIONS: Record<string, unknown> = {
+  /** An action without a keyword, such as `brand` or `check`, runs only in the program. */
+  overrideAction({ valibotAction, jsonSchema: json }: Override<'valibotAction'>): JsonObject {
+    const { type, requirement } = valibotAction;
+    if (!types.isRegExp(requirement) || json['pattern'] !== requirement.source) return json;
+    if (/[imsv]/.test(requirement.flags)) {
+      delete json['pattern'];
+      addNote(json, 'varies', 'pattern');
+    } else if (type !== 'regex' && type !== 'hash') addNote(json, 'format', `v.${type}`);
+    return json;
+  },
+
+  overrideSchema({
+    valibotSchema,
+    jsonSchema: json,
+    errors,
+  }: Override<'valibotSchema'>): JsonObject {
+    const { type, entries = {} } = valibotSchema;
+    if (type === 'undefined' || type === 'void') return { not: {} };
+    if (errors && type !== 'record') throw notJson(type);
+    for (const [name, entry] of Object.entries(entries))
+      if ([json['required']].flat().includes(name) && takesUndefined(entry))
+        allowUndefined(json, name);
+    return json;
+  },
+};
+
+function takesUndefined({ type, options = [], wrapped }: Valibot): boolean {
+  if (type === 'union') return options.some(takesUndefined);
+  if (type === 'nullable' && wrapped) return takesUndefined(wrapped);
+  return /^(undefined|undefinedable|void|any|unknown|optional|nullish)$/.test(type);
+}

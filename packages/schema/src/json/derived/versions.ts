@@ -1,0 +1,82 @@
+/**
+ * Compares the versions of a subject. A schema that was derived from a definition is judged by what
+ * that definition reads. Two hand-written schemas are judged by JSON Schema's rules alone.
+ */
+import { exactJsonText } from '../../exact-json.ts';
+import { SchemaError } from '../../schema.ts';
+import type { Finding } from '../../schema.ts';
+import { incompatibilities } from '../compatibility.ts';
+import { compile } from '../compile.ts';
+import type { Node } from '../node.ts';
+import { compilePattern } from '../pattern.ts';
+import { closableObjects, closedForm } from './closed-form.ts';
+import { withoutDrift } from './drift.ts';
+import { digestOf } from './formats.ts';
+import { notesOf } from './notes.ts';
+
+export const isDerived = (text: string): boolean => text.includes('relevo:library=');
+
+/** Why `reader` cannot read all that `writer` can write. With `drops`, a definition may leave properties unread. */
+export function compareVersions(reader: Node, writer: Node, drops = true): Finding[] {
+  const library = libraryOf(reader);
+  const unnoted = [reader, writer].filter((root) => libraryOf(root) === undefined);
+  if (unnoted.length === 2) return incompatibilities(reader, writer);
+  const lacksNotes = unnoted.some(seemsDerived);
+  return incompatibilities(reader, lacksNotes && library ? (reclosed(writer) ?? writer) : writer, {
+    isTyped: library !== undefined,
+    drops: drops && library !== undefined,
+    takesFirstBranch: library !== undefined && library !== 'arktype',
+    adapt: (node, written, budget) =>
+      library || lacksNotes ? withoutDrift(node, written, lacksNotes, budget) : node,
+  });
+}
+
+/**
+ * Finds the version that has the definition from which `text` was derived, although with other
+ * descriptions, or from another version of the library or of the SDK. Give the latest version first.
+ */
+export function versionOfDefinition<Version extends { readonly text: string }>(
+  text: string,
+  versions: readonly Version[],
+): Version | undefined {
+  const own = rootOf(text);
+  const all = versions.flatMap((version) => {
+    let root = unlessInvalid(() => rootOf(version.text));
+    if (root && !libraryOf(root)) root = seemsDerived(root) ? reclosed(root) : undefined;
+    return root ? [{ version, root }] : [];
+  });
+  const [plain] = notesOf(own.raw, 'plain');
+  const reads = (reader: Node, writer: Node): boolean =>
+    compareVersions(reader, writer, false).length === 0;
+  // Of several such versions, a program keeps the one that it has used with an earlier SDK.
+  const found =
+    all.find(({ root }) => plainDigestOf(root) === plain) ??
+    all.find(({ root }) => reads(own, root) && reads(root, own));
+  return found?.version;
+}
+
+export const plainDigestOf = ({ raw }: Node): string =>
+  digestOf(exactJsonText(raw, { sorted: true }));
+
+const libraryOf = ({ raw }: Node): string | undefined => notesOf(raw, 'library')[0];
+
+/** Earlier SDKs wrote no notes. Their schemas have this draft, and closed objects. */
+const seemsDerived = (root: Node): boolean =>
+  root.raw['$schema'] === 'http://json-schema.org/draft-07/schema#' &&
+  closableObjects(root).length === 0;
+
+/** Earlier SDKs merged fewer intersections, and left the others open. */
+const reclosed = ({ raw }: Node): Node | undefined =>
+  unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
+
+const rootOf = (text: string): Node => compile({ text, imports: [] }, { compilePattern }).root;
+
+/** A schema that does not compile by itself, for example because it has references, was not derived. */
+function unlessInvalid(make: () => Node): Node | undefined {
+  try {
+    return make();
+  } catch (error) {
+    if (error instanceof SchemaError) return undefined;
+    throw error;
+  }
+}

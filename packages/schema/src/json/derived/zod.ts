@@ -1,0 +1,178 @@
+/** Corrects zod's JSON Schema where it says other things than the definition, or depends on zod's version. */
+import { types } from 'node:util';
+import { isJsonObject } from '../../exact-json.ts';
+import type { JsonObject } from '../../exact-json.ts';
+import { SchemaError } from '../../schema.ts';
+import { pathText } from '../node.ts';
+import { addNote, allowUndefined } from './notes.ts';
+import { ASYNC, notJson } from './refusals.ts';
+
+/** A type or a check, as zod shows it to the authors of libraries. */
+interface Zod {
+  readonly _zod: {
+    readonly def: Definition;
+    readonly constr: new (definition: object) => Zod;
+    readonly optin?: string;
+    readonly values?: ReadonlySet<unknown>;
+    readonly toJSONSchema?: unknown;
+  };
+}
+
+type Child = 'in' | 'out' | 'innerType' | 'keyType' | 'valueType' | 'rest';
+interface Definition
+  extends
+    Partial<Record<Child, Zod>>,
+    Partial<Record<'checks' | 'options' | 'items', readonly Zod[]>>,
+    Partial<Record<'type' | 'check' | 'format' | 'mode', string>>,
+    Partial<Record<'fn' | 'transform' | 'coerce' | 'inclusive' | 'position' | 'value', unknown>> {
+  readonly shape?: Record<string, Zod>;
+  readonly pattern?: RegExp;
+  readonly partial?: boolean;
+  readonly values?: readonly unknown[];
+}
+
+export interface ZodOverride {
+  readonly zodSchema: Zod;
+  readonly jsonSchema: JsonObject;
+  readonly path: readonly string[];
+}
+
+const NOT_JSON = /^(bigint|symbol|date|nan|custom|function|transform|map|set)$/;
+/** Zod checks these formats with code. Its own patterns lack forms such as `::ffff:1.2.3.4`. */
+const WIDER_PATTERNS = new Map([
+  ['ipv6', '^[\\dA-Fa-f]*:[\\d.:A-Fa-f]+$'],
+  ['cidrv6', '^[\\dA-Fa-f]*:[\\d.:A-Fa-f]+/\\d{1,3}$'],
+]);
+
+export const isPreprocess = ({ _zod }: Zod): boolean =>
+  _zod.def.in?._zod.def.transform !== undefined;
+
+export function overrideZod({ zodSchema, jsonSchema: json, path }: ZodOverride): void {
+  const { def, toJSONSchema } = zodSchema._zod;
+  const { type = '', values = [] } = def;
+  const checks = [zodSchema, ...(def.checks ?? [])];
+  const where = path.length === 0 ? '' : `${pathText(path)}: `;
+  for (const each of [def.out, ...checks]) {
+    const { pattern, fn, transform } = each?._zod.def ?? {};
+    if (types.isAsyncFunction(fn ?? transform)) throw new SchemaError(where + ASYNC);
+    if (each !== def.out && types.isRegExp(pattern) && /[ims]/.test(pattern.flags)) {
+      throw new SchemaError(
+        `${where}JSON Schema has no flags for ${String(pattern)}; write it without them, as in [a-zA-Z], or use refine()`,
+      );
+    }
+  }
+  if (toJSONSchema !== undefined) return;
+  if (type === 'date' && def.coerce) json['type'] = ['string', 'number'];
+  else if (NOT_JSON.test(type)) throw notJson(type, where);
+  else if (values.some((value) => typeof value === 'bigint')) throw notJson('bigint', where);
+  else if (type === 'undefined' || type === 'void') json['not'] = {};
+  else if (type === 'literal' && values.every((value) => value === undefined)) json['not'] = {};
+  else if (type === 'string') nameFormats(checks, json);
+  else if (type === 'number') stateBounds(checks, json);
+  else if (type === 'object') stateRequired(def.shape ?? {}, json);
+  else if (type === 'tuple') stateLength(def, json);
+  else if (type === 'record') stateKeys(def, json);
+}
+
+/** Zod lists the patterns of a string in the order of its checks. */
+function nameFormats(all: readonly Zod[], json: JsonObject): void {
+  const checks = [...new Map(all.map(({ _zod }) => [_zod.def.pattern, _zod])).values()].filter(
+    ({ def }) => def.pattern !== undefined,
+  );
+  const holders = [checks.length > 1 ? json['allOf'] : json].flat().filter(isJsonObject);
+  for (const [index, { def, constr }] of checks.entries()) {
+    const { format = '', pattern } = def;
+    const holder = holders[index];
+    if (typeof holder?.['pattern'] !== 'string') continue;
+    if (format === 'includes' && def.position !== undefined) {
+      holder['pattern'] = holder['pattern'].replace(/^\^\.\{(\d+),?\}/, '^[\\s\\S]{$1,}');
+      addNote(holder, 'varies', 'pattern');
+    }
+    if (/^(regex|includes|starts_with|ends_with)$/.test(format)) continue;
+    // A pattern that the program has chosen is part of the definition, and is compared as text.
+    const usual = new constr({
+      ...def,
+      pattern: undefined,
+      length: undefined,
+      delimiter: undefined,
+    });
+    if (usual._zod.def.pattern?.source !== pattern?.source && format !== 'hostname') continue;
+    holder['pattern'] = WIDER_PATTERNS.get(format) ?? holder['pattern'];
+    addNote(holder, 'format', `z.${format === 'guid' ? 'uuid' : format}`);
+  }
+}
+
+/** Before 4.6, zod forgets the bounds that come before `int()`, and all divisors but the first. */
+function stateBounds(checks: readonly Zod[], json: JsonObject): void {
+  const all = checks.map(({ _zod }) => _zod.def);
+  const lastFormat = all.findLastIndex(({ check }) => check === 'number_format');
+  for (const { check, inclusive, value } of all.slice(0, lastFormat + 1)) {
+    if (!inclusive || !Number.isFinite(value)) continue;
+    const [keyword, stricter] =
+      check === 'less_than' ? ['maximum', Math.min] : ['minimum', Math.max];
+    json[keyword] = stricter(Number(value), Number(json[keyword] ?? value));
+    addNote(json, 'varies', keyword);
+  }
+  const [, ...divisors] = all.filter(({ check }) => check === 'multiple_of');
+  if (divisors.length === 0) return;
+  const allOf = divisors.map(({ value }) => ({ multipleOf: Math.abs(Number(value)) }));
+  for (const each of allOf) addNote(each, 'varies', 'multipleOf');
+  json['allOf'] = allOf;
+}
+
+function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
+  const fields = Object.entries(shape);
+  const required = fields.filter(([, field]) => !isOptional(field)).map(([name]) => name);
+  if (required.length > 0 || 'required' in json) json['required'] = required;
+  for (const [name, field] of fields) {
+    if (takesUndefined(field)) allowUndefined(json, name);
+    else if (layersOf(field).some((each) => isPreprocess(each) || each._zod.def.type === 'catch'))
+      addNote(json, 'varies', `required.${name}`);
+  }
+}
+
+/** Before 4.5, zod gives a tuple no length. */
+function stateLength({ items = [], rest }: Definition, json: JsonObject): void {
+  const minItems = items.findLastIndex((item) => !isOptional(item)) + 1;
+  if (minItems > 0) json['minItems'] ??= minItems;
+  if (rest) return;
+  json['additionalItems'] = false;
+  json['maxItems'] ??= items.length;
+}
+
+function stateKeys({ keyType, valueType, mode, partial }: Definition, json: JsonObject): void {
+  const { propertyNames: names, additionalProperties = {} } = json;
+  if (mode === 'loose') {
+    if (isJsonObject(names) && typeof names['pattern'] === 'string') {
+      json['patternProperties'] = { [names['pattern']]: additionalProperties };
+      delete json['propertyNames'];
+      delete json['additionalProperties'];
+    }
+    addNote(json, 'varies', 'additionalProperties');
+    addNote(json, 'varies', 'propertyNames');
+  } else if (keyType?._zod.def.type === 'number') {
+    json['propertyNames'] = { type: 'string', pattern: '^-?\\d+(?:\\.\\d+)?$' };
+    addNote(json, 'varies', 'propertyNames');
+  }
+  if (keyType?._zod.values === undefined || valueType === undefined || partial) return;
+  const mayLack = isOptional(valueType) || takesUndefined(valueType);
+  json['required'] = mayLack ? [] : [...keyType._zod.values].map(String);
+  addNote(json, 'varies', 'required');
+}
+
+/** The type and those that it hands its input on to, down to those that decide about a missing value. */
+function layersOf(type: Zod): Zod[] {
+  const { def } = type._zod;
+  if (!/^(catch|pipe|nullable|readonly|union)$/.test(def.type ?? '')) return [type];
+  const inner = def.options ?? def.innerType ?? (isPreprocess(type) ? def.out : def.in) ?? [];
+  return [type, ...[inner].flat().flatMap(layersOf)];
+}
+
+const isOptional = (type: Zod): boolean =>
+  layersOf(type).some((each) => each._zod.optin !== undefined && layersOf(each).length === 1);
+
+const takesUndefined = (type: Zod): boolean =>
+  layersOf(type).some(
+    ({ _zod: { def } }) =>
+      /^(undefined|void|any|unknown)$/.test(def.type ?? '') || def.values?.includes(undefined),
+  );
