@@ -116,7 +116,9 @@ const withFreshSeeds = (row: Job): Job => ({
 });
 
 /** The property and model tests of the gate. Its other tests would only repeat themselves with fresh seeds. */
-const SEEDED_IN_GATE = seededTests().filter((path) => /^packages\/.*(?<!\.long)\.test/.test(path));
+const SEEDED_IN_GATE = seededTests().filter((path) =>
+  /^(packages\/.*|test\/[^/]*)(?<!\.long)\.test/.test(path),
+);
 
 const CONNECTORS = '--connectors --records 3000 --faults 4 --only';
 const SCALE = '--scale --mib 64 --partitions 12 --rate 60 --client';

@@ -15,7 +15,7 @@ import { plainDigestOf } from './derived/versions.ts';
 import { isPreprocess, overrideZod } from './derived/zod.ts';
 import type { ZodOverride } from './derived/zod.ts';
 import type { Matcher, Node } from './node.ts';
-import type { StandardSchema } from './standard.ts';
+import type { StandardSchema } from './standard-schema.ts';
 
 type Options = Record<string, unknown>;
 

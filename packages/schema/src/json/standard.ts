@@ -25,29 +25,10 @@ import { checkValue, decode, encode, isJsonValue, withDoubles } from './payload.
 import { project } from './project.ts';
 import { hasReadings, noteReading } from './readings.ts';
 import { same } from './same.ts';
+import type { Issue, Result, StandardSchema } from './standard-schema.ts';
 import { cleaned, withDefaults } from './stored-form.ts';
 
-/** A schema of zod 4.2 or later, of ArkType, or of Valibot after `toStandardJsonSchema`. */
-export interface StandardSchema<In = unknown, Out = In> {
-  readonly '~standard': {
-    readonly vendor: string;
-    readonly types?: { readonly input: In; readonly output: Out } | undefined;
-    readonly validate: (value: unknown) => Result<Out> | Promise<Result<Out>>;
-    readonly jsonSchema: {
-      readonly input: (options: {
-        readonly target: 'draft-07';
-        readonly libraryOptions?: Record<string, unknown>;
-      }) => Record<string, unknown>;
-    };
-  };
-}
-
-type Result<T> =
-  { readonly value: T; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
-interface Issue {
-  readonly message: string;
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
+export type { StandardSchema };
 
 const COMPUTED_DEFAULT =
   'a computed default cannot be stored through a transform, so each reader would get another value; give all properties that have defaults';

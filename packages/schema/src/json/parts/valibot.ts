@@ -1,5 +1,5 @@
 /** The parts of a Valibot definition. */
-import type { StandardSchema } from '../standard.ts';
+import type { StandardSchema } from '../standard-schema.ts';
 import { INVALID, Part, cachedParts } from './part.ts';
 import type { Shape, Step } from './part.ts';
 

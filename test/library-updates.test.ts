@@ -3,9 +3,9 @@ import { defineTopic } from '@relevo/client';
 import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
-import { RECORDED, ZODS } from '../../../../test/lib/definitions/zod-versions.ts';
-import { queueScenario } from '../queue/queue-world.ts';
-import { failure } from '../support.ts';
+import { RECORDED, ZODS } from './lib/definitions/zod-versions.ts';
+import { queueScenario } from '../packages/client/test/queue/queue-world.ts';
+import { failure } from '../packages/client/test/support.ts';
 
 await loadFormats();
 
