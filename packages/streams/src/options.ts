@@ -38,7 +38,13 @@ export interface StreamsOptions {
   readonly transactionTimeout?: Duration;
   /** After this long without records, a partition's time goes on by itself. False: never. Default: 10 s. */
   readonly idle?: Duration | false;
-  /** One record alone does not move time further than this. Default: 1 h. */
+  /**
+   * Which records are late. `plain`: those whose windows the highest earlier timestamp of their partition has closed, so with
+   * `idle: false` every replay finds the same ones. `lenient`: a few timestamps that jump ahead close nothing, but a backlog may
+   * count a record that would be late live. Default: lenient.
+   */
+  readonly lateness?: 'lenient' | 'plain';
+  /** A timestamp further ahead of the clock does not move time. Under lenient `lateness`, nor does a longer jump by one record. Default: 1 h. */
   readonly timeJumpMax?: Duration;
   /** How others reach this instance, for `locate`: for example `http://10.0.0.7:3000`. */
   readonly address?: string;
@@ -49,7 +55,15 @@ export interface StreamsOptions {
 export interface Settings extends Required<
   Pick<
     StreamsOptions,
-    'id' | 'onError' | 'onExpired' | 'acceptFork' | 'state' | 'stateDir' | 'address' | 'retired'
+    | 'id'
+    | 'onError'
+    | 'onExpired'
+    | 'acceptFork'
+    | 'state'
+    | 'stateDir'
+    | 'address'
+    | 'retired'
+    | 'lateness'
   >
 > {
   readonly deadLetterTopics: readonly string[];
@@ -70,6 +84,7 @@ const NAMES: NamesOf<StreamsOptions> = {
   commitInterval: true,
   transactionTimeout: true,
   idle: true,
+  lateness: true,
   timeJumpMax: true,
   address: true,
   retired: true,
@@ -112,6 +127,7 @@ export function settingsOf(options: StreamsOptions): Settings {
       900_000,
     ),
     idleMs: idle === false ? Infinity : msOf('idle', idle, 100),
+    lateness: oneOf('lateness', options.lateness ?? 'lenient', ['lenient', 'plain']),
     timeJumpMaxMs: msOf('timeJumpMax', options.timeJumpMax ?? '1h', 1_000),
     retired: list('retired', options.retired ?? []),
   };

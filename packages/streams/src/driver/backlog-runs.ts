@@ -38,10 +38,22 @@ export async function compareWithBacklog(
     } catch (cause) {
       throw new Error(
         `${hasRestarts ? 'with restarts' : 'as a backlog'} (seed ${seed}), ${messageOf(cause)}; ` +
+          latenessAdvice(live, simulation) +
           'look for records that were sent out of the order of their timestamps, for windows that closed through idle, ' +
           'and for state in variables',
         { cause },
       );
     }
   }
+}
+
+/** Equal counts of late records do not clear the rule: a record may have missed only some of its hopping windows. */
+function latenessAdvice(live: Simulation, other: Simulation): string {
+  const { settings, steps } = live.plan.graph;
+  const isRepeatable = settings.lateness === 'plain' && settings.idleMs === Infinity;
+  if (isRepeatable || !steps.some(({ hasTimers }) => hasTimers)) return '';
+  return (
+    `late records: ${other.counters.recordsLate} in this run and ${live.counters.recordsLate} live; ` +
+    "with the options { lateness: 'plain', idle: false }, the log alone decides what is late; otherwise "
+  );
 }

@@ -3,6 +3,7 @@ import { readingOf } from '@relevo/client/internal';
 import type { DeadLetter, PreparedRecord, Readings } from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
 import type { Codec } from '../codec.ts';
+import type { Settings } from '../options.ts';
 import type { Spans } from '../spans.ts';
 import type { KeyRange } from '../state/local-store.ts';
 import type { Store } from '../state/store.ts';
@@ -40,6 +41,8 @@ export interface OperatorContext {
   readonly closedWindows: Timers;
   /** All partitions that feed this step have reached this time. */
   readonly watermarkMs: number;
+  /** Its events may come from several partitions or branches, in an order that differs between runs. */
+  readonly isInterleaved: boolean;
   readonly task: TaskContext;
   emit(event: Event): void;
   /** To only one of the following steps. */
@@ -62,6 +65,7 @@ export interface OperatorContext {
 export type Field = string | Uint8Array | null;
 
 export interface TaskContext {
+  readonly settings: Settings;
   /** Nothing more of it will be committed. */
   readonly isOver: boolean;
   /** The event that is passing through the steps has a timestamp that is too high for its place. */

@@ -1,4 +1,9 @@
-/** The user's own step. The entry `:KEY` is a key's state. The effects of a call are collected, and applied if it returns. */
+/**
+ * The user's own step. The entry `:KEY` is a key's state. The effects of a call are collected, and applied if it returns.
+ *
+ * A timer's value is 0, unless it was set in the past under the plain rule. Then it is the time of the partition that set it, which
+ * decides whether its results are late. The watermark at its firing would differ between runs.
+ */
 import { invalid } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
 import { pack, unpack } from '../codec.ts';
@@ -43,7 +48,14 @@ export const process =
             throw invalid('onTimer', 'a function if timers are set', undefined);
           if (timeMs <= firingMs)
             throw invalid('a timer', `later than the one that fires (${firingMs})`, time);
-          effects.push(() => timers.set(timerKey(timeMs, key), 0));
+          const entry = timerKey(timeMs, key);
+          const isPast = task.settings.lateness === 'plain' && timeMs < event.partitionTimeMs;
+          effects.push(() =>
+            timers.set(
+              entry,
+              isPast ? Math.min(store.get<number>(entry) ?? Infinity, event.partitionTimeMs) : 0,
+            ),
+          );
         },
         clearTimer(time) {
           const timeMs = checkedTime('a timer', time);
@@ -64,8 +76,10 @@ export const process =
       return undefined;
     };
 
-    const onTimer = (timeMs: number, key: string): void =>
-      void call(key, result(key, null, timeMs), timeMs, (step) => processor.onTimer?.(step));
+    const onTimer = (timeMs: number, key: string, setAtMs: unknown): void =>
+      void call(key, result(key, null, timeMs, Number(setAtMs) || NO_TIME), timeMs, (step) =>
+        processor.onTimer?.(step),
+      );
 
     return {
       onTimer,
@@ -83,8 +97,10 @@ export const process =
           );
           if (overdueMs === undefined) return;
           // Whether a deadline was missed must not depend on how far other partitions have been read.
-          store.set(timerKey(overdueMs, event.key), undefined);
-          onTimer(overdueMs, event.key);
+          const entry = timerKey(overdueMs, event.key);
+          const setAtMs = store.get(entry);
+          store.set(entry, undefined);
+          onTimer(overdueMs, event.key, setAtMs);
         }
       },
     };

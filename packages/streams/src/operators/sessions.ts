@@ -4,6 +4,10 @@
  *
  * With a retention, the closed sessions of a key form a linked list. Each is a closed window at the first ms after its end, and
  * the entry `=KEY` has that time for the latest one.
+ *
+ * Under the plain rule, a record's effect must not depend on how far other partitions have been read. So where partitions
+ * interleave, a record is late by its own timestamp, even inside an open session. One that is on time reaches back by a gap, so
+ * sessions close one gap later.
  */
 import type { Windowed } from '../api.ts';
 import { unpack } from '../codec.ts';
@@ -29,47 +33,52 @@ export const sessions =
     { gapMs, graceMs, retentionMs, isFinal }: SessionWindows,
     aggregation: Aggregation,
   ): CreateOperator =>
-  (context) => ({
-    graceMs: gapMs + graceMs,
-    retentionMs,
-    onEvent(event) {
-      if (!context.hasKey(event)) return;
-      const { key, timestamp } = event;
-      const entry = `:${key}`;
-      const all = context.store.get<Session[]>(entry) ?? [];
-      // A session that has closed may still wait for its timer.
-      const leastEnd = Math.max(timestamp, context.watermarkMs - graceMs) - gapMs;
-      // The sessions from `at` up to `until` merge with the event.
-      const at = all.findLastIndex((each) => each[END] < leastEnd) + 1;
-      const until = all.findLastIndex((each) => each[START] <= timestamp + gapMs) + 1;
-      const isNew = until <= at;
-      const start = isNew ? timestamp : Math.min(timestamp, all[at]?.[START] ?? timestamp);
-      const end = isNew ? timestamp : Math.max(timestamp, all[until - 1]?.[END] ?? timestamp);
-      const closedMs = timeOf(event, context) - gapMs - graceMs;
-      if (end < closedMs) return context.late(event);
-      let sum = isNew ? undefined : all[at]?.[SUM];
-      for (let next = at + 1; next < until; next++) sum = aggregation.merge(sum, all[next]?.[SUM]);
-      const session: Session = [start, end, aggregation.add(sum, event)];
-      if (until === at + 1) all[at] = session;
-      else all.splice(at, until - at, session);
-      context.store.set(entry, all);
-      if (isNew) context.timers.set(timerKey(end + 1, key), 0);
-      if (!isFinal) context.emit(result(key, unpacked(key, session, aggregation), end, closedMs));
-    },
-    onTimer(timeMs, key) {
-      const entry = `:${key}`;
-      const [first, ...later] = context.store.get<Session[]>(entry) ?? [];
-      if (first === undefined) return;
-      const [, end] = first;
-      if (end >= timeMs) return context.timers.set(timerKey(end + 1, key), 0);
-      context.store.set(entry, later.length > 0 ? later : undefined);
-      if (retentionMs > 0) retain(context, key, first, retentionMs);
-      if (isFinal) context.emit(result(key, unpacked(key, first, aggregation), end));
-    },
-    onExpired(timeMs, key) {
-      if (context.store.get(`=${key}`) === timeMs) context.store.set(`=${key}`, undefined);
-    },
-  });
+  (context) => {
+    const isJudgedAlone = context.task.settings.lateness === 'plain' && context.isInterleaved;
+    const openMs = (isJudgedAlone ? 2 : 1) * gapMs + graceMs;
+    return {
+      graceMs: openMs,
+      retentionMs,
+      onEvent(event) {
+        if (!context.hasKey(event)) return;
+        const { key, timestamp } = event;
+        const entry = `:${key}`;
+        const all = context.store.get<Session[]>(entry) ?? [];
+        // A session that has closed may still wait for its timer.
+        const leastEnd = Math.max(timestamp - gapMs, context.watermarkMs - openMs);
+        // The sessions from `at` up to `until` merge with the event.
+        const at = all.findLastIndex((each) => each[END] < leastEnd) + 1;
+        const until = all.findLastIndex((each) => each[START] <= timestamp + gapMs) + 1;
+        const isNew = until <= at;
+        const start = isNew ? timestamp : Math.min(timestamp, all[at]?.[START] ?? timestamp);
+        const end = isNew ? timestamp : Math.max(timestamp, all[until - 1]?.[END] ?? timestamp);
+        const closedMs = timeOf(event, context) - gapMs - graceMs;
+        if ((isJudgedAlone ? timestamp : end) < closedMs) return context.late(event);
+        let sum = isNew ? undefined : all[at]?.[SUM];
+        for (let next = at + 1; next < until; next++)
+          sum = aggregation.merge(sum, all[next]?.[SUM]);
+        const session: Session = [start, end, aggregation.add(sum, event)];
+        if (until === at + 1) all[at] = session;
+        else all.splice(at, until - at, session);
+        context.store.set(entry, all);
+        if (isNew) context.timers.set(timerKey(end + 1, key), 0);
+        if (!isFinal) context.emit(result(key, unpacked(key, session, aggregation), end, closedMs));
+      },
+      onTimer(timeMs, key) {
+        const entry = `:${key}`;
+        const [first, ...later] = context.store.get<Session[]>(entry) ?? [];
+        if (first === undefined) return;
+        const [, end] = first;
+        if (end >= timeMs) return context.timers.set(timerKey(end + 1, key), 0);
+        context.store.set(entry, later.length > 0 ? later : undefined);
+        if (retentionMs > 0) retain(context, key, first, retentionMs);
+        if (isFinal) context.emit(result(key, unpacked(key, first, aggregation), end));
+      },
+      onExpired(timeMs, key) {
+        if (context.store.get(`=${key}`) === timeMs) context.store.set(`=${key}`, undefined);
+      },
+    };
+  };
 
 export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowLayout => ({
   kind: 'windows',

@@ -1,11 +1,13 @@
 /**
- * The time of one input partition: its highest credible timestamp. It never passes the wall clock.
+ * The time of one input partition: its highest credible timestamp. Under the lenient rule, it never passes the wall clock. The
+ * plain rule believes every timestamp that is not far in the future, so that a skew between clocks changes no result.
  *
  * A partition's delay is how far its time was behind the wall clock at its last record. When it is quiet, its time is the wall
  * clock less the least delay among the partitions that it is combined with. So it runs at the speed of the wall clock from
  * where the records have left it, whether these are live or years old.
  */
 import { NO_TIME } from '../operators/operator.ts';
+import type { Settings } from '../options.ts';
 import { AHEAD_RUN_MAX } from './look-ahead.ts';
 
 /** Committed as the metadata of the partition's offset. */
@@ -42,8 +44,9 @@ export class PartitionClock {
   /** How many records in a row were ahead of the wall clock. */
   #run: number;
   readonly #jumpMaxMs: number;
+  readonly #isPlain: boolean;
 
-  constructor(metadata: string | undefined, jumpMaxMs: number) {
+  constructor(metadata: string | undefined, jumpMaxMs: number, lateness?: Settings['lateness']) {
     const {
       time = NO_TIME,
       last = NO_TIME,
@@ -53,7 +56,9 @@ export class PartitionClock {
       highest = NO_TIME,
       run = 0,
     }: Stored = parseMetadata(metadata);
-    this.timeMs = time;
+    this.#isPlain = lateness === 'plain';
+    // The lenient rule may have stored a time below timestamps that it had read.
+    this.timeMs = this.#isPlain ? Math.max(time, order, highest) : time;
     this.delayMs = delay ?? Infinity;
     this.lastReadMs = lastRead;
     this.#lastMs = last;
@@ -78,6 +83,7 @@ export class PartitionClock {
   /** Moves time for the next record. It can be repeated, also after a restart, until `read`. */
   see(timestamp: number, wallMs: number): void {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
+    if (this.#isPlain) return this.raise(timestamp);
     const lowerMs = Math.min(timestamp, this.#lastMs);
     if (lowerMs > wallMs && this.#run < AHEAD_RUN_MAX) return;
     const agreedMs = Math.max(this.timeMs, Math.min(lowerMs, wallMs));
@@ -88,7 +94,7 @@ export class PartitionClock {
         : agreedMs;
   }
 
-  /** Moves time to where two records agree that it is. */
+  /** Moves time to a timestamp that needs no further confirmation. */
   raise(timeMs: number): void {
     this.timeMs = Math.max(this.timeMs, timeMs);
   }

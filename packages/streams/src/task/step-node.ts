@@ -20,6 +20,7 @@ import type { TaskState } from './task-state.ts';
 export class StepNode implements OperatorContext {
   readonly step: Step;
   readonly task: TaskState;
+  readonly isInterleaved: boolean;
   watermarkMs: number = NO_TIME;
   /** Its timers are being read from the local store. */
   isLoading = false;
@@ -48,6 +49,10 @@ export class StepNode implements OperatorContext {
     this.#parents = parents;
     this.#inputs = parents.slice(0, step.inputs.length);
     for (const [side, input] of this.#inputs.entries()) input.#children.push({ node: this, side });
+    this.isInterleaved =
+      step.reads?.kind === 'repartition' ||
+      this.#inputs.length > 1 ||
+      this.#inputs.some((input) => input.isInterleaved);
     const operator = step.create(this);
     this.#operator = operator;
     this.#hasTimers = step.hasTimers === true;
@@ -119,7 +124,7 @@ export class StepNode implements OperatorContext {
   late(event: Event): void {
     const { writes } = this.step;
     this.task.counters.recordsLate++;
-    this.task.host.warn('records are late; see the options grace, late and idle', {
+    this.task.host.warn('records are late; see the options grace, late, lateness and idle', {
       step: this.#name,
     });
     if (writes === undefined) return;

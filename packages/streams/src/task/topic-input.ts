@@ -68,16 +68,18 @@ export class TopicInput implements Input {
     const usesTime =
       stage.sources.length > 1 ||
       fed.some(({ hasTimers, reads }) => hasTimers || reads?.kind === 'repartition');
+    const { timeJumpMaxMs, lateness } = node.task.settings;
     this.source = source;
     this.isTable = plan.tableTopics.has(source.topic);
-    this.clock = new PartitionClock(source.metadata, node.task.settings.timeJumpMaxMs);
+    this.clock = new PartitionClock(source.metadata, timeJumpMaxMs, lateness);
     this.#node = node;
     this.#topic = topic;
     this.#partitions = stage.partitions;
     this.#deserializer = new PartitionDeserializer(topic.options, node.task, (event) =>
       node.task.host.warn(event, { step: `read ${source.topic}` }),
     );
-    this.#entriesMax = usesTime ? LOOK_AHEAD : 1;
+    // How many later records exist depends on the moment of reading, so the plain rule looks at none.
+    this.#entriesMax = usesTime && lateness === 'lenient' ? LOOK_AHEAD : 1;
     this.#graceMaxMs = Math.max(0, ...graces);
     this.#graceMinMs = Math.min(this.#graceMaxMs, ...graces);
   }

@@ -12,6 +12,9 @@ export interface Row {
   readonly key: string;
   readonly value: Item;
   readonly timestamp: number;
+  /** Under the plain rule: the highest timestamp of its input partition up to it. Results of windows and joins have none. */
+  readonly highestMs?: number;
+  readonly wallMs?: number;
 }
 
 export interface Written extends Row {
@@ -58,4 +61,25 @@ export function randomHistory(
     owed.set(partition, (owed.get(partition) ?? 0) - 1);
   }
   return history;
+}
+
+/** Most clocks are right, but records are up to 5 minutes on their way. Many lie exactly on the edge of a window. */
+export function lateHistory(
+  random: Prng,
+  topics: readonly string[],
+  partitions: number,
+): Written[] {
+  const highest = new Map<string, number>();
+  const gapMaxMs = random.pick([1_000, 3_000]);
+  let wallMs = START_MS;
+  return Array.from({ length: RECORDS }, () => {
+    const [topic, key] = [random.pick(['in', 'in', ...topics]), `k${below(random, KEYS)}`];
+    const partition = `${topic}-${keyedPartition(key, partitions)}`;
+    wallMs += 1 + below(random, gapMaxMs);
+    const sentMs = wallMs - below(random, random.pick([-2_000, 0, 30_000, 150_000, 300_000]));
+    const timestamp = sentMs - (sentMs % random.pick([1, 1_000]));
+    const highestMs = Math.max(timestamp, highest.get(partition) ?? 0);
+    highest.set(partition, highestMs);
+    return { topic, key, value: { n: below(random, 1_000) }, wallMs, timestamp, highestMs };
+  });
 }

@@ -11,10 +11,43 @@ export interface ModelStep {
   /** Its results come when time has passed, so they are not in the order of their timestamps. */
   readonly endsOrder?: boolean;
   build(stream, app): unknown;
-  compute(rows: Row[], ofTopic: Row[]): Row[];
+  compute(rows: Row[], ofTopic: Row[], run: ModelRun): Row[];
 }
 
-const grace = { grace: GRACE_MS };
+export interface ModelRun {
+  readonly late: Row[];
+  /** The records of one key come from several partitions. */
+  isMixed: boolean;
+}
+
+/** Moves the rows whose partition had passed their last moment, and the grace, to `late`. */
+function onTime(rows: Row[], lastMs: (row: Row) => number, late: Row[] = []): Row[] {
+  const isLate = (row: Row): boolean => (row.highestMs ?? 0) > lastMs(row) + GRACE_MS;
+  late.push(...rows.filter(isLate));
+  return rows.filter((row) => !isLate(row));
+}
+
+const asResult = ({ key, value, timestamp }: Row): Row => ({ key, value, timestamp });
+
+/** Within one partition, a record joins the sessions that are open when it comes. */
+function sessionsInLogOrder(rows: Row[], gapMs: number, late: Row[]): Row[] {
+  let all: Row[][] = [];
+  const endOf = (members: Row[]): number => Math.max(...members.map((row) => row.timestamp));
+  for (const row of rows.toSorted((a, b) => (a.wallMs ?? 0) - (b.wallMs ?? 0))) {
+    const isOpen = (members: Row[]) => endOf(members) + gapMs + GRACE_MS >= (row.highestMs ?? 0);
+    const isNear = ({ key, timestamp }: Row) =>
+      key === row.key && Math.abs(timestamp - row.timestamp) <= gapMs;
+    const met = all.filter((members) => isOpen(members) && members.some(isNear));
+    const merged = [...met.flat(), row];
+    if (isOpen(merged)) all = [...all.filter((members) => !met.includes(members)), merged];
+    else late.push(row);
+  }
+  return all.flatMap((members) =>
+    summed(members.map((row) => ({ ...row, timestamp: endOf(members) }))),
+  );
+}
+
+const grace = { grace: GRACE_MS, late: 'late' };
 const mixed = (a = -1, b = -1): number => (a * 31 + b + 32) % 1_000_003;
 const added = (a: Item, b: Item): Item => ({ n: a.n + b.n });
 const newKey = ({ n }: Item): string => `k${n % KEYS}`;
@@ -39,7 +72,7 @@ function summed(rows: Row[]): Row[] {
   const sums = new Map<string, Row>();
   for (const row of rows) {
     const id = `${row.key} ${row.timestamp}`;
-    sums.set(id, { ...row, value: added(sums.get(id)?.value ?? { n: 0 }, row.value) });
+    sums.set(id, { ...asResult(row), value: added(sums.get(id)?.value ?? { n: 0 }, row.value) });
   }
   return [...sums.values()];
 }
@@ -178,15 +211,14 @@ export const STEPS: Record<string, (random: Prng, name: string) => ModelStep> = 
         name,
         hops.length === 1 ? tumbling(every, grace) : hopping(every * 3, { every, ...grace }),
       ),
-      compute: (rows) =>
-        summed(
-          rows.flatMap((row) =>
-            hops.map((hop) => ({
-              ...row,
-              timestamp: (Math.floor(row.timestamp / every) + hop) * every - 1,
-            })),
-          ),
-        ),
+      compute(rows, _, { late }) {
+        const lastMs = (row: Row, hop = hops.length) =>
+          (Math.floor(row.timestamp / every) + hop) * every - 1;
+        const parts = onTime(rows, lastMs, late).flatMap((row) =>
+          hops.map((hop) => ({ ...row, timestamp: lastMs(row, hop) })),
+        );
+        return summed(onTime(parts, ({ timestamp }) => timestamp));
+      },
     };
   },
 
@@ -201,7 +233,11 @@ export const STEPS: Record<string, (random: Prng, name: string) => ModelStep> = 
     return {
       endsOrder: true,
       build: summing(name, session(gapMs, grace)),
-      compute: (rows) => summed(rows.map((row) => ({ ...row, timestamp: endOf(row, rows) }))),
+      compute(all, _, { late, isMixed }) {
+        if (!isMixed) return sessionsInLogOrder(all, gapMs, late);
+        const rows = onTime(all, ({ timestamp }) => timestamp + gapMs, late);
+        return summed(rows.map((row) => ({ ...row, timestamp: endOf(row, rows) })));
+      },
     };
   },
 
@@ -217,8 +253,9 @@ export const STEPS: Record<string, (random: Prng, name: string) => ModelStep> = 
       endsOrder: true,
       build: (stream, app) =>
         stream[kind](name, other.build(app), within({ before, after }, grace), join),
-      compute(left, ofTopic) {
-        const right = other.compute(ofTopic);
+      compute(rows, ofTopic, { late }) {
+        const left = onTime(rows, ({ timestamp }) => timestamp + after, late);
+        const right = onTime(other.compute(ofTopic), ({ timestamp }) => timestamp + before, late);
         return [
           ...left.flatMap((a) =>
             right
@@ -230,11 +267,19 @@ export const STEPS: Record<string, (random: Prng, name: string) => ModelStep> = 
               })),
           ),
           ...left
-            .filter((a) => kind !== 'join' && !right.some((b) => meet(a, b)))
-            .map((a) => ({ ...a, value: join(a.value) })),
+            .filter(
+              (a) =>
+                kind !== 'join' &&
+                !onTime(right, () => a.timestamp + after).some((b) => meet(a, b)),
+            )
+            .map((a) => ({ ...asResult(a), value: join(a.value) })),
           ...right
-            .filter((b) => kind === 'outerJoin' && !left.some((a) => meet(a, b)))
-            .map((b) => ({ ...b, value: join(undefined, b.value) })),
+            .filter(
+              (b) =>
+                kind === 'outerJoin' &&
+                !onTime(left, () => b.timestamp + before).some((a) => meet(a, b)),
+            )
+            .map((b) => ({ ...asResult(b), value: join(undefined, b.value) })),
         ];
       },
     };
