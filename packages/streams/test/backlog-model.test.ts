@@ -37,21 +37,24 @@ test.each(historySeeds(16))('history %i', async (seed) => {
   expect(await compareWithModel(steps, history, { partitions, seed })).toBe(0);
 });
 
-test.each(historySeeds(9))('history %i with late records, under the plain rule', async (seed) => {
-  const random = new Prng(seed);
-  const [untimed, timed] = [
-    ['keyBy', 'keyBy', 'filter', 'mapAsync', 'merge'],
-    ['window', 'session', 'join'],
-  ];
-  const some = (from: string[]) =>
-    Array.from({ length: below(random, 3) }, () => random.pick(from));
-  const kinds = [...some(untimed), timed[seed % 3], ...some([...untimed, ...timed])];
-  const steps = new Map(kinds.map((kind, at) => [kind + at, STEPS[kind](random, kind + at)]));
-  const partitions = random.pick([1, 2, 3, 3]);
-  const history = lateHistory(random, topicsOf(steps), partitions);
-  const late = await compareWithModel(steps, history, { partitions, seed, lateness: 'plain' });
-  if (HAS_FIXED_SEEDS) expect(late / history.length).toBeGreaterThanOrEqual(0.02);
-});
+test.each(historySeeds(9, 13))(
+  'history %i with late records, under the plain rule',
+  async (seed) => {
+    const random = new Prng(seed);
+    const [untimed, timed] = [
+      ['keyBy', 'keyBy', 'filter', 'mapAsync', 'merge'],
+      ['window', 'session', 'join'],
+    ];
+    const some = (from: string[]) =>
+      Array.from({ length: below(random, 3) }, () => random.pick(from));
+    const kinds = [...some(untimed), timed[seed % 3], ...some([...untimed, ...timed])];
+    const steps = new Map(kinds.map((kind, at) => [kind + at, STEPS[kind](random, kind + at)]));
+    const partitions = random.pick([1, 2, 3, 3]);
+    const history = lateHistory(random, topicsOf(steps), partitions);
+    const late = await compareWithModel(steps, history, { partitions, seed, lateness: 'plain' });
+    if (HAS_FIXED_SEEDS) expect(late / history.length).toBeGreaterThanOrEqual(0.02);
+  },
+);
 
 /** Returns the number of late records. */
 async function compareWithModel(

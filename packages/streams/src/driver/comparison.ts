@@ -1,4 +1,5 @@
 /** Compares the outputs and the stores of two runs of a topology. */
+import type { StoreLayout } from '../operators/operator.ts';
 import type { LoggedRecord } from './memory-topics.ts';
 import type { Simulation } from './simulation.ts';
 
@@ -27,7 +28,7 @@ export class Comparison {
     const { topics, graph } = this.#clean.plan;
     for (const [topic, { role }] of topics) if (role === 'output') this.#compareOutput(topic);
     for (const { store, layout } of graph.steps)
-      if (store !== undefined && layout !== undefined) this.#compareStore(store);
+      if (store !== undefined && layout !== undefined) this.#compareStore(store, layout);
   }
 
   #compareOutput(topic: string): void {
@@ -40,13 +41,14 @@ export class Comparison {
   }
 
   /** The runs commit at different moments, so only the last change of each entry counts. */
-  #compareStore(store: string): void {
+  #compareStore(store: string, layout: StoreLayout): void {
     const changelog = this.#clean.plan.graph.internalTopic(store, 'changelog');
     const expected = lastValues(this.#newRecords(this.#clean, changelog));
     const actual = lastValues(this.#newRecords(this.#other, changelog));
     const agreed = this.#agreed.get(store) ?? new Map<string, string>();
     this.#agreed.set(store, agreed);
     for (const key of new Set([...expected.keys(), ...actual.keys()])) {
+      if (layout.kind === 'windows' && layout.isIncidental?.(key)) continue;
       const before = agreed.get(key) ?? DELETED;
       const wanted = expected.get(key) ?? before;
       const found = actual.get(key) ?? before;

@@ -116,6 +116,8 @@ export interface WindowLayout {
   ): Windowed<unknown>[] | undefined;
   /** Where such windows of all keys are. Open ones come first, so that a scan does not miss one that closes. */
   ranges(period: Period): readonly KeyRange[];
+  /** Whether the entry may differ between two runs that give the same results. */
+  isIncidental?(entry: string): boolean;
   windowsIn(entry: string, value: unknown): Windowed<unknown>[];
 }
 

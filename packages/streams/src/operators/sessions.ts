@@ -12,7 +12,7 @@
 import type { Windowed } from '../api.ts';
 import { unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { CLOSED_PREFIX, closedKey, timerKey, timerName } from '../state/timers.ts';
+import { CLOSED_PREFIX, TIMER_PREFIX, closedKey, timerKey, timerName } from '../state/timers.ts';
 import type { SessionWindows } from '../windows.ts';
 import type { Aggregation } from './aggregation.ts';
 import { result, timeOf } from './operator.ts';
@@ -100,6 +100,8 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
     { after: '9', before: ';' },
     { after: closedKey(fromMs, ''), before: closedKey(Number.MAX_SAFE_INTEGER, '') },
   ],
+  // A timer follows the record that happened to come first, and moves to the session's end when it fires.
+  isIncidental: (entry) => entry.startsWith(TIMER_PREFIX),
   windowsIn: (entry, value) =>
     entry.startsWith(CLOSED_PREFIX)
       ? [windowed(timerName(entry), (value as Closed).session)]

@@ -8,7 +8,7 @@
 import { MinHeap } from './min-heap.ts';
 import type { Store } from './store.ts';
 
-const PREFIX = '@';
+export const TIMER_PREFIX = '@';
 export const CLOSED_PREFIX = '#';
 const NAME_AT = 12;
 const RECENT_PREFIXES_MAX = 1024;
@@ -20,7 +20,7 @@ export function timerKey(timeMs: number, name: string): string {
   let prefix = recentPrefixes.get(timeMs);
   if (prefix === undefined) {
     if (recentPrefixes.size === RECENT_PREFIXES_MAX) recentPrefixes.clear();
-    prefix = PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0');
+    prefix = TIMER_PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0');
     recentPrefixes.set(timeMs, prefix);
   }
   return prefix + name;
@@ -43,7 +43,7 @@ export class Timers {
   /** The least key, and its time, which is asked for after each record. */
   #first = { key: '', timeMs: 0 };
 
-  constructor(store: Store, prefix: string = PREFIX) {
+  constructor(store: Store, prefix: string = TIMER_PREFIX) {
     this.#prefix = this.#horizon = prefix;
     this.#end = String.fromCharCode(prefix.charCodeAt(0) + 1);
     this.#store = store;
