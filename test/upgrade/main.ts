@@ -25,7 +25,7 @@ import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
 import { recordUndo } from './undo.ts';
-import { recordSchemas } from './schemas.ts';
+import { recordContexts, recordSchemas } from './schemas.ts';
 
 /** Small, so that there are several segments. */
 const SEGMENT_BYTES = 65_536;
@@ -90,6 +90,7 @@ try {
   await recordDelivery(relevo);
   await recordUndo(relevo);
   await recordSchemas(relevo);
+  await recordContexts(relevo);
   await recordSecurity(relevo);
   await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
@@ -121,6 +122,7 @@ try {
     hasOwners: true,
     hasUndo: true,
     hasSchemas: true,
+    hasContexts: true,
     archive: await recordArchive(),
     mirror: await recordMirror(),
     failover: await recordFailover(),

@@ -16,7 +16,7 @@ import { readRecorded, recordingsIn, unpackRecorded } from './recorded-cluster.t
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
 import { UNDO, readUndo } from './undo.ts';
-import { SCHEMAS, readSchemas } from './schemas.ts';
+import { CONTEXTS, SCHEMAS, readContexts, readSchemas } from './schemas.ts';
 
 export const RECORDINGS = recordingsIn(import.meta.dirname).map((path) => basename(path));
 /** The released levels 0, 5, 11 and 15, and the newest. The others are opened by a long test. */
@@ -98,6 +98,7 @@ export async function openRecording(name: string): Promise<void> {
       expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
     if (earlier.hasUndo === true) expect(await readUndo(relevo)).toEqual(UNDO);
     if (earlier.hasSchemas === true) expect(await readSchemas(relevo)).toEqual(SCHEMAS);
+    if (earlier.hasContexts === true) expect(await readContexts(relevo)).toEqual(CONTEXTS);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);

@@ -51,6 +51,7 @@ export interface RecordedCluster {
   readonly hasUndo?: boolean;
   /** See `schemas.ts`. */
   readonly hasSchemas?: boolean;
+  readonly hasContexts?: boolean;
   readonly archive?: RecordedArchive;
   readonly mirror?: RecordedMirror;
   /** See `failover.ts`. */

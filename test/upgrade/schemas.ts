@@ -44,3 +44,43 @@ export async function readSchemas({ admin: { schemas } }: Relevo): Promise<strin
     (await schemas.settings('outer')).compatibility,
   ];
 }
+
+/** Both use ids that have other meanings in the default context. The second one is unchecked. */
+const IMPORTED = [
+  { subject: ':.prod:inner', type: 'JSON', text: '{"type":"string"}', id: 1 },
+  {
+    subject: ':.prod:outer',
+    type: 'JSON',
+    text: '{"allOf":[{"$ref":"inner.json"}],"pattern":"(?i)a++"}',
+    references: [{ name: 'inner.json', subject: 'inner', version: 1 }],
+    id: 2,
+  },
+] as const;
+
+/** What `readContexts` must return. */
+export const CONTEXTS = [
+  { id: 1, text: IMPORTED[0].text, imports: [], isUnchecked: false },
+  { id: 2, text: IMPORTED[1].text, imports: [IMPORTED[0].text], isUnchecked: true },
+  'FORWARD',
+];
+
+export async function recordContexts({ admin: { schemas } }: Relevo): Promise<void> {
+  await schemas.alter({ subject: ':.prod:', mode: 'IMPORT' });
+  for (const schema of IMPORTED) await schemas.register(schema);
+  await schemas.alter({ subject: ':.prod:', mode: '', compatibility: 'FORWARD' });
+}
+
+export async function readContexts({ admin: { schemas } }: Relevo): Promise<unknown[]> {
+  const found = [];
+  for (const schema of IMPORTED) {
+    const { id } = await schemas.register({ ...schema, id: 0 });
+    const { text, imports, unchecked } = await schemas.get({ id, preferredSubject: ':.prod:' });
+    found.push({
+      id,
+      text,
+      imports: imports.map((one) => one.text),
+      isUnchecked: unchecked !== '',
+    });
+  }
+  return [...found, (await schemas.settings(':.prod:outer')).compatibility];
+}

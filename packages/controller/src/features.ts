@@ -186,6 +186,9 @@ export const TIMELINES_LEVEL = 17;
 export const hasTimelines = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= TIMELINES_LEVEL;
 
+/** From this level on, the schema registry has contexts and unchecked schemas. */
+export const CONTEXTS_LEVEL = 18;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
   [METADATA_VERSION, { min: 0, max: 18 }],

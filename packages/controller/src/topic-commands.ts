@@ -13,6 +13,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
+import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import type {
   AlterTopicConfig,
@@ -31,6 +32,7 @@ import type { ElectionRules } from './elections.ts';
 import {
   ALL_SETTINGS_LEVEL,
   COMPACTION_LEVEL,
+  CONTEXTS_LEVEL,
   METADATA_VERSION,
   MOVES_LEVEL,
   SCHEMAS_LEVEL,
@@ -463,6 +465,7 @@ function levelNeeded(name: string, value: string): number {
   // An older leader would accept all records without checking their schemas.
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
     return SCHEMAS_LEVEL;
+  if (name === CONTEXT_SETTING && value !== 'default') return CONTEXTS_LEVEL;
   if (name === 'topic.frozen' && value === 'true') return TIMELINES_LEVEL;
   if (name === 'min.insync.racks' && value !== '1') return ZONES_LEVEL;
   if (name === 'leader.preferred.racks' && value !== '') return ZONES_LEVEL;

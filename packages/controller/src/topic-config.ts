@@ -6,6 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { nearest } from '@relevo/base/nearest';
+import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
 import { meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
 import type { SettingKind, SettingType } from './setting-kinds.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
@@ -26,6 +27,11 @@ export interface TopicSettings {
   readonly confluentKeySchemaValidation: boolean;
   /** Like `confluent.value.subject.name.strategy`, for keys. Default: TopicNameStrategy. */
   readonly confluentKeySubjectNameStrategy: string;
+  /**
+   * The context of the topic's schemas, such as `.prod`, or `.` for the default context. With
+   * `default`, readers search the contexts. Default: default.
+   */
+  readonly confluentSchemaValidationContextName: string;
   /** Confluent's name for `value.schema.validation=refuse`. Default: false. */
   readonly confluentValueSchemaValidation: boolean;
   /**
@@ -154,6 +160,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   cleanupPolicy: 'delete',
   confluentKeySchemaValidation: false,
   confluentKeySubjectNameStrategy: 'TopicNameStrategy',
+  confluentSchemaValidationContextName: 'default',
   confluentValueSchemaValidation: false,
   confluentValueSubjectNameStrategy: 'TopicNameStrategy',
   deleteRetentionMs: DAY_MS,
@@ -230,6 +237,7 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['cleanup.policy', listOf('cleanupPolicy', 'delete', 'compact')],
   ['confluent.key.schema.validation', oneOf('confluentKeySchemaValidation', 'true', 'false')],
   ['confluent.key.subject.name.strategy', oneOf('confluentKeySubjectNameStrategy', ...STRATEGIES)],
+  [CONTEXT_SETTING, { field: 'confluentSchemaValidationContextName', kind: { type: 'text' } }],
   ['confluent.value.schema.validation', oneOf('confluentValueSchemaValidation', 'true', 'false')],
   [
     'confluent.value.subject.name.strategy',

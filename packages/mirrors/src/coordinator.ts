@@ -7,10 +7,16 @@
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
 import { forkBetween, timelineOf } from '@relevo/base/timeline';
 import type { Timeline } from '@relevo/base/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
-import { hasTimelines } from '@relevo/controller/features';
+import {
+  CONTEXTS_LEVEL,
+  METADATA_VERSION,
+  hasTimelines,
+  levelOf,
+} from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirrorChange, TopicTransition } from '@relevo/controller/mirror-changes';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
@@ -198,8 +204,12 @@ export class Coordinator {
         continue;
       }
       try {
-        const { config } = settings(name);
-        const isSame = FOLLOWED_SETTINGS.every((one) => here?.config.get(one) === config.get(one));
+        const config = new Map(settings(name).config);
+        if (levelOf(before.features, METADATA_VERSION) < CONTEXTS_LEVEL)
+          config.delete(CONTEXT_SETTING);
+        const isSame = [...FOLLOWED_SETTINGS, ...config.keys()].every(
+          (one) => here?.config.get(one) === config.get(one),
+        );
         const timeline = await this.#timelineFor(here, timelineAtSource(name, sourceTopicId));
         if (here && isSame && !timeline && here.partitions.length >= partitions) continue;
         const ids = { topicId: uuidFromBytes(random.bytes(16)), sourceTopicId };

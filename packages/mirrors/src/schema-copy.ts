@@ -7,6 +7,8 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import type { RegistryGet } from '@relevo/base/registry-get';
+import { contextOf, unqualified } from '@relevo/base/schema-contexts';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { replay } from '@relevo/controller/replay';
@@ -32,6 +34,7 @@ import {
   RemoteRegistryError,
   readIndex,
   readRegistry,
+  shadowedSubjects,
   versionText,
 } from '@relevo/schema/remote-registry';
 import type { Get, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
@@ -90,6 +93,8 @@ interface Problem {
   readonly text: string;
   /** Whether the schema's id or version already means a different schema in this cluster. */
   readonly isClash: boolean;
+  /** The topic whose records would need the schema. It is absent if the problem is only a warning. */
+  readonly topic?: string;
 }
 
 export class SchemaCopy {
@@ -112,8 +117,10 @@ export class SchemaCopy {
     );
     const { warnings, blockers } = findingsOf(await this.#apply(link, remote, true), topics);
     const last = highest(remote.versions.map(({ id }) => id));
+    const contexts = [...remote.defaults.keys()];
     const taken = [...this.#deps.image().schemas.values()]
       .flatMap((bucket) => [...bucket])
+      .filter(([, byContext]) => contexts.some((context) => byContext.has(context)))
       .filter(([id]) => id > last && id < last + ID_GAP);
     const more = [
       ...finding(
@@ -121,6 +128,7 @@ export class SchemaCopy {
         taken.map(([id]) => String(id)),
       ),
       ...finding('these parts of the registry are not copied', remote.unsupported),
+      ...abridged(shadowedSubjects(remote.versions)),
     ];
     return { warnings: [...warnings, ...more], blockers };
   }
@@ -131,7 +139,8 @@ export class SchemaCopy {
    */
   async copy(link: Link): Promise<string[]> {
     const image = this.#deps.image();
-    const changeId = image.mirrors.get(link.name)?.changeId ?? '';
+    // A new feature level may allow schemas that could not be copied before.
+    const changeId = `${image.mirrors.get(link.name)?.changeId} ${levelOf(image.features, METADATA_VERSION)}`;
     const last = this.#progress.get(link.name);
     const progress: Progress =
       last?.changeId === changeId ? last : { changeId, subjects: new Map(), nextTurnMs: 0 };
@@ -257,18 +266,24 @@ export class SchemaCopy {
       const { subject, version, deleted, id } = one;
       if (isLocalSubject(state, subject)) continue;
       try {
-        await slices.step(() =>
-          plan(subject, {
-            version,
-            deleted,
-            schema: this.#parse(state, one),
-            settings: changedSettings(state, link, remote, subject),
-          }),
-        );
+        await slices.step(() => {
+          const schema = this.#parse(state, one);
+          const settings = changedSettings(state, link, remote, subject);
+          plan(subject, { version, deleted, schema, settings });
+          if (schema?.unchecked) {
+            const text = `schema ${versionText(one)} is copied unchecked: ${schema.unchecked}`;
+            problems.push({ subject, isClash: false, text });
+          }
+        });
       } catch (error) {
         if (!(error instanceof ApiError)) throw error;
-        const isClash = schemasNamed(state, id).length > 0 || error.code === 'POLICY_VIOLATION';
+        const isClash =
+          schemasNamed(state, id, contextOf(subject)).length > 0 ||
+          error.code === 'POLICY_VIOLATION';
+        // Until all nodes are upgraded, a mirror goes on without the contexts.
+        const isEarly = error.code === 'UNSUPPORTED_VERSION' && contextOf(subject) !== '';
         problems.push({
+          ...(!isEarly && { topic: unqualified(subject).replace(/-[^-]+$/, '') }),
           subject,
           isClash,
           text: `schema ${versionText(one)} cannot be copied: ${error.message}`,
@@ -355,7 +370,10 @@ function changedSettings(
     changed.set(COPIED_BY, link.name);
   for (const name of ['compatibility', 'normalize'] as const) {
     const known: readonly string[] = SUBJECT_SETTINGS[name];
-    const value = subjects.get(subject)?.[name] || defaults[name] || SUBJECT_SETTINGS[name][0];
+    const value =
+      subjects.get(subject)?.[name] ||
+      defaults.get(contextOf(subject))?.[name] ||
+      SUBJECT_SETTINGS[name][0];
     if (!known.includes(value)) throw invalidSchema(`its ${name} level is unknown`);
     if (value !== settingsOf(state, subject)[name]) changed.set(name, value);
   }
@@ -384,12 +402,12 @@ const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.ma
 
 /**
  * Sorts problems into warnings and blockers. A clash of ids or versions always blocks. A schema
- * that cannot be parsed blocks only if its subject is named after one of the topics.
+ * that cannot be stored blocks only if its subject is named after one of the topics.
  */
 function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): Findings {
   const [warnings, blockers]: [string[], string[]] = [[], []];
-  for (const { subject, text, isClash } of problems)
-    (isClash || topics.has(subject.replace(/-[^-]+$/, '')) ? blockers : warnings).push(text);
+  for (const { topic = '', text, isClash } of problems)
+    (isClash || topics.has(topic) ? blockers : warnings).push(text);
   return { warnings: abridged(warnings), blockers: abridged(blockers) };
 }
 

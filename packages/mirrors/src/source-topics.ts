@@ -1,6 +1,7 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
+import { CONTEXT_SETTING, contextSetTo } from '@relevo/base/schema-contexts';
 import {
   FOLLOWED_SETTINGS,
   FROZEN_SETTING,
@@ -121,6 +122,9 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceSetti
     if (configSource === BUILT_IN && !isPinned && isOwnDefault(name, value)) continue;
     try {
       if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
+      // A context is copied if the source names one. Otherwise it may be set here, as Kafka lacks the setting.
+      else if (name === CONTEXT_SETTING && contextSetTo(value) !== undefined)
+        config.set(name, checkTopicSetting(name, value));
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
     } catch (error) {
       if (isPinned)

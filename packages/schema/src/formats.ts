@@ -2,7 +2,9 @@
 import { parseAvro } from './avro/parse.ts';
 import { parseJsonSchema } from './json/parse.ts';
 import { parseProtobuf } from './protobuf/parse.ts';
+import { SchemaError } from './schema.ts';
 import type { ParseOptions, Schema, SchemaSource, SchemaType } from './schema.ts';
+import { uncheckedSchema } from './unchecked.ts';
 
 type Parser = (source: SchemaSource, options?: ParseOptions) => Schema;
 
@@ -18,5 +20,15 @@ export function parseSchema(
   source: SchemaSource,
   options?: ParseOptions,
 ): Schema {
-  return PARSERS[type](source, options);
+  return source.unchecked ? uncheckedSchema(type, source) : PARSERS[type](source, options);
+}
+
+/** Like `parseSchema`, but a schema that is refused becomes an unchecked one. */
+export function parseImported(type: SchemaType, source: SchemaSource): Schema {
+  try {
+    return parseSchema(type, source);
+  } catch (error) {
+    if (!(error instanceof SchemaError)) throw error;
+    return uncheckedSchema(type, { ...source, unchecked: error.message });
+  }
 }

@@ -7,7 +7,10 @@ import type { Payload, Schema, SchemaSource, SchemaType } from './schema.ts';
 
 const CACHED_SCHEMAS_MAX = 1_000;
 
-type Query = { readonly id: number } | { readonly guid: string } | SubjectQuery;
+type Query = ({ readonly id: number } | { readonly guid: string } | SubjectQuery) & {
+  readonly topic: string;
+  readonly preferredSubject?: string;
+};
 
 interface SubjectQuery {
   readonly subject: string;
@@ -22,6 +25,7 @@ export type GetSchema = (
 >;
 
 export interface RawRecord extends Readonly<Record<RecordPart, Uint8Array | null>> {
+  readonly topic: string;
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
 }
 
@@ -46,7 +50,7 @@ export function unlessNotFound(error: unknown): undefined {
 /** The schemas that records were written with. */
 export class WriterSchemas {
   readonly #get: GetSchema;
-  readonly #cache = new Map<SchemaId, Writer>();
+  readonly #cache = new Map<string, Writer>();
 
   constructor(get: GetSchema) {
     this.#get = get;
@@ -54,16 +58,18 @@ export class WriterSchemas {
 
   /** Only this step asks the registry, so its failures cannot be taken for those of a record. */
   async load(records: readonly RawRecord[], parts: readonly RecordPart[]): Promise<Unframe> {
-    const writers = new Map<SchemaId, Writer | undefined>();
+    const writers = new Map<string, Writer | undefined>();
     for (const record of records)
       for (const part of parts) {
         const id = idOf(record, part);
-        if (id !== undefined && !writers.has(id)) writers.set(id, await this.#find(id));
+        if (id === undefined) continue;
+        const key = keyOf(record.topic, part, id);
+        if (!writers.has(key)) writers.set(key, await this.#find(record.topic, part, id));
       }
     return (record, part) => {
       const [id, data] = [idOf(record, part), record[part]];
       if (id === undefined || data === null) return undefined;
-      const writer = writers.get(id);
+      const writer = writers.get(keyOf(record.topic, part, id));
       if (writer === undefined)
         throw new PayloadError({
           path: '',
@@ -73,12 +79,14 @@ export class WriterSchemas {
     };
   }
 
-  async #find(id: SchemaId): Promise<Writer | undefined> {
+  async #find(topic: string, part: RecordPart, id: SchemaId): Promise<Writer | undefined> {
     if (typeof id === 'number' && id <= 0) return undefined;
-    const query = typeof id === 'number' ? { id } : { guid: id };
-    const writer = this.#cache.get(id) ?? (await writerOf(this.#get, query).catch(unlessNotFound));
+    const name = typeof id === 'number' ? { id } : { guid: id };
+    const query = { ...name, topic, preferredSubject: `${topic}-${part}` };
+    const key = keyOf(topic, part, id);
+    const writer = this.#cache.get(key) ?? (await writerOf(this.#get, query).catch(unlessNotFound));
     if (this.#cache.size >= CACHED_SCHEMAS_MAX) this.#cache.clear();
-    if (writer !== undefined) this.#cache.set(id, writer);
+    if (writer !== undefined) this.#cache.set(key, writer);
     return writer;
   }
 }
@@ -113,6 +121,7 @@ export async function encoderOf(
   const { message, ...query } = parseSchemaChoice(choice);
   const { id, schema, metadata } = await writerOf(get, {
     ...query,
+    topic,
     subject: query.subject || `${topic}-${part}`,
   });
   const { hasCanonicalKeys, keyFromJson } = await import('./key-form.ts');
@@ -138,6 +147,9 @@ async function writerOf(get: GetSchema, query: Query): Promise<Writer> {
   const { parseSchema } = await import('./formats.ts');
   return { id: found.id, metadata: found.metadata, schema: parseSchema(found.type, found) };
 }
+
+/** Topics can use different contexts, in which one id has different meanings. */
+const keyOf = (topic: string, part: RecordPart, id: SchemaId): string => `${topic} ${part} ${id}`;
 
 const headerOf = ({ headers }: RawRecord, part: RecordPart): Uint8Array | undefined =>
   headers.findLast(([name]) => name === SCHEMA_ID_HEADERS[part])?.[1] ?? undefined;

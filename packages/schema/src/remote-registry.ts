@@ -1,4 +1,11 @@
 /** Reads all that another registry has, through Confluent's API. The caller brings the transport. */
+import {
+  CONTEXT_SETTING,
+  contextName,
+  contextOf,
+  referencesIn,
+  unqualified,
+} from '@relevo/base/schema-contexts';
 import { isJsonObject } from './exact-json.ts';
 import type { JsonObject } from './exact-json.ts';
 
@@ -27,7 +34,8 @@ export interface RemoteVersion extends VersionName {
 export type RemoteSettings = Readonly<Record<'compatibility' | 'mode' | 'normalize', string>>;
 
 export interface RemoteRegistry {
-  readonly defaults: RemoteSettings;
+  /** What the subjects of each context inherit. The default context comes first. */
+  readonly defaults: ReadonlyMap<string, RemoteSettings>;
   readonly subjects: ReadonlyMap<string, RemoteSettings>;
   /** Each one comes after the earlier versions of its subject, and after those that it refers to, as far as they exist. */
   readonly versions: readonly RemoteVersion[];
@@ -40,11 +48,12 @@ export class RemoteRegistryError extends Error {
   override readonly name = 'RemoteRegistryError';
 }
 
+type Index = Map<string, Map<number, number>>;
+
 const CONCURRENT_SUBJECTS = 8;
 const PAGES_MAX = 1_000;
 const PAGE_SIZE = 1_000;
 const MODES = /^(|READWRITE|READONLY|READONLY_OVERRIDE|IMPORT)$/;
-const CONTEXT_PREFIX = ':.';
 
 export const versionText = ({ subject, version }: VersionName): string =>
   `${subject} version ${version}`;
@@ -53,12 +62,11 @@ export async function readRegistry(
   get: Get,
   isWanted: (subject: string) => boolean,
 ): Promise<RemoteRegistry> {
-  const listed = (await subjectNames(get)).filter(isWanted);
-  const unsupported = listed
-    .filter((name) => name.startsWith(CONTEXT_PREFIX))
-    .map((name) => `${name}: a subject in a context`);
-  const names = listed.filter((name) => !name.startsWith(CONTEXT_PREFIX));
-  const defaults = await settingsOf(get, '', unsupported);
+  const names = (await subjectNames(get)).filter(isWanted);
+  const unsupported: string[] = [];
+  const defaults = new Map<string, RemoteSettings>();
+  for (const context of new Set(['', ...names.map(contextOf)]))
+    defaults.set(context, await settingsOf(get, context, unsupported));
   const subjects = new Map<string, RemoteSettings>();
   const histories: RemoteVersion[][] = [];
   for (let at = 0; at < names.length; at += CONCURRENT_SUBJECTS) {
@@ -75,10 +83,35 @@ export async function readRegistry(
 }
 
 /** Maps each subject to the ids of its versions, with few requests. It is undefined if the registry lacks the route. */
-export async function readIndex(get: Get): Promise<Map<string, Map<number, number>> | undefined> {
-  const index = new Map<string, Map<number, number>>();
+export async function readIndex(get: Get): Promise<Index | undefined> {
+  const index = await indexOf(get, `&subjectPrefix=${encodeURIComponent(':*:')}`);
+  // A registry without contexts takes the wildcard for the beginning of a name.
+  return index?.size === 0 ? indexOf(get, '') : index;
+}
+
+/** Returns a warning for each subject whose records would be read with another context's schema. */
+export function shadowedSubjects(
+  versions: readonly Pick<RemoteVersion, 'subject' | 'id'>[],
+): string[] {
+  const all = new Set(versions.map(({ subject, id }) => `${subject} ${id}`));
+  const shadowed = versions
+    .filter(
+      ({ subject, id }) => contextOf(subject) !== '' && all.has(`${unqualified(subject)} ${id}`),
+    )
+    .map(({ subject }) => subject);
+  return [...new Set(shadowed)].map(
+    (subject) =>
+      `${subject} shares ids with ${unqualified(subject)}, which readers prefer: set ${CONTEXT_SETTING}=${contextName(contextOf(subject))} on topics that use the former`,
+  );
+}
+
+async function indexOf(get: Get, filter: string): Promise<Index | undefined> {
+  const index: Index = new Map();
   for (let page = 0, count = 0; page < PAGES_MAX; page++) {
-    const [path, before] = [`/schemas?deleted=true&offset=${count}&limit=${PAGE_SIZE}`, count];
+    const [path, before] = [
+      `/schemas?deleted=true&offset=${count}&limit=${PAGE_SIZE}${filter}`,
+      count,
+    ];
     const answer = await get(path);
     if (answer === undefined) return undefined;
     for (const { subject, version, id } of listOf(path, answer, isJsonObject)) {
@@ -111,7 +144,8 @@ async function settingsOf(
   unsupported: string[],
 ): Promise<RemoteSettings> {
   const read = async (route: string): Promise<JsonObject> => {
-    const path = subject === '' ? route : `${route}/${encodeURIComponent(subject)}`;
+    const query = unqualified(subject) === '' ? '?defaultToGlobal=true' : '';
+    const path = subject === '' ? route : `${route}/${encodeURIComponent(subject)}${query}`;
     return expected(path, (await get(path)) ?? {}, isJsonObject);
   };
   const { compatibilityLevel, normalize, ...others } = await read('/config');
@@ -164,8 +198,10 @@ const jsonOf = (value: unknown): string =>
 /** Versions that refer to each other in a circle come last. */
 function ordered(histories: RemoteVersion[][]): RemoteVersion[] {
   const waiting = new Set(histories.flat().map(versionText));
-  const isReady = ({ references }: RemoteVersion): boolean =>
-    !references.some((reference) => waiting.has(versionText(reference)));
+  const isReady = ({ subject, references }: RemoteVersion): boolean =>
+    !referencesIn(contextOf(subject), references).some((reference) =>
+      waiting.has(versionText(reference)),
+    );
   const order: RemoteVersion[] = [];
   for (let before = -1; order.length > before;) {
     before = order.length;

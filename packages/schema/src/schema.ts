@@ -9,6 +9,8 @@ export interface SchemaSource {
   readonly text: string;
   /** The schemas that it refers to, directly or not. Each one comes after those that it needs. */
   readonly imports: readonly { readonly name: string; readonly text: string }[];
+  /** If the registry has marked the schema as unchecked, this is the reason; see `unchecked.ts`. */
+  readonly unchecked?: string;
 }
 
 export interface ParseOptions {
@@ -39,6 +41,8 @@ export const findingText = ({ path, message }: Finding): string =>
 /** A parsed schema. The work of every method is bounded (`limits.ts`). Arguments have the same `type`. */
 export interface Schema {
   readonly type: SchemaType;
+  /** Only an unchecked schema has it. Pass such a schema to another only through `comparable`. */
+  readonly unchecked?: { readonly reason: string; readonly comparable: Schema | undefined };
   /** The text that the registry stores. It does not depend on formatting, and parses to the same text again. */
   readonly canonical: string;
   /** Like `canonical`, and also the same if only an order without meaning differs. */
@@ -66,6 +70,13 @@ export interface Schema {
   fromJson(json: string, message?: string): Payload;
   /** Only JSON Schema has it: a valid payload in the form of `key-form.ts`. */
   canonicalKey?(payload: Payload): Payload;
+}
+
+/** Returns the schema in a form that others can be compared with, or else the reason why it has none. */
+export function comparable(schema: Schema): Schema | string {
+  const { unchecked } = schema;
+  if (unchecked === undefined) return schema;
+  return unchecked.comparable ?? `is unchecked (${unchecked.reason})`;
 }
 
 /** A schema is invalid, or above a limit. The message has the position and the cause. */

@@ -117,7 +117,7 @@ message A {
   });
 
   test.each<[string, Partial<FileDescriptorProto>]>([
-    ['no import declares the extension 1088', { dependency: [] }],
+    ['no import declares the extension 5000', { extension: [] }],
     ['the package name is invalid', { package: 'a; message B {}' }],
     [
       'has no field with the number 99',
@@ -125,7 +125,7 @@ message A {
     ],
   ])('refuses a descriptor that text cannot express: %s', (cause, change) => {
     const text = serialized(
-      `${P3}import "confluent/meta.proto"; option (confluent.file_meta).doc = "a";`,
+      `${P3}extend google.protobuf.FileOptions { string mine = 5000; } option (mine) = "a";`,
     );
     const file = Object.assign(
       fromBinary(FileDescriptorProtoSchema, Buffer.from(text, 'base64')),

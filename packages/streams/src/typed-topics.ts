@@ -26,8 +26,10 @@ export function decodeFields(
 ): Fields {
   const key =
     record.key &&
-    (hasTextKeys(topic) ? textOf(record.key, 'key') : partDecoder(topic.key, record, registry)());
-  const value = record.value && (partDecoder(topic.value, record, registry)() ?? null);
+    (hasTextKeys(topic)
+      ? textOf(record.key, 'key')
+      : partDecoder(topic.key, record, registry, topic.name)());
+  const value = record.value && (partDecoder(topic.value, record, registry, topic.name)() ?? null);
   if (topic.value.serializer && record.value) rememberBytes(value, record.value);
   if (topic.value.schema?.schemaType === 'JSON' && record.value) keepBytes(value, record.value);
   return {

@@ -152,7 +152,7 @@ test.each([
   ['POST /subjects/x/versions', { schema: '{' }, 42201],
   ['POST /subjects/x/versions', { schema: '"int"', schemaType: 'XML' }, 42201],
   ['POST /subjects/x/versions', { schema: '"int"', schemaTagsToAdd: [{}] }, 422],
-  ['POST /subjects/:.other:x/versions', record('R'), 42208],
+  ['POST /subjects/:*:x/versions', record('R'), 42208],
   ['PUT /config', { compatibility: 'SIDEWAYS' }, 42203],
   ['PUT /config', { defaultRuleSet: {} }, 422],
 ])('%s %j is refused with %i', async (route, body, expected) => {

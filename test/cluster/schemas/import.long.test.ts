@@ -113,7 +113,7 @@ test('clashes are found before any change, and other subjects keep their default
 
 test('what only other registries have is named', async () => {
   const answers = {
-    '/subjects': ['a', ':.staging:a'],
+    '/subjects': ['a'],
     '/config/a': { alias: 'b', validateFields: false },
     '/subjects/a/versions': [1],
     '/subjects/a/versions/1': {
@@ -128,7 +128,6 @@ test('what only other registries have is named', async () => {
       () => true,
     );
   expect((await read()).unsupported).toEqual([
-    ':.staging:a: a subject in a context',
     'a: the keys of its encryption rules',
     'a: the setting alias',
   ]);

@@ -135,7 +135,7 @@ test('a slow registry is spared, no record overtakes its schema, and only a brok
   for (let at = 0; at < 210; at++)
     await schemas.register(avro(`s${at}`, at === 0 ? 'broken' : `n${at}`));
   const indexedMs: number[] = [];
-  // The proxy spoils schemas, which no Relevo would store.
+  // The proxy gives some schemas a format that Relevo does not have.
   const proxy = createServer(({ url = '' }, response) => {
     const isIndex = url.includes('/schemas?') && url.includes('offset=0&');
     if (isIndex) indexedMs.push(performance.now());
@@ -145,7 +145,9 @@ test('a slow registry is spared, no record overtakes its schema, and only a brok
     pause(isIndex ? 400 : 0)
       .then(() => fetch(origin.httpUrl + url))
       .then(async (answer) =>
-        response.writeHead(answer.status).end((await answer.text()).replace('broken', '\\"')),
+        response
+          .writeHead(answer.status)
+          .end((await answer.text()).replace(/"schema":(?=[^}]*broken)/, '"schemaType":"XML",$&')),
       )
       .catch((error: Error) => response.destroy(error));
   });

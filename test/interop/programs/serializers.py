@@ -34,12 +34,17 @@ producer = Producer(kafka)
 consumer = Consumer({**kafka, "group.id": "reader", "enable.auto.commit": False})
 
 
+def client_in(context):
+    path = f"/contexts/{context}" if context else ""
+    return sr.SchemaRegistryClient({**registry, "url": registry["url"] + path})
+
+
 def naming(strategy):
     return {"subject.name.strategy": STRATEGIES[strategy]} if strategy else {}
 
 
-def serialize(topic, schema, message, value, finds, inHeader=False, strategy=None, config={}, **_):
-    client = sr.SchemaRegistryClient(registry)
+def serialize(topic, schema, message, value, finds, inHeader=False, strategy=None, config={}, context=None, **_):
+    client = client_in(context)
     conf = {**naming(strategy), **config}
     conf["auto.register.schemas"] = finds == "register"
     conf["use.latest.version"] = finds == "latest"
@@ -61,8 +66,8 @@ def serialize(topic, schema, message, value, finds, inHeader=False, strategy=Non
     assert errors == [None], errors
 
 
-def deserialize(topic, schema, message, count, strategy=None, **_):
-    options = {"schema_registry_client": sr.SchemaRegistryClient(registry), "conf": naming(strategy)}
+def deserialize(topic, schema, message, count, strategy=None, context=None, **_):
+    options = {"schema_registry_client": client_in(context), "conf": naming(strategy)}
     kind = schema["schemaType"]
     if kind == "AVRO":
         deserializer = AvroDeserializer(**options)

@@ -28,6 +28,8 @@ export interface Exchange {
   readonly finds: 'register' | 'lookUp' | 'latest' | 'infer';
   /** Further settings of Python's serializer. */
   readonly config?: object;
+  /** The context that Python's client has in its URL. */
+  readonly context?: string;
   readonly inHeader?: boolean;
   readonly strategy?: 'RECORD' | 'TOPIC_RECORD';
 }

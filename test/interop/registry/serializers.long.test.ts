@@ -167,7 +167,12 @@ describe.skipIf(commands.length < found.length).each([
       definition: { text },
       ...to
     } of definition.references) {
-      const { version } = await root.admin.schemas.register({ subject: to.subject, type, text });
+      const { version } = await root.admin.schemas.register({
+        topic,
+        subject: to.subject,
+        type,
+        text,
+      });
       references.push({ ...to, version });
     }
     if (finds === 'lookUp' || finds === 'latest')
@@ -265,6 +270,23 @@ describe.skipIf(commands.length < found.length).each([
       expect(await read('Python', FORMATS[name], exchange, 1)).toEqual([orderOf('Confluent')]);
     },
   );
+
+  test.each(Object.entries(FORMATS))('%s with references in a context', async (name, format) => {
+    const context = `.${name}`;
+    const exchange = await prepare(
+      format,
+      { context },
+      { 'confluent.schema.validation.context.name': context },
+    );
+    const writers = ['Python', 'SDK'] as const;
+    for (const writer of writers) await write(writer, format, exchange);
+    // Confluent's JavaScript client has no context in its URL, and relies on the registry's search.
+    for (const reader of MODERN)
+      expect(await read(reader, format, exchange, 2)).toMatchObject(writers.map(orderOf));
+    expect(await root.admin.schemas.list({ prefix: `:*:${exchange.subject}` })).toMatchObject([
+      { subject: `:${context}:${exchange.subject}` },
+    ]);
+  });
 
   test('schema.id.required keeps out Protobuf without message indexes', async () => {
     const exchange = await prepare(FORMATS.Protobuf, {}, { 'schema.id.required': 'true' });

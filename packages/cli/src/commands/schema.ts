@@ -1,4 +1,5 @@
 /** `relevo schema`: the schema registry. What needs the formats is loaded only when it runs. */
+import { contextOf, unqualified } from '@relevo/base/schema-contexts';
 import { Command, Option } from 'commander';
 import type { SchemaQuery } from '@relevo/client';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
@@ -27,7 +28,10 @@ export function schemaCommand(host: Host): Command {
     .action(action(host, list));
   add('show [subject]', 'print a schema; its id and references go to stderr')
     .argument('[version]', 'default: the latest', positive)
-    .option('--id <id>', 'the schema with this id or GUID, in place of a subject')
+    .option(
+      '--id <id>',
+      'the schema with this id or GUID, in place of a subject; in a context: :.prod:7',
+    )
     .action(action(host, show));
   withFiles(add('register', 'register schemas, if all of them pass "check"')).action(
     action(host, registerSchemas),
@@ -140,7 +144,12 @@ async function list(
   const subjects = await (await connect()).admin.schemas.list({ prefix: prefix ?? '', deleted });
   const rows = subjects.map(({ subject, type, versions, settings: own }) => [
     ...[subject, type, versions.at(-1)?.id, own?.compatibility, own?.mode],
-    versions.map((each) => `${each.version}${each.deleted ? ' (deleted)' : ''}`).join(', '),
+    versions
+      .map(
+        (each) =>
+          `${each.version}${each.deleted ? ' (deleted)' : ''}${each.unchecked ? ' (unchecked)' : ''}`,
+      )
+      .join(', '),
   ]);
   out.result({ subjects }, () =>
     subjects.length === 0
@@ -160,7 +169,11 @@ async function show(
   { id = '' }: { readonly id?: string },
 ): Promise<void> {
   if ((subject === undefined) === (id === '')) throw usageError('name either a subject or an --id');
-  let query: SchemaQuery = /^\d+$/.test(id) ? { id: Number(id) } : { guid: id };
+  const name = unqualified(id);
+  let query: SchemaQuery = {
+    ...(/^\d+$/.test(name) ? { id: Number(name) } : { guid: name }),
+    preferredSubject: contextOf(id),
+  };
   if (subject !== undefined)
     query = { subject, ...(version !== undefined && { version, deleted: true }) };
   const found = await (await connect()).admin.schemas.get(query);
@@ -168,11 +181,13 @@ async function show(
     out.note(
       `${found.subject} version ${found.version}: ${found.type}, id ${found.id}, GUID ${found.guid}`,
       ...found.references.map((each) => `reference: ${each.name}=${each.subject}@${each.version}`),
-      ...(['metadata', 'ruleSet'] as const)
+      ...(['metadata', 'ruleSet', 'unchecked'] as const)
         .filter((name) => found[name] !== '')
         .map((name) => `${name}: ${found[name]}`),
     );
-    return found.type === 'PROTOBUF' ? found.text.trimEnd() : indented(found.text);
+    return found.type === 'PROTOBUF' || found.unchecked
+      ? found.text.trimEnd()
+      : indented(found.text);
   });
 }
 

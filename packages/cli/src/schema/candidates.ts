@@ -1,4 +1,5 @@
 /** The schemas in a user's files: schema files, and modules that export typed topics. */
+import { contextOf, qualified, unqualified } from '@relevo/base/schema-contexts';
 import { readFile } from 'node:fs/promises';
 import { parse, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
@@ -43,7 +44,7 @@ export interface Use {
 
 /** The topic and part for which `subject` is the default one. */
 export function useOf(subject: string): Use | undefined {
-  const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(subject) ?? [];
+  const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(unqualified(subject)) ?? [];
   return topic === undefined ? undefined : { topic, part: part === 'key' ? part : 'value' };
 }
 
@@ -74,7 +75,7 @@ export async function candidatesIn(
       text,
       references: references.map((each) => ({
         name: each.name,
-        to: addDefined(each.subject, type, each.definition),
+        to: addDefined(qualified(contextOf(subject), each.subject), type, each.definition),
       })),
     });
   for (const file of files) {
@@ -85,7 +86,11 @@ export async function candidatesIn(
       );
     else
       for (const { subject, schema, ...use } of await fromModule(file)) {
-        const candidate = addDefined(subject, schema.schemaType, schema.definition);
+        const candidate = addDefined(
+          await schemas.qualify(subject, use.topic),
+          schema.schemaType,
+          schema.definition,
+        );
         candidate.uses = [...(candidate.uses ?? []), use];
       }
   }
@@ -102,20 +107,25 @@ async function fromFile(
   const { type = TYPES[ext.toLowerCase()] } = options;
   if (type === undefined) throw usageError(`name the format of ${file} with --type`);
   // A guess from any other name would be a new subject, in which every schema passes.
-  const { subject = options.topic ? `${options.topic}-value` : useOf(stem) && stem } = options;
-  if (subject === undefined)
+  const { subject: named = options.topic ? `${options.topic}-value` : useOf(stem) && stem } =
+    options;
+  if (named === undefined)
     throw usageError(`name the subject of ${file} with --topic or --subject`);
+  const use = useOf(named);
+  const { topic = use?.topic } = options;
+  const subject = topic === undefined ? named : await schemas.qualify(named, topic);
   const references = [];
   for (const given of options.reference ?? []) {
     const [name = '', target = name] = given.split(/=(.*)/s);
     const chosen = parseSchemaChoice(target);
     references.push({
       name,
-      to: await schemas.get({ subject: chosen.subject, version: chosen.version ?? 0 }),
+      to: await schemas.get({
+        subject: qualified(contextOf(subject), chosen.subject),
+        version: chosen.version ?? 0,
+      }),
     });
   }
-  const use = useOf(subject);
-  const { topic = use?.topic } = options;
   return {
     subject,
     type,

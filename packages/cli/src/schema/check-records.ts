@@ -1,6 +1,6 @@
 /** `schema check --records`: reads what a topic has now, up to the first record that the new schema cannot read. */
 import { WriterSchemas, type Unframe } from '@relevo/schema/json-records';
-import { PayloadError, findingText } from '@relevo/schema/schema';
+import { PayloadError, comparable, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema } from '@relevo/schema/schema';
 import { rangesOf } from '../consume/ranges.ts';
 import type { CommandContext } from '../context.ts';
@@ -84,8 +84,12 @@ function findingIn(
 ): Finding | undefined {
   try {
     const written = unframe();
-    if (written?.schema.type === reader.type)
-      return reader.checkRead(written.payload, written.schema);
+    if (written?.schema.type === reader.type) {
+      // JSON is read without the writer's schema.
+      const writer = reader.type === 'JSON' ? reader : comparable(written.schema);
+      if (typeof writer === 'string') return { path: '', message: `its schema ${writer}` };
+      return reader.checkRead(written.payload, writer);
+    }
     if (written === undefined && reader.type === 'JSON')
       return reader.check({ bytes, message: [] });
     return { path: '', message: written ? `it is ${written.schema.type}` : 'it has no schema id' };

@@ -8,7 +8,7 @@ import type {
 } from '@relevo/client';
 import { unlessNotFound } from '@relevo/schema/json-records';
 import { isDerived } from '@relevo/schema/json/derived/versions';
-import { SchemaError, findingText } from '@relevo/schema/schema';
+import { SchemaError, comparable, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
@@ -71,7 +71,7 @@ async function verdictsOn(
   files: readonly string[],
   options: CheckOptions,
 ): Promise<Verdicts> {
-  const { parseSchema } = await import('@relevo/schema/formats');
+  const { parseImported, parseSchema } = await import('@relevo/schema/formats');
   const { schemas } = (await context.connect()).admin;
   const paths = files.map((file) => pathOption(file, context.host.env));
   const verdicts: Verdicts = new Map();
@@ -80,9 +80,9 @@ async function verdictsOn(
     if (options.records === true && uses?.length === 0)
       throw usageError(`--records needs the --topic of the subject ${subject}`);
     try {
-      const parse = (strict: boolean): Schema => parseSchema(type, sourceOf(candidate), { strict });
-      const schema = parse(false);
-      const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), () => parse(true));
+      const parse = (): Schema => parseSchema(type, sourceOf(candidate), { strict: true });
+      const schema = parseImported(type, sourceOf(candidate));
+      const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), parse);
       for (const use of (options.records === true && uses) || []) {
         const { records, error } = await checkRecords(context, subject, schema, use);
         verdict.records = (verdict.records ?? 0) + records;
@@ -109,7 +109,12 @@ async function verdictOn(
 ): Promise<Verdict> {
   const { subject, references = [] } = request;
   const isResolved = references.every(({ version }) => version > 0);
-  const known = isResolved ? await schemas.lookUp(request).catch(unlessNotFound) : undefined;
+  const unlessUnknown = (error: unknown): undefined => {
+    // If the schema is invalid, that is the verdict, whatever the broker has answered.
+    parseStrictly();
+    return unlessNotFound(error);
+  };
+  const known = isResolved ? await schemas.lookUp(request).catch(unlessUnknown) : undefined;
   if (known !== undefined)
     return {
       subject,
@@ -145,16 +150,19 @@ async function compareHere(
   const warnings: string[] = [];
   for (const [age, { version }] of versions.toReversed().entries()) {
     const stored = await schemas.get({ subject, version });
-    const old = parseSchema(stored.type, stored);
+    const old = comparable(parseSchema(stored.type, stored));
     const textOf = (finding: Finding): string => `version ${version}: ${findingText(finding)}`;
     const level = age === 0 || compatibility.endsWith('TRANSITIVE') ? compatibility : 'NONE';
-    if (old.type === schema.type) {
+    if (typeof old === 'object' && old.type === schema.type) {
       if (/^(BACKWARD|FULL)/.test(level))
         incompatibilities.push(...schema.incompatibilities(old).map(textOf));
       if (/^(FORWARD|FULL)/.test(level))
         incompatibilities.push(...old.incompatibilities(schema).map(textOf));
       warnings.push(...schema.warnings(old).map(textOf));
-    } else if (level !== 'NONE') incompatibilities.push(`version ${version} is ${old.type}`);
+    } else if (level !== 'NONE')
+      incompatibilities.push(
+        `version ${version} ${typeof old === 'string' ? old : `is ${old.type}`}`,
+      );
   }
   return { compatibility, incompatibilities, warnings };
 }

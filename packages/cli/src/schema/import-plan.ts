@@ -1,10 +1,11 @@
 /** Compares another registry with this one, and finds what an import must do, and what would make it fail. */
 import { messageOf } from '@relevo/base/errors';
+import { contextOf, referencesIn } from '@relevo/base/schema-contexts';
 import type { RegisteredSchema, SchemaQuery, SchemasAdmin, SubjectSummary } from '@relevo/client';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
-import { parseSchema } from '@relevo/schema/formats';
+import { parseImported } from '@relevo/schema/formats';
 import { unlessNotFound } from '@relevo/schema/json-records';
-import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
+import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { versionText, type RemoteVersion } from '@relevo/schema/remote-registry';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
 import type { SchemaSource, SchemaType } from '@relevo/schema/schema';
@@ -16,6 +17,8 @@ export interface ImportPlan {
   readonly additions: readonly NewVersion[];
   readonly deletions: readonly RemoteVersion[];
   readonly problems: readonly string[];
+  /** The versions that are stored unchecked, each with the reason. */
+  readonly unchecked: readonly string[];
 }
 
 type NewVersion = RemoteVersion & { readonly type: SchemaType };
@@ -32,12 +35,15 @@ export async function planImport(
     ),
   );
   const sources = new Map<string, SchemaSource>();
-  const identities = new Map<number, string>();
+  const identities = new Map<string, string>();
   const deleted = new Set<string>();
   const additions: NewVersion[] = [];
   const deletions: RemoteVersion[] = [];
   const problems: string[] = [];
-  for (const remote of versions) {
+  const unchecked: string[] = [];
+  for (const given of versions) {
+    const context = contextOf(given.subject);
+    const remote = { ...given, references: referencesIn(context, given.references) };
     const [name, { id }] = [versionText(remote), remote];
     const existing = here.get(name);
     try {
@@ -45,16 +51,18 @@ export async function planImport(
       sources.set(name, source);
       const type = SCHEMA_TYPES.find((each) => each === remote.type);
       if (type === undefined) throw new SchemaError(`the type ${remote.type} is not supported`);
-      const identity = identityOf({ ...remote, text: parseSchema(type, source).canonical });
-      checkLimits(remote);
-      if (!identities.has(id)) await checkId(schemas, remote, identity);
-      else if (identities.get(id) !== identity)
+      const schema = parseImported(type, source);
+      if (schema.unchecked) unchecked.push(`${name}: ${schema.unchecked.reason}`);
+      const identity = identityOf({ ...remote, text: schema.canonical });
+      checkLimits(remote, source);
+      if (!identities.has(context + id)) await checkId(schemas, remote, identity);
+      else if (identities.get(context + id) !== identity)
         throw new SchemaError(`another schema there has its id ${id}`);
-      identities.set(id, identity);
+      identities.set(context + id, identity);
       if (remote.deleted) deleted.add(name);
       else if (remote.references.some((each) => deleted.has(versionText(each))))
         throw new SchemaError('it refers to a deleted version');
-      if (existing === undefined) additions.push({ ...remote, type });
+      if (existing === undefined) additions.push({ ...given, type });
       else if (existing.id !== id)
         throw new SchemaError(`it has the id ${id} there, but ${existing.id} here`);
       else if (existing.deleted && !remote.deleted)
@@ -68,12 +76,24 @@ export async function planImport(
   const changed = new Set([...additions, ...deletions].map(({ subject }) => subject));
   // The broker also refuses an invalid name here.
   for (const subject of changed) await schemas.settings(subject);
-  if (changed.size > 0 && (await schemas.settings()).mode === 'READONLY_OVERRIDE')
-    problems.push('this registry is in the mode READONLY_OVERRIDE; see "relevo schema settings"');
-  return { additions, deletions, problems };
+  for (const context of new Set([...changed].map(contextOf)))
+    if ((await schemas.settings(context)).mode === 'READONLY_OVERRIDE')
+      problems.push(
+        `${context || 'this registry'} is in the mode READONLY_OVERRIDE; see "relevo schema settings"`,
+      );
+  return { additions, deletions, problems, unchecked };
 }
 
-function checkLimits({ id, version, text, metadata, ruleSet }: RemoteVersion): void {
+function checkLimits(
+  { id, version, text, metadata, ruleSet }: RemoteVersion,
+  { imports }: SchemaSource,
+): void {
+  if (text.trim() === '') throw new SchemaError('it is empty');
+  const size = imports.reduce((sum, each) => sum + each.text.length, text.length);
+  if (imports.length > IMPORTS_MAX || size > SOURCE_BYTES_MAX)
+    throw new SchemaError(
+      `it may refer to ${IMPORTS_MAX} others, and have ${SOURCE_BYTES_MAX} bytes with them`,
+    );
   if (Math.min(id, version) < 1 || Math.max(id, version) > NUMBER_MAX)
     throw new SchemaError(`its id and version must be from 1 to ${NUMBER_MAX}`);
   if (Buffer.byteLength(text + metadata + ruleSet) > SCHEMA_BYTES_MAX)
@@ -83,12 +103,14 @@ function checkLimits({ id, version, text, metadata, ruleSet }: RemoteVersion): v
 /** Throws a `SchemaError` if the id or the GUID has another meaning here. */
 async function checkId(
   schemas: SchemasAdmin,
-  { id, guid }: RemoteVersion,
+  { id, guid, subject }: RemoteVersion,
   identity: string,
 ): Promise<void> {
+  const context = contextOf(subject);
   const find = (query: SchemaQuery): Promise<RegisteredSchema | 'erased' | undefined> =>
     schemas
-      .get(query)
+      .get({ ...query, preferredSubject: context })
+      .then((found) => (contextOf(found.subject) === context ? found : undefined))
       .catch((error: unknown) =>
         messageOf(error).includes('deleted permanently') ? 'erased' : unlessNotFound(error),
       );

@@ -3,8 +3,14 @@
  * in the mode IMPORT while they change, and get the source's settings at the end.
  */
 import { messageOf } from '@relevo/base/errors';
+import { contextOf } from '@relevo/base/schema-contexts';
 import type { SchemasAdmin, SubjectSettings } from '@relevo/client';
-import { RemoteRegistryError, readRegistry, versionText } from '@relevo/schema/remote-registry';
+import {
+  RemoteRegistryError,
+  readRegistry,
+  shadowedSubjects,
+  versionText,
+} from '@relevo/schema/remote-registry';
 import type { RemoteRegistry, RemoteSettings } from '@relevo/schema/remote-registry';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
@@ -45,11 +51,18 @@ export async function importRegistry(
   const here = await schemas.list({ deleted: true });
   const { planImport } = await import('./import-plan.ts');
   const plan = await planImport(schemas, remote.versions, here);
-  // The defaults also apply to subjects that are not the import's.
-  const setsDefaults =
-    options.subject === undefined && here.every(({ subject }) => subjects.has(subject));
-  const settings = settingsFor(remote, setsDefaults ? undefined : await schemas.settings());
-  const { problems, additions, deletions } = plan;
+  // A context's defaults also apply to its subjects that are not the import's.
+  const others = here.map(({ subject }) => subject).filter((subject) => !subjects.has(subject));
+  const kept = new Map<string, SubjectSettings>();
+  for (const scope of remote.defaults.keys())
+    if (options.subject !== undefined || others.some((subject) => contextOf(subject) === scope))
+      kept.set(scope, await schemas.settings(scope));
+  const settings = settingsFor(remote, kept);
+  const { problems, additions, deletions, unchecked } = plan;
+  const warnings = shadowedSubjects([
+    ...remote.versions,
+    ...here.flatMap(({ subject, versions }) => versions.map(({ id }) => ({ subject, id }))),
+  ]);
   const ok = problems.length === 0 && (unsupported.length === 0 || skipUnsupported);
   if (ok && !dryRun) await carryOut(context, schemas, plan, settings);
   out.progressDone();
@@ -59,16 +72,18 @@ export async function importRegistry(
     added: additions.length,
     deleted: deletions.length,
   };
-  out.result({ ok, dryRun, ...counts, problems, unsupported }, (shown) =>
+  out.result({ ok, dryRun, ...counts, problems, unsupported, unchecked, warnings }, (shown) =>
     [
       ...shown.problems.map((text) => `${out.style.red('error:')} ${text}`),
       ...shown.unsupported.map((text) => `${out.style.yellow('not supported:')} ${text}`),
+      ...shown.unchecked.map((text) => `${out.style.yellow('unchecked:')} ${text}`),
+      ...shown.warnings.map((text) => `${out.style.yellow('warning:')} ${text}`),
       ok
         ? `${dryRun ? 'would import' : 'imported'} ${counts.added} of ${plural(counts.versions, 'version')} in ${plural(counts.subjects, 'subject')}; ${counts.versions - counts.added} already here, ${counts.deleted} soft-deleted`
         : `nothing was changed; ${problems.length > 0 ? '--exclude leaves out a subject' : '--skip-unsupported imports the rest'}`,
     ].join('\n'),
   );
-  if (ok && remote.defaults.mode.startsWith('READONLY'))
+  if (ok && [...remote.defaults.values()].some(({ mode }) => mode.startsWith('READONLY')))
     out.note('the source is read-only, and so is its copy; see "relevo schema settings --mode"');
   return ok ? EXIT.ok : EXIT.checkFailed;
 }
@@ -78,18 +93,21 @@ const matches = (patterns: readonly string[], name: string): boolean =>
     each.endsWith('*') ? name.startsWith(each.slice(0, -1)) : name === each,
   );
 
-/** The defaults come last, under the empty name. If those of this registry are `kept`, each subject gets what it inherited at the source. */
+/**
+ * Returns the settings to make, with the defaults of the contexts last. If a context's defaults here
+ * are `kept`, each of its subjects gets what it inherited at the source.
+ */
 function settingsFor(
   { defaults, subjects }: RemoteRegistry,
-  kept: SubjectSettings | undefined,
+  kept: ReadonlyMap<string, SubjectSettings>,
 ): Map<string, RemoteSettings> {
-  if (kept === undefined) return new Map([...subjects, ['', defaults]]);
-  return new Map(
-    [...subjects].map(([subject, { ...own }]) => {
-      for (const name of SETTINGS) if (defaults[name] !== kept[name]) own[name] ||= defaults[name];
-      return [subject, own];
-    }),
-  );
+  const settings = [...subjects].map(([subject, { ...own }]) => {
+    const [there, here] = [defaults.get(contextOf(subject)), kept.get(contextOf(subject))];
+    for (const name of SETTINGS)
+      if (there && here && there[name] !== here[name]) own[name] ||= there[name];
+    return [subject, own] as const;
+  });
+  return new Map([...settings, ...[...defaults].filter(([scope]) => !kept.has(scope)).reverse()]);
 }
 
 async function carryOut(

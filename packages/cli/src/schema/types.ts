@@ -1,4 +1,5 @@
 /** `schema types`. The module has no ids, versions or times, so all clusters with the same schemas give the same text. */
+import { contextOf, unqualified } from '@relevo/base/schema-contexts';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -35,8 +36,12 @@ export async function writeTypes(
 ): Promise<void> {
   if (check && given === undefined) throw usageError('--check needs --out FILE');
   const { schemas } = (await connect()).admin;
-  const subjects =
-    named.length > 0 ? named : (await schemas.list()).map(({ subject }) => subject).filter(useOf);
+  const subjects = [...named];
+  for (const { subject, versions } of named.length > 0 ? [] : await schemas.list()) {
+    if (useOf(subject) === undefined) continue;
+    if (versions.at(-1)?.unchecked) out.note(`${subject} is left out, because it is unchecked`);
+    else subjects.push(subject);
+  }
   if (subjects.length === 0)
     throw new CommandError('no subject ends in -value or -key; name those of "relevo schema list"');
   const code = await moduleOf(schemas, [...new Set(subjects)].sort(), sdk);
@@ -86,14 +91,16 @@ async function moduleOf(
       throw new CommandError(`cannot write the type of ${subject}: ${messageOf(thrown)}`);
     }
     const use = useOf(subject);
-    if (use !== undefined)
-      topics.set(use.topic, { ...topics.get(use.topic), [use.part]: `${name}Schema` });
+    if (use === undefined) continue;
+    const context = contextOf(subject);
+    const option = `${name}Schema${context && `, ${use.part}Subject: ${JSON.stringify(subject)}`}`;
+    topics.set(context + use.topic, { ...topics.get(context + use.topic), [use.part]: option });
   }
   const entries = [...topics]
     .filter(([, { value }]) => value !== undefined)
     .map(
       ([topic, { key, value }]) =>
-        `  '${topic}': defineTopic('${topic}', { ${key ? `key: ${key}, ` : ''}value: ${value}, register: false }),\n`,
+        `  '${topic.replace(/['\\]/g, '\\$&')}': defineTopic('${unqualified(topic)}', { ${key ? `key: ${key}, ` : ''}value: ${value}, register: false }),\n`,
     );
   const parts = [...generated.values()];
   if (entries.length > 0)

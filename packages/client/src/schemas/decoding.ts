@@ -30,8 +30,8 @@ export function recordDecoder(
   record: Fields<Buffer | null>,
   registry: Registry,
 ): (() => Fields) & { readonly topic: Topic } {
-  const key = partDecoder(topic.key, record, registry);
-  const value = partDecoder(topic.value, record, registry);
+  const key = partDecoder(topic.key, record, registry, topic.name);
+  const value = partDecoder(topic.value, record, registry, topic.name);
   const decode = (): Fields => ({
     key: key(),
     value: value(),
@@ -43,9 +43,10 @@ export function recordDecoder(
 
 /** Without a registry, the data counts as written with the part's own schema. */
 export function partDecoder(
-  { name, schema, serializer, isNullable }: TopicPart,
+  { name, subject, schema, serializer, isNullable }: TopicPart,
   record: Fields<Buffer | null>,
   registry: Registry | undefined,
+  topic: string,
 ): () => unknown {
   const bytes = record[name];
   if (bytes === null && isNullable) return () => null;
@@ -60,7 +61,7 @@ export function partDecoder(
     if (type !== 'JSON') return failing(`the ${name} has no schema id`);
     return () => readerOf(schema, PLAIN_JSON)({ bytes, message: [] });
   }
-  const writer = registry === undefined ? schema.definition : registry.writer(id);
+  const writer = registry === undefined ? schema.definition : registry.writer(id, topic, subject);
   if (writer === undefined) return failing(`the ${name} names schema ${id}, which does not exist`);
   if ('type' in writer && writer.type !== type)
     return failing(`the ${name} is ${writer.type} (schema ${id}), not ${type}`);

@@ -1,5 +1,6 @@
 /** What one client knows of the registry: the ids of its own schemas, and the schemas that records were written with. */
 import { assert } from '@relevo/base/assert';
+import { contextOf, qualified } from '@relevo/base/schema-contexts';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';
@@ -14,7 +15,7 @@ import type { Metadata } from '../metadata.ts';
 import { hasKeyForms, keyFormOf } from './keys.ts';
 import type { Keyed } from './keys.ts';
 import { SchemasAdmin, unlessMissing } from './schemas-admin.ts';
-import type { RegisteredSchema, SubjectVersion } from './schemas-admin.ts';
+import type { RegisteredSchema, SchemaQuery, SubjectVersion } from './schemas-admin.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 
 export interface RegistryDeps {
@@ -58,7 +59,7 @@ export function registryOf(deps: RegistryDeps): Registry {
 export class Registry {
   readonly #deps: RegistryDeps;
   readonly #admin: SchemasAdmin;
-  readonly #loading = new Map<SchemaId, SchemaPending>();
+  readonly #loading = new Map<string, SchemaPending>();
   #cache = new Cache('');
 
   constructor(deps: RegistryDeps) {
@@ -75,9 +76,10 @@ export class Registry {
   /** Finds the ids of a topic's schemas, and registers them if the definition allows that. */
   async register(
     topic: Topic,
-    call: AdminCallOptions = ATTEMPT,
+    options: AdminCallOptions = ATTEMPT,
     { isEmpty = false }: { readonly isEmpty?: boolean } = {},
   ): Promise<void> {
+    const call = { ...options, topic: topic.name };
     const { ids, keyForms } = this.#current();
     for (const part of [topic.key, topic.value]) {
       const { schema, subject } = part;
@@ -101,7 +103,11 @@ export class Registry {
         throw new RelevoError('INCOMPATIBLE_SCHEMA', message);
       }
       if (hasForms) {
-        const registered = await this.#admin.get({ id: found.id, ...call });
+        const registered = await this.#admin.get({
+          id: found.id,
+          preferredSubject: subject,
+          ...call,
+        });
         const warn = (): void => this.#deps.ports.logger.warn(AS_SENT, { topic: topic.name });
         keyForms.set(topic, keyFormOf(topic, registered, warn));
       }
@@ -110,13 +116,16 @@ export class Registry {
   }
 
   /** Undefined: the registry has no such schema. Throws `SchemaPending` until that is known. */
-  writer(id: SchemaId): RegisteredSchema | undefined {
+  writer(id: SchemaId, topic: string, preferredSubject: string): RegisteredSchema | undefined {
     if (typeof id === 'number' && id <= 0) return undefined;
-    const known = this.#current().writers.get(id);
+    // The topic and the subject decide the context, and so what the id means.
+    const key = `${id} ${topic} ${preferredSubject}`;
+    const known = this.#current().writers.get(key);
     if (typeof known === 'object') return known;
     if (known !== undefined && this.#deps.ports.clock.monotonicMs() < known) return undefined;
-    const pending = this.#loading.get(id) ?? new SchemaPending(this.#load(id));
-    this.#loading.set(id, pending);
+    const query = { ...(typeof id === 'number' ? { id } : { guid: id }), topic, preferredSubject };
+    const pending = this.#loading.get(key) ?? new SchemaPending(this.#load(key, query));
+    this.#loading.set(key, pending);
     throw pending;
   }
 
@@ -126,18 +135,19 @@ export class Registry {
     this.#deps.ports.logger.warn('waiting for the schema registry', { why: error.message });
   }
 
-  async #load(id: SchemaId): Promise<void> {
+  async #load(key: string, query: SchemaQuery): Promise<void> {
     const { writers } = this.#current();
-    const query = { ...(typeof id === 'number' ? { id } : { guid: id }), serialized: true };
     try {
-      const schema = await unlessMissing(this.#admin.get({ ...query, ...ATTEMPT }));
-      const [oldest = id] = writers.keys();
+      const schema = await unlessMissing(
+        this.#admin.get({ ...query, serialized: true, ...ATTEMPT }),
+      );
+      const [oldest = key] = writers.keys();
       if (writers.size >= WRITERS_MAX) writers.delete(oldest);
-      writers.set(id, schema ?? this.#deps.ports.clock.monotonicMs() + UNKNOWN_ID_MS);
+      writers.set(key, schema ?? this.#deps.ports.clock.monotonicMs() + UNKNOWN_ID_MS);
     } catch (error) {
       this.tolerate(error);
     } finally {
-      this.#loading.delete(id);
+      this.#loading.delete(key);
     }
   }
 
@@ -165,8 +175,9 @@ export class Registry {
     ): Promise<SubjectVersion> => {
       const references = [];
       for (const { definition, ...reference } of needed) {
-        const key = `${reference.subject}\n${definition.text}`;
-        const found = versions.get(key) ?? (await find(reference.subject, definition));
+        const target = qualified(contextOf(subject), reference.subject);
+        const key = `${target}\n${definition.text}`;
+        const found = versions.get(key) ?? (await find(target, definition));
         versions.set(key, found);
         references.push({ ...reference, version: found.version });
       }
@@ -201,7 +212,7 @@ class Cache {
   readonly ids = new WeakMap<TopicPart, Uint8Array>();
   readonly keyForms = new WeakMap<Topic, (record: Keyed) => void>();
   /** A number says until when the id counts as unknown, in monotonic ms. */
-  readonly writers = new Map<SchemaId, RegisteredSchema | number>();
+  readonly writers = new Map<string, RegisteredSchema | number>();
 
   constructor(clusterId: string) {
     this.clusterId = clusterId;

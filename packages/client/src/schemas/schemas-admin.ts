@@ -1,4 +1,5 @@
 /** `admin.schemas`: the schema registry. */
+import { qualified } from '@relevo/base/schema-contexts';
 import * as wire from '@relevo/rpc/gen/client/schemas';
 import { isDerived, versionOfDefinition } from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
@@ -121,10 +122,16 @@ export class SchemasAdmin {
     return answer?.versions ?? [];
   }
 
-  /** The settings of a subject. Without one: the defaults for all subjects. */
+  /** The settings of a subject. A context alone, or no subject, gives the defaults. */
   async settings(subject = '', options: AdminCallOptions = {}): Promise<SubjectSettings> {
     const request = checked('settings', { ...options, subject }, wire.getSubjectSettingsRequest);
     return this.#read(methods.getSubjectSettings, request, 'reading subject settings', options);
+  }
+
+  /** Returns the full name of a subject in the context of `topic`, which need not exist yet. */
+  async qualify(subject: string, topic: string, options: AdminCallOptions = {}): Promise<string> {
+    const query = { ...options, topic };
+    return qualified((await this.settings(subject, query)).context, subject);
   }
 
   async alter(change: SubjectChange): Promise<SubjectSettings> {
@@ -146,10 +153,11 @@ export class SchemasAdmin {
     request: wire.NewSchema,
     call: AdminCallOptions,
   ): Promise<{ version: SubjectVersion; isRenewable: boolean }> {
-    const { subject } = request;
-    const what = `looking up a schema in subject "${subject}"`;
+    const what = `looking up a schema in subject "${request.subject}"`;
     const exact = this.#read(methods.lookUpSchema, request, what, call);
     if (isDefinition(request) && (await unlessMissing(exact)) === undefined) {
+      const { context } = await this.#read(methods.getSubjectSettings, request, what, call);
+      const subject = qualified(context, request.subject);
       const query = wire.listSubjectsRequest({ prefix: subject });
       const { subjects } = await this.#read(methods.listSubjects, query, what, call);
       const all = [];

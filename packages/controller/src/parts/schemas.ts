@@ -4,8 +4,12 @@
  *
  * When its last version is deleted for good, a schema is erased: its text goes, and its id and digest stay. So an id never
  * gets a second meaning, and the same schema gets its old id again.
+ *
+ * An id has its meaning within a context. All contexts draw new ids from one counter, so only
+ * imports make two contexts use the same id.
  */
 import { assert, defined } from '@relevo/base/assert';
+import { contextOf } from '@relevo/base/schema-contexts';
 import { entriesIn, valueIn, withValue } from './buckets.ts';
 import type { Buckets } from './buckets.ts';
 import { validateText } from './limits.ts';
@@ -13,7 +17,7 @@ import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 export const SUBJECT_LENGTH_MAX = 1024;
-/** The placeholder subject name for the registry's global settings, which all subjects inherit. */
+/** The placeholder subject name for the settings that the default context's subjects inherit. */
 export const ALL_SUBJECTS = '';
 /** The fixed overhead that each schema, version and setting adds to the size of the registry. */
 const ENTRY_SIZE = 100;
@@ -25,6 +29,8 @@ export interface SchemaReference {
 }
 
 export interface StoredSchema {
+  /** The context of the id, and of the references that name none. */
+  readonly context: string;
   readonly id: number;
   /** The schema's GUID. It equals `digest`, unless the schema was imported with another GUID. */
   readonly guid: string;
@@ -39,6 +45,8 @@ export interface StoredSchema {
   readonly references: readonly SchemaReference[];
   readonly metadata: string;
   readonly ruleSet: string;
+  /** Why the parser has refused this imported schema. It is empty for all others. */
+  readonly unchecked: string;
 }
 
 export interface SchemaEntry extends StoredSchema {
@@ -78,19 +86,20 @@ type Nested<Outer extends string | number, Inner, Value> = Buckets<
 
 export interface SchemasState {
   readonly lastSchemaId: number;
-  readonly schemas: Buckets<number, SchemaEntry>;
+  /** The schemas by id and context. */
+  readonly schemas: Nested<number, string, SchemaEntry>;
   readonly subjects: Nested<string, number, SchemaVersion>;
   readonly subjectSettings: Nested<string, string, SubjectSetting>;
   /** The schema ids for each GUID and each digest. An import can give one schema several ids. */
   readonly schemasByGuid: Nested<string, number, true>;
-  /** For each schema id, the subject versions that use it. */
+  /** For each schema id, the subject versions that use it, in all contexts. */
   readonly schemaUses: Nested<number, string, SchemaVersion>;
   /** The sum of `sizeOf` over all stored schemas, versions and settings. */
   readonly registrySize: number;
 }
 
-const recordsIn = <Inner extends string | number, Value>(
-  map: Nested<string, Inner, Value>,
+const recordsIn = <Outer extends string | number, Inner extends string | number, Value>(
+  map: Nested<Outer, Inner, Value>,
 ): Value[] => entriesIn(map).flatMap(([, inner]) => sortedByKey(inner).map(([, record]) => record));
 
 export const SCHEMA_FIELDS: FieldDefinitions<SchemasState, SchemaRecord> = {
@@ -98,10 +107,7 @@ export const SCHEMA_FIELDS: FieldDefinitions<SchemasState, SchemaRecord> = {
     empty: 0,
     snapshot: ({ lastSchemaId: last }) => (last === 0 ? [] : [{ kind: 'schemaIds', last }]),
   },
-  schemas: {
-    empty: new Map(),
-    snapshot: ({ schemas }) => entriesIn(schemas).map(([, one]) => one),
-  },
+  schemas: { empty: new Map(), snapshot: ({ schemas }) => recordsIn(schemas) },
   subjects: { empty: new Map(), snapshot: ({ subjects }) => recordsIn(subjects) },
   subjectSettings: { empty: new Map(), snapshot: (state) => recordsIn(state.subjectSettings) },
   schemasByGuid: { empty: new Map(), snapshot: () => [] },
@@ -121,11 +127,11 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
       id < 1 ? 'its id is not positive' : validateText('its GUID', guid, 1),
     replay(record, draft) {
       const { state } = draft;
-      const { id, guid, digest } = record;
-      const before = valueIn(state.schemas, id);
+      const { id, context, guid, digest } = record;
+      const before = valueIn(state.schemas, id)?.get(context);
       const isSame = before === undefined || (before.digest === digest && before.guid === guid);
       assert(isSame, 'a schema id keeps its meaning', { id });
-      state.schemas = withValue(draft, state.schemas, id, record);
+      state.schemas = withNested(draft, state.schemas, [id, context], record);
       for (const key of new Set([guid, digest]))
         state.schemasByGuid = withNested(draft, state.schemasByGuid, [key, id], true);
       state.lastSchemaId = Math.max(state.lastSchemaId, id);
@@ -141,7 +147,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
     replay(record, draft) {
       const { state } = draft;
       const { subject, version, id } = record;
-      defined(valueIn(state.schemas, id), 'the schema of a version');
+      defined(valueIn(state.schemas, id)?.get(contextOf(subject)), 'the schema of a version');
       const before = valueIn(state.subjects, subject)?.get(version);
       assert((before?.id ?? id) === id, 'a version keeps its schema', { subject, version });
       const after = record.removed ? undefined : record;
@@ -168,9 +174,10 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
 export function sizeOf(record: StoredSchema | { readonly subject: string } | undefined): number {
   if (record === undefined) return 0;
   if ('subject' in record) return ENTRY_SIZE + record.subject.length;
-  const { text, metadata, ruleSet, references } = record;
+  const { text, metadata, ruleSet, references, context, unchecked } = record;
   const names = references.reduce((sum, one) => sum + one.name.length + one.subject.length, 0);
-  return ENTRY_SIZE + text.length + metadata.length + ruleSet.length + names;
+  const texts = [text, metadata, ruleSet, context, unchecked];
+  return texts.reduce((sum, { length }) => sum + length, ENTRY_SIZE + names);
 }
 
 function withNested<Outer extends string | number, Inner, Value>(

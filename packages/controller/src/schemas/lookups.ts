@@ -1,5 +1,6 @@
 /** Read-only lookups in the schema registry of an image. */
 import { defined } from '@relevo/base/assert';
+import { GLOBAL_CONTEXT, contextOf, referencesIn } from '@relevo/base/schema-contexts';
 import { entriesIn, valueIn } from '../parts/buckets.ts';
 import { sortedByKey } from '../parts/part.ts';
 import { ALL_SUBJECTS } from '../parts/schemas.ts';
@@ -33,19 +34,25 @@ export type SubjectSettingName = keyof typeof SUBJECT_SETTINGS;
 export interface SubjectSettings extends Readonly<Record<SubjectSettingName, string>> {
   /** The names of the settings that are not inherited. */
   readonly own: readonly string[];
+  readonly context: string;
 }
 
 export function settingsOf({ subjectSettings }: SchemasState, subject: string): SubjectSettings {
   const own = valueIn(subjectSettings, subject);
-  const inherited = valueIn(subjectSettings, ALL_SUBJECTS);
+  const inherited = [contextOf(subject), GLOBAL_CONTEXT];
+  const first = (scopes: readonly string[], name: string): string | undefined =>
+    scopes.map((scope) => valueIn(subjectSettings, scope)?.get(name)?.value).find(Boolean);
   const valueOf = (name: SubjectSettingName): string =>
-    (own?.get(name) ?? inherited?.get(name))?.value ?? SUBJECT_SETTINGS[name][0];
-  const isOverridden = inherited?.get('mode')?.value === 'READONLY_OVERRIDE';
+    first([subject, ...inherited], name) ?? SUBJECT_SETTINGS[name][0];
+  const isOverridden = [...inherited, ALL_SUBJECTS].some(
+    (scope) => first([scope], 'mode') === 'READONLY_OVERRIDE',
+  );
   return {
     compatibility: valueOf('compatibility'),
     mode: isOverridden ? 'READONLY_OVERRIDE' : valueOf('mode'),
     normalize: valueOf('normalize'),
     own: [...(own?.keys() ?? [])].filter((name) => name !== COPIED_BY).sort(),
+    context: contextOf(subject),
   };
 }
 
@@ -57,6 +64,9 @@ export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): st
 
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
   entriesIn(subjects).map(([name]) => name);
+
+export const hasSubject = ({ subjects }: SchemasState, subject: string): boolean =>
+  valueIn(subjects, subject) !== undefined;
 
 /** The versions of a subject, in ascending order. */
 export const versionsOf = (
@@ -91,26 +101,41 @@ export function existingVersion(
   throw new RegistryError('noVersion', `Version ${version} not found.`);
 }
 
-export const schemaOf = (state: SchemasState, { id }: Pick<SchemaVersion, 'id'>): SchemaEntry =>
-  defined(valueIn(state.schemas, id), 'the schema of a version');
+export const schemaOf = (
+  state: SchemasState,
+  { id, subject }: Pick<SchemaVersion, 'id' | 'subject'>,
+): SchemaEntry =>
+  defined(valueIn(state.schemas, id)?.get(contextOf(subject)), 'the schema of a version');
 
 /**
  * Returns the registry entries whose id, GUID or digest is `name`, including permanently deleted
- * ones, which have no text. Several results mean that one schema has several ids.
+ * ones, which have no text. Without a `context`, it searches all of them. Several results in one
+ * context mean that one schema has several ids.
  */
-export function schemasNamed(state: SchemasState, name: number | string): SchemaEntry[] {
+export function schemasNamed(
+  state: SchemasState,
+  name: number | string,
+  context?: string,
+): SchemaEntry[] {
   const ids =
     typeof name === 'number' ? [name] : [...(valueIn(state.schemasByGuid, name)?.keys() ?? [])];
-  return ids.sort((a, b) => a - b).flatMap((id) => valueIn(state.schemas, id) ?? []);
+  return ids
+    .sort((a, b) => a - b)
+    .flatMap((id) => sortedByKey(valueIn(state.schemas, id) ?? []).map(([, one]) => one))
+    .filter((one) => [one.id, one.guid, one.digest].includes(name))
+    .filter((one) => context === undefined || one.context === context);
 }
 
-/**
- * The subject versions that use the schema with this id, GUID or digest, including soft-deleted
- * ones.
- */
-export const usesOf = (state: SchemasState, name: number | string): SchemaVersion[] =>
-  schemasNamed(state, name).flatMap(({ id }) =>
-    sortedByKey(valueIn(state.schemaUses, id) ?? []).map(([, version]) => version),
+/** Returns the subject versions, including soft-deleted ones, that use what `schemasNamed` finds. */
+export const usesOf = (
+  state: SchemasState,
+  name: number | string,
+  context?: string,
+): SchemaVersion[] =>
+  schemasNamed(state, name, context).flatMap((schema) =>
+    sortedByKey(valueIn(state.schemaUses, schema.id) ?? [])
+      .map(([, version]) => version)
+      .filter(({ subject }) => contextOf(subject) === schema.context),
   );
 
 /**
@@ -125,6 +150,7 @@ export function referrersOf(
   const isWanted = (to: SchemaReference): boolean =>
     to.subject === subject && versions.has(to.version);
   return entriesIn(state.schemas)
-    .filter(([, { references }]) => references.some(isWanted))
-    .flatMap(([id]) => usesOf(state, id));
+    .flatMap(([, byContext]) => sortedByKey(byContext))
+    .filter(([context, { references }]) => referencesIn(context, references).some(isWanted))
+    .flatMap(([context, { id }]) => usesOf(state, id, context));
 }

@@ -6,7 +6,8 @@
  * succeeds.
  */
 import { ApiError } from '@relevo/base/errors';
-import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';
+import { GLOBAL_CONTEXT, contextOf, referencesIn, unqualified } from '@relevo/base/schema-contexts';
+import { CONTEXTS_LEVEL, METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';
 import type { ClusterImage } from '../image.ts';
 import { valueIn } from '../parts/buckets.ts';
 import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
@@ -21,6 +22,7 @@ import type {
 } from '../parts/schemas.ts';
 import { validateRecord } from '../records.ts';
 import type { LiveTopic } from '../topic-image.ts';
+import { topicOfSubject } from './contexts.ts';
 import {
   existingVersion,
   mirrorOf,
@@ -111,10 +113,14 @@ export function basisOf(
 ): string {
   const versions = [
     ...versionsOf(state, subject),
-    ...references.map((to) => valueIn(state.subjects, to.subject)?.get(to.version)),
+    ...referencesIn(contextOf(subject), references).map((to) =>
+      valueIn(state.subjects, to.subject)?.get(to.version),
+    ),
   ];
+  // Brokers and controllers of different versions must arrive at the same text.
+  const { compatibility, mode, normalize, own } = settingsOf(state, subject);
   return JSON.stringify([
-    settingsOf(state, subject),
+    { compatibility, mode, normalize, own },
     versions.map((one) => one && [one.version, one.id, +one.deleted]),
   ]);
 }
@@ -137,10 +143,8 @@ export function decideAlterSchemas(
  * refused.
  */
 export function planSchemaChange(image: ClusterImage, { subject, change }: SchemaChange): Plan {
-  if (levelOf(image.features, METADATA_VERSION) < SCHEMAS_LEVEL) {
-    const message = `schemas need ${METADATA_VERSION} ${SCHEMAS_LEVEL}: upgrade all nodes first`;
-    throw new ApiError('UNSUPPORTED_VERSION', message);
-  }
+  checkLevel(image, 'schemas', SCHEMAS_LEVEL);
+  if (contextOf(subject) !== '') checkLevel(image, 'contexts', CONTEXTS_LEVEL);
   if (change.case === undefined) throw new ApiError('INVALID_REQUEST', 'the change is empty');
   if (change.case === 'deletion') return planDeletion(image, subject, change.value);
   const plan =
@@ -155,6 +159,8 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
     if (record.kind === 'schemaIds') continue;
+    if (record.kind === 'schemaEntry' && record.unchecked !== '')
+      checkLevel(image, `unchecked schemas (${record.unchecked})`, CONTEXTS_LEVEL);
     // Changes of existing settings do not count towards the registry's size limit. Otherwise a full
     // registry could not leave the mode READONLY.
     const isKnown =
@@ -165,6 +171,12 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
   throw notPermitted(
     `The registry holds at most ${REGISTRY_SIZE_MAX / 2 ** 20} MiB: delete unused versions permanently`,
   );
+}
+
+function checkLevel({ features }: ClusterImage, what: string, level: number): void {
+  if (levelOf(features, METADATA_VERSION) >= level) return;
+  const message = `${what} need ${METADATA_VERSION} ${level}: upgrade all nodes first`;
+  throw new ApiError('UNSUPPORTED_VERSION', message);
 }
 
 /**
@@ -199,8 +211,8 @@ export function isLocalSubject(image: ClusterImage, subject: string): boolean {
   return topic !== undefined && !(entry && (followsSource(entry) || entry.phase === 'rejoining'));
 }
 
-const topicOf = ({ topicsByName }: ClusterImage, subject: string): LiveTopic | undefined =>
-  topicsByName.get(/^(.+)-(?:key|value)$/.exec(subject)?.[1] ?? '');
+const topicOf = (image: ClusterImage, subject: string): LiveTopic | undefined =>
+  image.topicsByName.get(topicOfSubject(image, subject) ?? '');
 
 function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan {
   const { schema, version, deleted, settings, lastId } = copy;
@@ -209,12 +221,13 @@ function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan
     records.push({ kind: 'subjectSetting', subject, name, value });
   if (lastId > state.lastSchemaId) records.push({ kind: 'schemaIds', last: lastId });
   if (schema === undefined) return { records, response: DONE };
-  for (const reference of schema.references) existingVersion(state, reference, true);
+  for (const reference of referencesIn(schema.context, schema.references))
+    existingVersion(state, reference, true);
   const { id } = schema;
   const entry = entryFor(state, schema);
   const known = valueIn(state.subjects, subject)?.get(version);
   if (known !== undefined && known.id !== id) records.push(...strand(state, known, id));
-  if (!valueIn(state.schemas, id)?.text) records.push(entry);
+  if (!isStored(state, entry)) records.push(entry);
   if (known?.id !== id || known.deleted !== deleted)
     records.push({ kind: 'schemaVersion', subject, version, id, deleted, removed: false });
   return { records, response: DONE };
@@ -229,7 +242,8 @@ function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaReco
   const topic = topicOf(image, subject);
   const cut = topic && image.mirroredTopics.get(topic.id)?.cut;
   if (topic && cut?.timeline && referrersOf(image, subject, new Set([version])).length === 0) {
-    const saved = cut.savedTopic + subject.slice(topic.name.length);
+    const saved =
+      contextOf(subject) + cut.savedTopic + unqualified(subject).slice(topic.name.length);
     if (!valueIn(image.subjects, saved)?.has(version))
       return [
         { ...own, subject: saved },
@@ -287,19 +301,22 @@ function planAddition(
     deleted: false,
     removed: false,
   };
-  const isStored = Boolean(valueIn(state.schemas, id)?.text);
-  return { records: isStored ? [added] : [entry, added], response: { ...DONE, id, guid, version } };
+  const records = isStored(state, entry) ? [added] : [entry, added];
+  return { records, response: { ...DONE, id, guid, version } };
 }
 
+const isStored = (state: SchemasState, { id, context }: SchemaEntry): boolean =>
+  Boolean(schemasNamed(state, id, context)[0]?.text);
+
 /**
- * The record for a schema, with its id and GUID. Equal schemas share an id, also across subjects.
+ * The record for a schema, with its id and GUID. Equal schemas of one context share an id.
  */
 function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
-  const [known] = schemasNamed(state, schema.id || schema.digest);
+  const [known] = schemasNamed(state, schema.id || schema.digest, schema.context);
   const id = known?.id ?? (schema.id || freeId(state));
   const guid = schema.guid || (known?.guid ?? schema.digest);
   const clash = [id, guid, schema.digest]
-    .flatMap((name) => schemasNamed(state, name))
+    .flatMap((name) => schemasNamed(state, name, schema.context))
     .find((other) => other.digest !== schema.digest || (other.id === id && other.guid !== guid));
   if (clash === undefined) return { ...schema, kind: 'schemaEntry', id, guid };
   throw notPermitted(
@@ -350,13 +367,14 @@ function planDeletion(
   }));
   if (!permanent) return { records, response: DONE };
   for (const id of new Set([...doomed].map((one) => one.id))) {
-    if (usesOf(state, id).every((one) => doomed.has(one)))
+    if (usesOf(state, id, contextOf(subject)).every((one) => doomed.has(one)))
       records.push({
-        ...schemaOf(state, { id }),
+        ...schemaOf(state, { id, subject }),
         text: '',
         references: [],
         metadata: '',
         ruleSet: '',
+        unchecked: '',
       });
   }
   if (doomed.size === all.length)
@@ -372,7 +390,10 @@ function planSettings(
 ): Plan {
   if (!values.has('mode')) writableMode(state, subject);
   if (values.get('mode') === 'IMPORT' && !force && settingsOf(state, subject).mode !== 'IMPORT') {
-    const scope = subject === ALL_SUBJECTS ? subjectNames(state) : [subject];
+    const scope =
+      unqualified(subject) === ''
+        ? subjectNames(state).filter((name) => [contextOf(name), GLOBAL_CONTEXT].includes(subject))
+        : [subject];
     if (scope.some((name) => versionsOf(state, name).length > 0))
       throw notPermitted(
         'Cannot import since found existing subjects: use force to import beside them',

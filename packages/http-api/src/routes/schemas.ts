@@ -38,6 +38,7 @@ export const SCHEMA_ROUTES = {
         references: z.array(z.object({ name: string, subject: string, version: number })),
         metadata: string.describe('JSON, or empty.'),
         ruleSet: string.describe('JSON, or empty.'),
+        unchecked: string.describe('Why Relevo cannot check this imported schema, or empty.'),
       }),
     }),
   },

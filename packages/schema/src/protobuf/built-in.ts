@@ -21,6 +21,12 @@ const uses = (name: string): string => `import "google/protobuf/${name}.proto";`
 
 const DATE = 'int32 year; int32 month; int32 day';
 const TIME = 'int32 hours; int32 minutes; int32 seconds; int32 nanos';
+/** The file that declares Confluent's options, their number, and a pattern for their names. */
+export const META: Readonly<{ file: string; number: number; name: RegExp }> = {
+  file: 'confluent/meta.proto',
+  number: 1088,
+  name: /^\.?confluent\.\w+_meta$/,
+};
 const META_OPTIONS = {
   File: 'file',
   Message: 'message',
@@ -88,7 +94,10 @@ const PACKAGES = {
       ) +
       message('Rule', 'string name; string doc; string expr; string sql') +
       Object.entries(META_OPTIONS)
-        .map(([of, name]) => `extend google.protobuf.${of}Options { Meta ${name}_meta = 1088; }`)
+        .map(
+          ([of, name]) =>
+            `extend google.protobuf.${of}Options { Meta ${name}_meta = ${META.number}; }`,
+        )
         .join(''),
   },
   'confluent.type': {
@@ -107,3 +116,18 @@ export const BUILT_IN_TEXTS: ReadonlyMap<string, string> = new Map(
     ]),
   ),
 );
+
+const TYPE_FILES: ReadonlyMap<string, string> = new Map([
+  ...[...WELL_KNOWN_FILES].flatMap(([path, { messages, enums }]) =>
+    [...messages, ...enums].map(({ typeName }) => [typeName, path] as const),
+  ),
+  ...[...BUILT_IN_TEXTS].flatMap(([path, text]) =>
+    [...text.matchAll(/(?:message|enum) (\w+)/g)].map(
+      ([, name]) => [[...path.split('/').slice(0, -1), name].join('.'), path] as const,
+    ),
+  ),
+]);
+
+/** Returns the built-in file that declares this type, or the message in which it would be nested. */
+export const builtInFileOf = (typeName: string): string | undefined =>
+  TYPE_FILES.get(typeName.split('.', 3).join('.'));

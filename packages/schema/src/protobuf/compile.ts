@@ -9,7 +9,7 @@ import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
 import { findingText, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
-import { BUILT_IN_TEXTS, WELL_KNOWN_FILES } from './built-in.ts';
+import { BUILT_IN_TEXTS, META, WELL_KNOWN_FILES } from './built-in.ts';
 import { Walk } from './check.ts';
 import { EDITIONS, Grammar, parsedFile } from './grammar.ts';
 import type { ParsedFile } from './grammar.ts';
@@ -17,7 +17,7 @@ import { joined, layoutsOf } from './layout.ts';
 import type { Layouts } from './layout.ts';
 import { Linker } from './link.ts';
 import type { Definitions } from './link.ts';
-import { DESCRIPTOR_LAYOUTS, setOptions } from './options.ts';
+import { DESCRIPTOR_LAYOUTS, setOptions, setValidOptions } from './options.ts';
 import type { FailAt } from './tokens.ts';
 import { budget } from './values.ts';
 import type { Spend } from './values.ts';
@@ -66,7 +66,11 @@ export function compileDefinition(root: SchemaDefinition): Compiled {
   });
 }
 
-export function compile({ text: rootText, imports }: SchemaSource, strict = false): Compiled {
+/** An unchecked schema is compiled without the options and imports that cannot be resolved. */
+export function compile(
+  { text: rootText, imports, unchecked }: SchemaSource,
+  strict = false,
+): Compiled {
   const bytes = imports.reduce(
     (sum, { text }) => sum + Buffer.byteLength(text),
     Buffer.byteLength(rootText),
@@ -82,6 +86,10 @@ export function compile({ text: rootText, imports }: SchemaSource, strict = fals
   const started = new Set<string>();
   const loaded = new Map<string, FileDescriptorProto>();
 
+  const textOf = (path: string): string | undefined =>
+    WELL_KNOWN_FILES.has(path) ? '' : (texts.get(path) ?? BUILT_IN_TEXTS.get(path));
+  const applyOptions = unchecked ? setValidOptions : setOptions;
+
   const load = (name: string, text: string): ParsedFile => {
     started.add(name);
     const failAt: FailAt = failureIn(name, text);
@@ -89,28 +97,28 @@ export function compile({ text: rootText, imports }: SchemaSource, strict = fals
     const file = wellKnown ? parsedFile(wellKnown.proto) : read(text, spend, failAt);
     file.proto.name = name;
     const visible = new Set<string>();
-    for (const path of file.proto.dependency) {
+    if (unchecked) keepImports(file.proto, (path) => textOf(path) !== undefined);
+    const include = (path: string): void => {
       const fail = (cause: string): never =>
         failAt(file.positions.get(path), `the import ${JSON.stringify(path)} ${cause}`);
       if (visible.has(path)) fail('is listed twice');
       visible.add(path);
-      if (loaded.has(path)) continue;
+      if (loaded.has(path)) return;
       if (started.has(path)) fail('leads back to this file');
-      load(
-        path,
-        WELL_KNOWN_FILES.has(path)
-          ? ''
-          : (texts.get(path) ??
-              BUILT_IN_TEXTS.get(path) ??
-              fail('is not built in, and no reference has that name')),
-      );
-    }
+      load(path, textOf(path) ?? fail('is not built in, and no reference has that name'));
+    };
+    for (const path of file.proto.dependency) include(path);
     for (const path of visible) {
       const { publicDependency = [], dependency = [] } = loaded.get(path) ?? {};
       spend(publicDependency.length / 16);
       for (const index of publicDependency) visible.add(dependency[index] ?? path);
     }
+    const addImport = (path: string): void => {
+      file.proto.dependency.push(path);
+      include(path);
+    };
     const linker = new Linker(file, {
+      addImport,
       definitions,
       visible: visible.add(name),
       strict: strict && name === ROOT,
@@ -118,8 +126,9 @@ export function compile({ text: rootText, imports }: SchemaSource, strict = fals
       failAt,
     });
     linker.declare();
-    setOptions(file, undefined, spend, failAt);
+    applyOptions(file, undefined, spend, failAt);
     if (!wellKnown) linker.link();
+    if (name === ROOT && !loaded.has(META.file) && linker.lacksMeta()) addImport(META.file);
     loaded.set(name, file.proto);
     return file;
   };
@@ -130,8 +139,17 @@ export function compile({ text: rootText, imports }: SchemaSource, strict = fals
   ).getFile(ROOT);
   assert(file !== undefined, 'the registry has the files that it was given');
   const layouts = layoutsOf(file);
-  setOptions(root, layouts, spend, failureIn(ROOT, rootText));
+  applyOptions(root, layouts, spend, failureIn(ROOT, rootText));
   return { file, layouts };
+}
+
+function keepImports(proto: FileDescriptorProto, isKept: (path: string) => boolean): void {
+  const publicPaths = new Set(proto.publicDependency.map((index) => proto.dependency[index]));
+  proto.dependency = [...new Set(proto.dependency)].filter(isKept);
+  proto.publicDependency = proto.dependency.flatMap((path, at) =>
+    publicPaths.has(path) ? at : [],
+  );
+  proto.weakDependency = [];
 }
 
 function failureIn(name: string, text: string): FailAt {

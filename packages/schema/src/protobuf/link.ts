@@ -5,6 +5,7 @@ import {
   FieldDescriptorProto_Label as Label,
   FieldDescriptorProto_Type as Type,
 } from '@bufbuild/protobuf/wkt';
+import { META, builtInFileOf } from './built-in.ts';
 import { FIELD_NUMBER_MAX, NESTING_MAX } from './grammar.ts';
 import type { Declaration, ParsedFile } from './grammar.ts';
 import { isInRanges, joined } from './layout.ts';
@@ -51,6 +52,8 @@ interface LinkDeps {
   readonly definitions: Definitions;
   /** The files whose types this one may use. */
   readonly visible: ReadonlySet<string>;
+  /** Adds the import of a built-in file, which schemas may leave out, and makes that file visible. */
+  readonly addImport: (path: string) => void;
   readonly strict: boolean;
   readonly spend: Spend;
   readonly failAt: FailAt;
@@ -87,6 +90,21 @@ export class Linker {
           declared[side] = `.${this.#resolve(declared, declared[side], scope).name}`;
       }
     }
+  }
+
+  /** Whether the file, as text or as a descriptor, uses an option of Confluent that nothing declares. */
+  lacksMeta(): boolean {
+    const { definitions, spend } = this.#deps;
+    const { proto, options } = this.#file;
+    const isDeclared = (name: string): boolean =>
+      definitions.has(name) ||
+      lookUp(name, proto.package, spend, (full) => definitions.get(full)) !== undefined;
+    return [proto, ...this.#own.map(({ declared }) => declared)].some(
+      (owner) =>
+        options.get(owner)?.list.some(({ name }) => META.name.test(name) && !isDeclared(name)) ??
+        (owner.options?.$unknown?.some(({ no }) => no === META.number) &&
+          !definitions.has(`${owner.options.$typeName}.${META.number}`)),
+    );
   }
 
   #fail(declared: Named, message: string): never {
@@ -130,6 +148,11 @@ export class Linker {
         ? { ...found, declared: found.declared }
         : undefined;
     });
+    const builtIn = type ? undefined : lookUp(name, scope, spend, builtInFileOf);
+    if (builtIn !== undefined && !visible.has(builtIn)) {
+      this.#deps.addImport(builtIn);
+      return this.#resolve(user, name, scope);
+    }
     return (
       type ??
       this.#fail(

@@ -90,6 +90,22 @@ export function setOptions(
   }
 }
 
+/** Like `setOptions`, but leaves out the options that are refused, unless they can change the encoding. */
+export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt) => {
+  for (const [owner, { scope, list }] of file.options)
+    for (const option of list) {
+      const options = new Map([[owner, { scope, list: [option] }]]);
+      // This is outside the `try`, so that an exhausted budget ends the work.
+      spend(1);
+      try {
+        // Finding the line of each refused option would take quadratic time.
+        setOptions({ ...file, options }, layouts, spend, (_, cause) => failAt(0, cause));
+      } catch (error) {
+        if (!(error instanceof SchemaError) || option.name === 'features') throw error;
+      }
+    }
+};
+
 /** Returns each option as `name = value`, in the order of the field numbers. */
 export function optionTexts(
   owner: Declaration,

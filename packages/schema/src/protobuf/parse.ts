@@ -21,7 +21,7 @@ export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Sch
       throw new SchemaError(
         `the schema or its canonical text has more than ${SCHEMA_BYTES_MAX} bytes`,
       );
-    return compile({ text, imports: source.imports }, options?.strict);
+    return compile({ ...source, text }, options?.strict);
   };
   try {
     const given = compiled(source.text);

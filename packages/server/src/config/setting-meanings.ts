@@ -314,6 +314,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     '`delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key. `compact,delete`: both. Empty: neither, so all records are kept.',
   'confluent.key.schema.validation': "Confluent's name for `key.schema.validation=refuse`.",
   'confluent.key.subject.name.strategy': 'Like `confluent.value.subject.name.strategy`, for keys.',
+  'confluent.schema.validation.context.name':
+    "The context of the topic's schemas, such as `.prod`, or `.` for the default context. With `default`, readers search the contexts.",
   'confluent.value.schema.validation': "Confluent's name for `value.schema.validation=refuse`.",
   'confluent.value.subject.name.strategy':
     "The subject that must have the schema of a value. `TopicNameStrategy`: `TOPIC-value`. `RecordNameStrategy`: the record's full name. `TopicRecordNameStrategy`: `TOPIC-NAME`. Java's class names work too.",

@@ -56,6 +56,18 @@ test('a role allows, denies and makes super users', () => {
   expect(readers('orders', root, rule('User:*', '*', { deny: true }))).toEqual(['anna']);
 });
 
+test("a right on a topic opens its subjects only in the topic's context", () => {
+  const config = new Map([['confluent.schema.validation.context.name', '.prod']]);
+  const authorizer = new AclAuthorizer({ 'super.users': '' }, () => ({
+    ...imageOf([rule('User:anna', '*')]),
+    topicsByName: new Map([['orders', { config }]]),
+  }));
+  const readable = [':.prod:orders-value', ':.eu:orders-value', ':.prod:bills-value'].filter(
+    (subject) => authorizer.allows(callerOf('anna'), 'read', 'subject', subject),
+  );
+  expect(readable).toEqual([':.prod:orders-value']);
+});
+
 test('only a rule that names the audit log opens it', () => {
   expect(readers('__relevo_audit')).toEqual([]);
   expect(

@@ -4,7 +4,7 @@ import { useMemo } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
 import { optionalNumber, Select } from '../../components/fields.tsx';
 import { Page, Stats } from '../../components/layout.tsx';
-import { Loaded } from '../../components/states.tsx';
+import { Loaded, Notice } from '../../components/states.tsx';
 import { lineDiff } from '../../lib/line-diff.ts';
 import { schemaPath, setParams, useParams } from '../../lib/router.ts';
 import { indentJson } from '../../lib/values.ts';
@@ -41,6 +41,9 @@ function Version({ subject, versions, schema, compatibility, mode }: Described):
           Mode: mode,
         }}
       />
+      {schema.unchecked && (
+        <Notice tone="warning">This imported schema is unchecked: {schema.unchecked}</Notice>
+      )}
       <div class="toolbar">
         <Select
           label="Version"

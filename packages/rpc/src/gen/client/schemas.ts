@@ -91,6 +91,8 @@ export interface SubjectVersion {
   readonly guid: string;
   /** A soft-deleted schema can still be read by its id. */
   readonly deleted: boolean;
+  /** Why Relevo cannot check this imported schema. It is empty for all others. */
+  readonly unchecked: string;
 }
 
 /** Creates a SubjectVersion. Missing fields get proto3's default. */
@@ -99,6 +101,7 @@ export const subjectVersion = (init: Partial<SubjectVersion> = {}): SubjectVersi
   id: init.id ?? 0,
   guid: init.guid ?? '',
   deleted: init.deleted ?? false,
+  unchecked: init.unchecked ?? '',
 });
 
 export const SubjectVersionCodec: MessageCodec<SubjectVersion> = messageCodec(
@@ -113,6 +116,7 @@ function sizeSubjectVersion(message: SubjectVersion, encoder: Encoder): number {
   if (message.id !== 0) size += 1 + int32Size(message.id);
   if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
   if (message.deleted) size += 1 + 1;
+  if (message.unchecked !== '') size += 1 + encoder.stringSize(message.unchecked);
   return size;
 }
 
@@ -133,6 +137,10 @@ function writeSubjectVersion(message: SubjectVersion, encoder: Encoder): void {
     encoder.byte(32);
     encoder.bool(message.deleted);
   }
+  if (message.unchecked !== '') {
+    encoder.byte(42);
+    encoder.string(message.unchecked);
+  }
 }
 
 function readSubjectVersion(decoder: Decoder, end: number): SubjectVersion {
@@ -140,6 +148,7 @@ function readSubjectVersion(decoder: Decoder, end: number): SubjectVersion {
   let id: number = 0;
   let guid: string = '';
   let deleted: boolean = false;
+  let unchecked: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -155,15 +164,21 @@ function readSubjectVersion(decoder: Decoder, end: number): SubjectVersion {
       case 32:
         deleted = decoder.bool();
         break;
+      case 42:
+        unchecked = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { version, id, guid, deleted };
+  return { version, id, guid, deleted, unchecked };
 }
 
 export interface ListSubjectsRequest {
+  /**
+   * `:.prod:` lists that context, `:.:` the default one, and `:*:orders` searches all of them.
+   */
   readonly prefix: string;
   /** Also soft-deleted subjects and versions. */
   readonly deleted: boolean;
@@ -363,6 +378,14 @@ export interface GetSchemaRequest {
   readonly deleted: boolean;
   /** Give Protobuf texts as FileDescriptorProto in base64. */
   readonly serialized: boolean;
+  /**
+   * The topic whose records are read or written. It decides the context, unless a subject names one.
+   */
+  readonly topic: string;
+  /**
+   * With `id` or `guid`: the subject that is expected to have the schema, or only a context, such as `:.prod:`.
+   */
+  readonly preferredSubject: string;
 }
 
 /** Creates a GetSchemaRequest. Missing fields get proto3's default. */
@@ -373,6 +396,8 @@ export const getSchemaRequest = (init: Partial<GetSchemaRequest> = {}): GetSchem
   version: init.version ?? 0,
   deleted: init.deleted ?? false,
   serialized: init.serialized ?? false,
+  topic: init.topic ?? '',
+  preferredSubject: init.preferredSubject ?? '',
 });
 
 export const GetSchemaRequestCodec: MessageCodec<GetSchemaRequest> = messageCodec(
@@ -389,6 +414,8 @@ function sizeGetSchemaRequest(message: GetSchemaRequest, encoder: Encoder): numb
   if (message.version !== 0) size += 1 + int32Size(message.version);
   if (message.deleted) size += 1 + 1;
   if (message.serialized) size += 1 + 1;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.preferredSubject !== '') size += 1 + encoder.stringSize(message.preferredSubject);
   return size;
 }
 
@@ -417,6 +444,14 @@ function writeGetSchemaRequest(message: GetSchemaRequest, encoder: Encoder): voi
     encoder.byte(48);
     encoder.bool(message.serialized);
   }
+  if (message.topic !== '') {
+    encoder.byte(58);
+    encoder.string(message.topic);
+  }
+  if (message.preferredSubject !== '') {
+    encoder.byte(66);
+    encoder.string(message.preferredSubject);
+  }
 }
 
 function readGetSchemaRequest(decoder: Decoder, end: number): GetSchemaRequest {
@@ -426,6 +461,8 @@ function readGetSchemaRequest(decoder: Decoder, end: number): GetSchemaRequest {
   let version: number = 0;
   let deleted: boolean = false;
   let serialized: boolean = false;
+  let topic: string = '';
+  let preferredSubject: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -447,12 +484,18 @@ function readGetSchemaRequest(decoder: Decoder, end: number): GetSchemaRequest {
       case 48:
         serialized = decoder.bool();
         break;
+      case 58:
+        topic = decoder.string();
+        break;
+      case 66:
+        preferredSubject = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, guid, subject, version, deleted, serialized };
+  return { id, guid, subject, version, deleted, serialized, topic, preferredSubject };
 }
 
 export interface SchemaImport {
@@ -526,6 +569,8 @@ export interface RegisteredSchema {
   /** The version that was asked for. By id: one that has this schema. */
   readonly subject: string;
   readonly version: number;
+  /** Why Relevo cannot check this imported schema. It is empty for all others. */
+  readonly unchecked: string;
 }
 
 /** Creates a RegisteredSchema. Missing fields get proto3's default. */
@@ -540,6 +585,7 @@ export const registeredSchema = (init: Partial<RegisteredSchema> = {}): Register
   ruleSet: init.ruleSet ?? '',
   subject: init.subject ?? '',
   version: init.version ?? 0,
+  unchecked: init.unchecked ?? '',
 });
 
 export const RegisteredSchemaCodec: MessageCodec<RegisteredSchema> = messageCodec(
@@ -562,6 +608,7 @@ function sizeRegisteredSchema(message: RegisteredSchema, encoder: Encoder): numb
   if (message.ruleSet !== '') size += 1 + encoder.stringSize(message.ruleSet);
   if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
   if (message.version !== 0) size += 1 + int32Size(message.version);
+  if (message.unchecked !== '') size += 1 + encoder.stringSize(message.unchecked);
   return size;
 }
 
@@ -608,6 +655,10 @@ function writeRegisteredSchema(message: RegisteredSchema, encoder: Encoder): voi
     encoder.byte(80);
     encoder.int32(message.version);
   }
+  if (message.unchecked !== '') {
+    encoder.byte(90);
+    encoder.string(message.unchecked);
+  }
 }
 
 function readRegisteredSchema(decoder: Decoder, end: number): RegisteredSchema {
@@ -621,6 +672,7 @@ function readRegisteredSchema(decoder: Decoder, end: number): RegisteredSchema {
   let ruleSet: string = '';
   let subject: string = '';
   let version: number = 0;
+  let unchecked: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -654,12 +706,27 @@ function readRegisteredSchema(decoder: Decoder, end: number): RegisteredSchema {
       case 80:
         version = decoder.int32();
         break;
+      case 90:
+        unchecked = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, guid, type, text, references, imports, metadata, ruleSet, subject, version };
+  return {
+    id,
+    guid,
+    type,
+    text,
+    references,
+    imports,
+    metadata,
+    ruleSet,
+    subject,
+    version,
+    unchecked,
+  };
 }
 
 export interface NewSchema {
@@ -676,6 +743,8 @@ export interface NewSchema {
   readonly id: number;
   readonly version: number;
   readonly guid: string;
+  /** If `subject` names no context, it is in the context of this topic. */
+  readonly topic: string;
 }
 
 /** Creates a NewSchema. Missing fields get proto3's default. */
@@ -690,6 +759,7 @@ export const newSchema = (init: Partial<NewSchema> = {}): NewSchema => ({
   id: init.id ?? 0,
   version: init.version ?? 0,
   guid: init.guid ?? '',
+  topic: init.topic ?? '',
 });
 
 export const NewSchemaCodec: MessageCodec<NewSchema> = messageCodec(
@@ -711,6 +781,7 @@ function sizeNewSchema(message: NewSchema, encoder: Encoder): number {
   if (message.id !== 0) size += 1 + int32Size(message.id);
   if (message.version !== 0) size += 1 + int32Size(message.version);
   if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
   return size;
 }
 
@@ -756,6 +827,10 @@ function writeNewSchema(message: NewSchema, encoder: Encoder): void {
     encoder.byte(82);
     encoder.string(message.guid);
   }
+  if (message.topic !== '') {
+    encoder.byte(90);
+    encoder.string(message.topic);
+  }
 }
 
 function readNewSchema(decoder: Decoder, end: number): NewSchema {
@@ -769,6 +844,7 @@ function readNewSchema(decoder: Decoder, end: number): NewSchema {
   let id: number = 0;
   let version: number = 0;
   let guid: string = '';
+  let topic: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -802,12 +878,27 @@ function readNewSchema(decoder: Decoder, end: number): NewSchema {
       case 82:
         guid = decoder.string();
         break;
+      case 90:
+        topic = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { subject, type, text, references, metadata, ruleSet, normalize, id, version, guid };
+  return {
+    subject,
+    type,
+    text,
+    references,
+    metadata,
+    ruleSet,
+    normalize,
+    id,
+    version,
+    guid,
+    topic,
+  };
 }
 
 export interface CheckSchemaResponse {
@@ -1009,8 +1100,12 @@ function readDeleteVersionsResponse(decoder: Decoder, end: number): DeleteVersio
 }
 
 export interface GetSubjectSettingsRequest {
-  /** Empty: the defaults for all subjects. */
+  /**
+   * A context alone, such as `:.prod:`, means its defaults. Empty: those of the default context.
+   */
   readonly subject: string;
+  /** If `subject` names no context, it is in the context of this topic. */
+  readonly topic: string;
 }
 
 /** Creates a GetSubjectSettingsRequest. Missing fields get proto3's default. */
@@ -1018,6 +1113,7 @@ export const getSubjectSettingsRequest = (
   init: Partial<GetSubjectSettingsRequest> = {},
 ): GetSubjectSettingsRequest => ({
   subject: init.subject ?? '',
+  topic: init.topic ?? '',
 });
 
 export const GetSubjectSettingsRequestCodec: MessageCodec<GetSubjectSettingsRequest> = messageCodec(
@@ -1032,6 +1128,7 @@ function sizeGetSubjectSettingsRequest(
 ): number {
   let size = 0;
   if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
   return size;
 }
 
@@ -1043,22 +1140,30 @@ function writeGetSubjectSettingsRequest(
     encoder.byte(10);
     encoder.string(message.subject);
   }
+  if (message.topic !== '') {
+    encoder.byte(18);
+    encoder.string(message.topic);
+  }
 }
 
 function readGetSubjectSettingsRequest(decoder: Decoder, end: number): GetSubjectSettingsRequest {
   let subject: string = '';
+  let topic: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         subject = decoder.string();
         break;
+      case 18:
+        topic = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { subject };
+  return { subject, topic };
 }
 
 export interface SubjectSettings {
@@ -1070,6 +1175,8 @@ export interface SubjectSettings {
   readonly normalize: string;
   /** The names of the settings above that are set here. The others are inherited. */
   readonly own: readonly string[];
+  /** The context of the subject, such as `:.prod:`, or empty for the default one. */
+  readonly context: string;
 }
 
 /** Creates a SubjectSettings. Missing fields get proto3's default. */
@@ -1078,6 +1185,7 @@ export const subjectSettings = (init: Partial<SubjectSettings> = {}): SubjectSet
   mode: init.mode ?? '',
   normalize: init.normalize ?? '',
   own: init.own ?? [],
+  context: init.context ?? '',
 });
 
 export const SubjectSettingsCodec: MessageCodec<SubjectSettings> = messageCodec(
@@ -1092,6 +1200,7 @@ function sizeSubjectSettings(message: SubjectSettings, encoder: Encoder): number
   if (message.mode !== '') size += 1 + encoder.stringSize(message.mode);
   if (message.normalize !== '') size += 1 + encoder.stringSize(message.normalize);
   for (const item of message.own) size += 1 + encoder.stringSize(item);
+  if (message.context !== '') size += 1 + encoder.stringSize(message.context);
   return size;
 }
 
@@ -1112,6 +1221,10 @@ function writeSubjectSettings(message: SubjectSettings, encoder: Encoder): void 
     encoder.byte(34);
     encoder.string(item);
   }
+  if (message.context !== '') {
+    encoder.byte(42);
+    encoder.string(message.context);
+  }
 }
 
 function readSubjectSettings(decoder: Decoder, end: number): SubjectSettings {
@@ -1119,6 +1232,7 @@ function readSubjectSettings(decoder: Decoder, end: number): SubjectSettings {
   let mode: string = '';
   let normalize: string = '';
   const own: string[] = [];
+  let context: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1134,12 +1248,15 @@ function readSubjectSettings(decoder: Decoder, end: number): SubjectSettings {
       case 34:
         own.push(decoder.string());
         break;
+      case 42:
+        context = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { compatibility, mode, normalize, own };
+  return { compatibility, mode, normalize, own, context };
 }
 
 /** An absent setting stays, and an empty one is inherited again. */

@@ -3931,6 +3931,9 @@ export interface SchemaEntry {
   readonly references: readonly StoredReference[];
   readonly metadata: string;
   readonly ruleSet: string;
+  /** These two are empty below metadata.version 18. */
+  readonly context: string;
+  readonly unchecked: string;
 }
 
 /** Creates a SchemaEntry. Missing fields get proto3's default. */
@@ -3943,6 +3946,8 @@ export const schemaEntry = (init: Partial<SchemaEntry> = {}): SchemaEntry => ({
   references: init.references ?? [],
   metadata: init.metadata ?? '',
   ruleSet: init.ruleSet ?? '',
+  context: init.context ?? '',
+  unchecked: init.unchecked ?? '',
 });
 
 export const SchemaEntryCodec: MessageCodec<SchemaEntry> = messageCodec(
@@ -3962,6 +3967,8 @@ function sizeSchemaEntry(message: SchemaEntry, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeStoredReference(item, encoder));
   if (message.metadata !== '') size += 1 + encoder.stringSize(message.metadata);
   if (message.ruleSet !== '') size += 1 + encoder.stringSize(message.ruleSet);
+  if (message.context !== '') size += 1 + encoder.stringSize(message.context);
+  if (message.unchecked !== '') size += 1 + encoder.stringSize(message.unchecked);
   return size;
 }
 
@@ -3999,6 +4006,14 @@ function writeSchemaEntry(message: SchemaEntry, encoder: Encoder): void {
     encoder.byte(66);
     encoder.string(message.ruleSet);
   }
+  if (message.context !== '') {
+    encoder.byte(74);
+    encoder.string(message.context);
+  }
+  if (message.unchecked !== '') {
+    encoder.byte(82);
+    encoder.string(message.unchecked);
+  }
 }
 
 function readSchemaEntry(decoder: Decoder, end: number): SchemaEntry {
@@ -4010,6 +4025,8 @@ function readSchemaEntry(decoder: Decoder, end: number): SchemaEntry {
   const references: StoredReference[] = [];
   let metadata: string = '';
   let ruleSet: string = '';
+  let context: string = '';
+  let unchecked: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -4037,12 +4054,18 @@ function readSchemaEntry(decoder: Decoder, end: number): SchemaEntry {
       case 66:
         ruleSet = decoder.string();
         break;
+      case 74:
+        context = decoder.string();
+        break;
+      case 82:
+        unchecked = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, guid, digest, type, text, references, metadata, ruleSet };
+  return { id, guid, digest, type, text, references, metadata, ruleSet, context, unchecked };
 }
 
 export interface StoredReference {

@@ -14,12 +14,18 @@ export const schemasOverGrpc = ({
   routes: () => [
     route(methods.listSubjects, (query, call) => schemas.listSubjects(caller(call), query)),
     route(methods.getSchema, (query, call) => schemas.getSchema(caller(call), query)),
-    route(methods.lookUpSchema, (schema, call) => schemas.lookUpSchema(caller(call), schema)),
-    route(methods.checkSchema, (schema, call) => schemas.checkSchema(caller(call), schema)),
+    route(methods.lookUpSchema, async (schema, call) =>
+      schemas.lookUpSchema(caller(call), await schemas.inTopic(schema)),
+    ),
+    route(methods.checkSchema, async (schema, call) =>
+      schemas.checkSchema(caller(call), await schemas.inTopic(schema)),
+    ),
     route(methods.getSubjectSettings, (query, call) =>
       schemas.getSubjectSettings(caller(call), query),
     ),
-    route(methods.registerSchema, (schema, call) => changes.registerSchema(caller(call), schema)),
+    route(methods.registerSchema, async (schema, call) =>
+      changes.registerSchema(caller(call), await schemas.inTopic(schema)),
+    ),
     route(methods.deleteVersions, (query, call) => changes.deleteVersions(caller(call), query)),
     route(methods.alterSubjectSettings, (change, call) =>
       changes.alterSubjectSettings(caller(call), change),

@@ -4,6 +4,7 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Cryptography } from '@relevo/base/ports';
+import { contextOf, qualified, referencesIn } from '@relevo/base/schema-contexts';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type {
   SchemaReference,
@@ -21,7 +22,7 @@ import {
 import { RegistryError, invalidSchema } from '@relevo/controller/schemas/registry-error';
 import { guidOf } from '@relevo/schema/framing';
 import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
-import { findingText } from '@relevo/schema/schema';
+import { comparable, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema } from '@relevo/schema/schema';
 import { canonicalJson, meansSame, withVersion } from './contracts.ts';
 import { parseWithImports } from './parsed-schemas.ts';
@@ -29,10 +30,11 @@ import type { ParsedSchemas } from './parsed-schemas.ts';
 import type { Work } from './time-slices.ts';
 
 const FINDINGS_MAX = 100;
+const REASON_LENGTH_MAX = 400;
 const GUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/;
 
 /** A schema that a client wants to register, look up or check. See `NewSchema` in schemas.proto. */
-export interface NewSchema extends Omit<StoredSchema, 'digest'> {
+export interface NewSchema extends Omit<StoredSchema, 'digest' | 'context' | 'unchecked'> {
   readonly subject: string;
   readonly version: number;
   readonly normalize: boolean;
@@ -49,11 +51,11 @@ export class Candidate {
    * The client's schema, with its texts in canonical form, and with references to "latest" resolved
    * to version numbers.
    */
-  readonly #offer: NewSchema;
+  readonly #offer: NewSchema & Pick<StoredSchema, 'context'>;
   readonly #schema: Schema;
   #equivalent: SchemaVersion | undefined;
 
-  /** Parses the offered schema and resolves its references. Throws INVALID_SCHEMA if that fails. */
+  /** Parses the offered schema and resolves its references. `checkUsable` tells whether it is valid. */
   constructor(
     state: SchemasState,
     request: NewSchema,
@@ -61,19 +63,34 @@ export class Candidate {
   ) {
     checkLimits(request);
     const { mode, normalize } = settings ?? settingsOf(state, request.subject);
-    const references = request.references.map((to) => resolved(state, to, mode === 'IMPORT'));
-    const { schema } = parseWithImports(state, { ...request, references });
-    const isNormalized = request.normalize || normalize === 'true';
+    const context = contextOf(request.subject);
+    const references = request.references.map((to) =>
+      resolved(state, context, to, mode === 'IMPORT'),
+    );
+    const source = { type: request.type, text: request.text, context, references };
+    const { schema } = parseWithImports(state, source, { mayBeUnchecked: true });
+    const isNormalized = !schema.unchecked && (request.normalize || normalize === 'true');
     this.state = state;
     this.#schema = schema;
     this.#offer = {
       ...request,
+      context,
       text: isNormalized ? schema.normalized() : schema.canonical,
       references,
       metadata: canonicalJson('metadata', request.metadata),
       ruleSet: canonicalJson('ruleSet', request.ruleSet),
     };
     checkLimits(this.#offer);
+  }
+
+  /**
+   * Throws INVALID_SCHEMA if the parser has refused the schema, unless it is being imported or the
+   * subject has it already. Producers register their schema at each start.
+   */
+  checkUsable({ withDeleted }: Search): void {
+    const { unchecked } = this.#schema;
+    if (unchecked && this.#offer.id === 0 && this.registered(withDeleted) === undefined)
+      throw invalidSchema(unchecked.reason);
   }
 
   /** The latest version that has this schema. */
@@ -83,7 +100,7 @@ export class Candidate {
       withDeleted,
       (stored) =>
         [text, this.#schema.canonical].includes(stored.text) &&
-        keyOf(stored.references) === keyOf(references),
+        this.#keyOf(stored.references) === this.#keyOf(references),
     );
     return same[0] ?? this.#equivalent;
   }
@@ -92,19 +109,20 @@ export class Candidate {
    * Searches the subject for a version that equals the submitted schema in meaning but not in text;
    * `registered` then returns that version. For instance, Java's generated Avro classes inline
    * their references. With `isLookUp`, meaningless differences in order are ignored too, which is
-   * safe because a lookup registers nothing.
+   * safe because a lookup registers nothing. They are also ignored for unchecked versions, whose
+   * formatting is not canonical.
    */
   *findEquivalent(
     parsed: ParsedSchemas,
     { isLookUp = false, withDeleted = false }: Search,
   ): Work<void> {
     if (this.registered(withDeleted) !== undefined) return;
-    const key = keyOf(this.#offer.references);
+    const key = this.#keyOf(this.#offer.references);
     const mayBeInlined = key === '' && this.#schema.resolved !== undefined;
     const textOf = (schema: Schema): string => schema.resolved?.(true) ?? schema.normalized();
     let own: string | undefined;
-    for (const one of this.#eligible(withDeleted, ({ references }) =>
-      keyOf(references) === key ? isLookUp : mayBeInlined,
+    for (const one of this.#eligible(withDeleted, ({ references, unchecked }) =>
+      this.#keyOf(references) === key ? isLookUp || unchecked !== '' : mayBeInlined,
     )) {
       own ??= textOf(this.#schema);
       yield;
@@ -114,6 +132,10 @@ export class Candidate {
       this.#equivalent = one;
       return;
     }
+  }
+
+  #keyOf(references: readonly SchemaReference[]): string {
+    return keyOf(referencesIn(this.#offer.context, references));
   }
 
   /**
@@ -149,7 +171,7 @@ export class Candidate {
    */
   toStored({ hash }: Cryptography): StoredSchema {
     const { state } = this;
-    const { subject, id, guid, type, text, references, ...own } = this.#offer;
+    const { subject, context, id, guid, type, text, references, ...own } = this.#offer;
     const latest = id === 0 ? versionsOf(state, subject).at(-1) : undefined;
     const inherited = latest === undefined ? own : schemaOf(state, latest);
     const next = (versionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
@@ -158,12 +180,13 @@ export class Candidate {
         ? withVersion(own.metadata || inherited.metadata, next, own.version === LATEST)
         : own.metadata;
     const ruleSet = own.ruleSet || inherited.ruleSet;
-    const targets = references.map(
+    const targets = referencesIn(context, references).map(
       (to) => schemaOf(state, existingVersion(state, to, true)).digest,
     );
     const identity = JSON.stringify([type, text, keyOf(references), targets, metadata, ruleSet]);
     const digest = guidOf(hash('sha256', utf8Encode(identity)).subarray(0, 16));
-    return { id, guid, digest, type, text, references, metadata, ruleSet };
+    const unchecked = this.#schema.unchecked?.reason.slice(0, REASON_LENGTH_MAX) ?? '';
+    return { context, id, guid, digest, type, text, references, metadata, ruleSet, unchecked };
   }
 
   /**
@@ -171,14 +194,18 @@ export class Candidate {
    * that the subject's compatibility level asks for.
    */
   *incompatibilities(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
-    const own = this.#schema;
+    const own = comparable(this.#schema);
     const { compatibility: level } = settingsOf(this.state, this.#offer.subject);
     if (level === 'NONE') return [];
     const all = only ? [only] : versionsOf(this.state, this.#offer.subject);
     const found: string[] = [];
     for (const one of all.slice(level.endsWith('TRANSITIVE') ? 0 : -1).reverse()) {
-      const old = parsed.get(this.state, schemaOf(this.state, one));
+      if (this.#schema.unchecked && one.id === this.registered()?.id) continue;
+      const old = comparable(parsed.get(this.state, schemaOf(this.state, one)));
       const name = `version ${one.version}`;
+      if (typeof own === 'string') return [`it ${own}`];
+      if (typeof old === 'string')
+        return [`${name} ${old}: compare them yourself, and set the level NONE to go on`];
       if (old.type !== own.type) return [`${name} is ${old.type}, not ${own.type}`];
       yield;
       if (!level.startsWith('FORWARD'))
@@ -199,9 +226,9 @@ export class Candidate {
   *warnings(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
     const found = new Map<string, string>();
     for (const one of only ? [only] : versionsOf(this.state, this.#offer.subject)) {
-      const old = parsed.get(this.state, schemaOf(this.state, one));
+      const old = comparable(parsed.get(this.state, schemaOf(this.state, one)));
       yield;
-      if (old.type !== this.#schema.type) continue;
+      if (typeof old === 'string' || old.type !== this.#schema.type) continue;
       for (const text of this.#schema.warnings(old).map(findingText))
         if (found.has(text) || found.size < FINDINGS_MAX)
           found.set(text, `data of version ${one.version}: ${text}`);
@@ -248,11 +275,13 @@ function checkLimits({ text, metadata, ruleSet, references, id, guid }: NewSchem
 
 function resolved(
   state: SchemasState,
-  { name, ...to }: SchemaReference,
+  context: string,
+  { name, subject, version }: SchemaReference,
   withDeleted: boolean,
 ): SchemaReference {
+  const to = { subject: qualified(context, subject), version };
   try {
-    return { name, subject: to.subject, version: existingVersion(state, to, withDeleted).version };
+    return { name, subject, version: existingVersion(state, to, withDeleted).version };
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
     throw invalidSchema(

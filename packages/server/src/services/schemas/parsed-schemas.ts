@@ -1,12 +1,13 @@
 /** Parses the schemas of the registry together with their references, and keeps those that were used last. */
 import { defined } from '@relevo/base/assert';
+import { referencesIn } from '@relevo/base/schema-contexts';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
 import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 import type * as Formats from '@relevo/schema/formats';
 import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
-import type { ParseOptions, Schema } from '@relevo/schema/schema';
+import type { ParseOptions, Schema, SchemaSource } from '@relevo/schema/schema';
 
 /**
  * Limit for the cache of parsed schemas, measured by their texts. Parsed, they take about ten times
@@ -25,7 +26,8 @@ export async function loadFormats(): Promise<void> {
   formats ??= await import('@relevo/schema/formats');
 }
 
-type Text = Pick<StoredSchema, 'type' | 'text' | 'references'>;
+type Text = Pick<StoredSchema, 'type' | 'text' | 'references' | 'context'> &
+  Pick<SchemaSource, 'unchecked'>;
 
 export interface Import extends SchemaReference, StoredSchema {}
 
@@ -36,8 +38,8 @@ export interface Import extends SchemaReference, StoredSchema {}
 export function importsOf(state: SchemasState, root: Text): Import[] {
   const imports: Import[] = [];
   const names = new Set<string>();
-  const visit = ({ references }: Text): void => {
-    for (const reference of references) {
+  const visit = ({ context, references }: Text): void => {
+    for (const reference of referencesIn(context, references)) {
       if (names.has(reference.name)) continue;
       if (names.add(reference.name).size > IMPORTS_MAX)
         throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
@@ -59,8 +61,15 @@ interface Parsed {
   readonly size: number;
 }
 
-/** Parses a schema together with those that it refers to. Throws INVALID_SCHEMA if that fails. */
-export function parseWithImports(state: SchemasState, root: Text, options?: ParseOptions): Parsed {
+/**
+ * Parses a schema together with those that it refers to. Throws INVALID_SCHEMA if they are missing
+ * or too large. It also throws if the parser refuses the schema, unless that `mayBeUnchecked`.
+ */
+export function parseWithImports(
+  state: SchemasState,
+  root: Text,
+  options?: ParseOptions & { readonly mayBeUnchecked?: boolean },
+): Parsed {
   const type = SCHEMA_TYPES.find((known) => known === root.type);
   if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
   const imports = importsOf(state, root);
@@ -68,8 +77,12 @@ export function parseWithImports(state: SchemasState, root: Text, options?: Pars
   if (size > SOURCE_BYTES_MAX)
     throw invalidSchema(`with its references it has more than ${SOURCE_BYTES_MAX} bytes`);
   try {
-    const { parseSchema } = defined(formats, 'the loaded formats');
-    return { schema: parseSchema(type, { text: root.text, imports }, options), size };
+    const { parseSchema, parseImported } = defined(formats, 'the loaded formats');
+    const source = { text: root.text, imports, unchecked: root.unchecked ?? '' };
+    const schema = options?.mayBeUnchecked
+      ? parseImported(type, source)
+      : parseSchema(type, source, options);
+    return { schema, size };
   } catch (error) {
     throw error instanceof SchemaError ? invalidSchema(error.message) : error;
   }

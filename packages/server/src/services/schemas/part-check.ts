@@ -3,8 +3,14 @@
  * schema registry.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import type { SchemasState } from '@relevo/controller/parts/schemas';
-import { schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';
+import { CONTEXT_SETTING, unqualified } from '@relevo/base/schema-contexts';
+import type { ClusterImage } from '@relevo/controller/image';
+import {
+  contextOfRecord,
+  contextOfTopic,
+  contextsWithUse,
+} from '@relevo/controller/schemas/contexts';
+import { hasSubject, schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';
 import { SCHEMA_ID_HEADERS, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
@@ -46,23 +52,27 @@ export interface Mismatch {
 
 interface Named {
   readonly schema: Schema;
-  /** The subjects that have this schema in a version that is not deleted. */
+  /** The subjects that have this schema in a version that is not deleted, without their context. */
   readonly subjects: ReadonlySet<string>;
 }
 
 export class PartCheck {
   readonly rule: PartRule;
-  readonly #state: SchemasState;
+  readonly #state: ClusterImage;
   readonly #parsed: ParsedSchemas;
   readonly #subject: string;
+  /** The context of the schemas. If it is undefined, any context that has the subject will do. */
+  readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
   #latest: ReturnType<typeof versionsOf> | undefined;
 
-  constructor(rule: PartRule, state: SchemasState, parsed: ParsedSchemas) {
+  constructor(rule: PartRule, state: ClusterImage, parsed: ParsedSchemas) {
     this.rule = rule;
     this.#state = state;
     this.#parsed = parsed;
     this.#subject = `${rule.topic}-${rule.part}`;
+    const isOpen = rule.strategy === 'TopicNameStrategy' && !hasSubject(state, this.#subject);
+    this.#context = contextOfTopic(state, rule.topic) ?? (isOpen ? undefined : '');
   }
 
   /**
@@ -84,7 +94,9 @@ export class PartCheck {
     const named = this.#named.get(id) ?? (yield* this.#load(id));
     if (named === undefined)
       return this.#mismatch(
-        `names schema ${id}, which is not registered here, or is deleted`,
+        usesOf(this.#state, id).some(({ deleted }) => !deleted)
+          ? `names schema ${id}, which is not in the topic's context: see ${CONTEXT_SETTING}`
+          : `names schema ${id}, which is not registered here, or is deleted`,
         true,
       );
     const { schema, subjects } = named;
@@ -114,11 +126,18 @@ export class PartCheck {
     return finding && this.#mismatch(`does not fit schema ${id}: ${findingText(finding)}`);
   }
 
+  #searchContext(id: SchemaId): string {
+    if (contextsWithUse(this.#state, id, this.#subject).length === 0) return '';
+    return contextOfRecord(this.#state, id, { topic: this.rule.topic, subject: this.#subject });
+  }
+
   *#load(id: SchemaId): Work<Named | undefined> {
-    const uses = usesOf(this.#state, id).filter(({ deleted }) => !deleted);
+    const uses = usesOf(this.#state, id, this.#context ?? this.#searchContext(id)).filter(
+      ({ deleted }) => !deleted,
+    );
     if (uses[0] === undefined) return undefined;
     const schema = this.#parsed.get(this.#state, schemaOf(this.#state, uses[0]));
-    const named = { schema, subjects: new Set(uses.map(({ subject }) => subject)) };
+    const named = { schema, subjects: new Set(uses.map(({ subject }) => unqualified(subject))) };
     if (this.#named.size === REMEMBERED_MAX) this.#named.clear();
     this.#named.set(id, named);
     yield;
@@ -132,7 +151,9 @@ export class PartCheck {
   *#checkPlain(bytes: Uint8Array): Work<Mismatch | undefined> {
     if (this.rule.requiresId)
       return this.#mismatch('has no schema id, and the topic has schema.id.required');
-    this.#latest ??= versionsOf(this.#state, this.#subject).slice(-PLAIN_VERSIONS_MAX).reverse();
+    this.#latest ??= versionsOf(this.#state, (this.#context ?? '') + this.#subject)
+      .slice(-PLAIN_VERSIONS_MAX)
+      .reverse();
     let why: string | undefined;
     for (const { id, version } of this.#latest) {
       const named = this.#named.get(id) ?? (yield* this.#load(id));

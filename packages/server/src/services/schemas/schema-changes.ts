@@ -2,6 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { unqualified } from '@relevo/base/schema-contexts';
 import { sleepOrYield } from '@relevo/base/sleep';
 import { ALL_SUBJECTS } from '@relevo/controller/parts/schemas';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
@@ -102,14 +103,13 @@ export class SchemaChanges {
   async alterSubjectSettings(caller: Caller, request: SettingsChange): Promise<SubjectSettings> {
     const { access } = this.#deps;
     const { subject, force = false } = request;
-    if (subject !== ALL_SUBJECTS) {
-      checkSubject(subject);
-      access.check(caller, 'alterSettings', 'subject', subject);
-    }
+    const isDefaults = unqualified(subject) === '';
+    if (subject !== ALL_SUBJECTS) checkSubject(subject, { orContext: true });
+    if (!isDefaults) access.check(caller, 'alterSettings', 'subject', subject);
     const values = checkedSettings(request);
     // IMPORT mode needs the right on the cluster too: an import chooses ids, which all subjects
     // share.
-    if (subject === ALL_SUBJECTS || values.get('mode') === 'IMPORT')
+    if (isDefaults || values.get('mode') === 'IMPORT')
       access.check(caller, 'alterSettings', 'cluster');
     const changing = this.#untilDecided(async () => {
       await this.#current();

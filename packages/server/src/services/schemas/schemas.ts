@@ -3,9 +3,21 @@
  * answered at once. Other requests wait until this broker's metadata is current, because a client
  * may just have changed the registry through another broker.
  */
+import {
+  GLOBAL_CONTEXT,
+  contextOf,
+  qualified,
+  referencesIn,
+  unqualified,
+} from '@relevo/base/schema-contexts';
 import type { ClusterImage } from '@relevo/controller/image';
-import { ALL_SUBJECTS, SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
+import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
+import {
+  contextOfRecord,
+  contextsWithUse,
+  subjectInTopic,
+} from '@relevo/controller/schemas/contexts';
 import {
   LATEST,
   existingVersion,
@@ -60,9 +72,11 @@ export interface SchemaQuery {
   readonly resolved?: boolean;
   /**
    * If this subject has the requested schema id, the response names the version in this subject.
-   * Clients choose their migration rules by that version.
+   * Clients choose their migration rules by that version. It also chooses the context.
    */
   readonly preferredSubject?: string;
+  /** The topic whose records are read or written. It decides the context, unless a subject names one. */
+  readonly topic?: string;
 }
 
 export interface Verdict {
@@ -84,7 +98,7 @@ export class Schemas {
   ): Promise<{ readonly subjects: readonly SubjectSummary[] }> {
     const state = await this.#current();
     const subjects = subjectNames(state).flatMap((subject) => {
-      if (!subject.startsWith(prefix) || !this.#mayRead(caller, subject)) return [];
+      if (!hasPrefix(subject, prefix) || !this.#mayRead(caller, subject)) return [];
       const versions = versionsOf(state, subject, deleted).map((one) => versioned(state, one));
       const type = versions.at(-1)?.type;
       return type === undefined
@@ -92,6 +106,13 @@ export class Schemas {
         : { subject, type, versions, settings: settingsOf(state, subject) };
     });
     return { subjects };
+  }
+
+  /** Returns the request with its subject in the context of its topic. */
+  async inTopic<Request extends SchemaQuery>(request: Request): Promise<Request> {
+    const { topic, subject } = request;
+    if (!topic || !subject) return request;
+    return { ...request, subject: subjectInTopic(await this.#current(), topic, subject) };
   }
 
   async versions(
@@ -123,7 +144,8 @@ export class Schemas {
       this.#deps.access.check(caller, 'readSchemas', 'subject', one.subject);
       imports.push({ name: one.name, text: await this.#textOf(state, one, query) });
     }
-    return { ...found, imports, text: await this.#textOf(state, found, query) };
+    const references = referencesIn(found.context, found.references);
+    return { ...found, references, imports, text: await this.#textOf(state, found, query) };
   }
 
   /**
@@ -133,19 +155,21 @@ export class Schemas {
   async parsed(
     caller: Caller,
     name: SchemaId,
+    place: Pick<SchemaQuery, 'topic' | 'preferredSubject'>,
   ): Promise<VersionedSchema & { readonly schema: Schema }> {
-    const [state, found] = await this.#find(
-      caller,
-      typeof name === 'number' ? { id: name } : { guid: name },
-    );
+    const [state, found] = await this.#find(caller, {
+      ...place,
+      ...(typeof name === 'number' ? { id: name } : { guid: name }),
+    });
     return { ...found, schema: await this.#parse(state, found) };
   }
 
-  /** The versions with this schema that the caller may read. */
+  /** The versions with this schema that the caller may read. A GUID is found in all contexts. */
   async uses(caller: Caller, query: SchemaQuery): Promise<SchemaVersion[]> {
     await this.#current();
-    const [state, { id }] = await this.#find(caller, query);
-    return usesOf(state, id).filter(({ subject }) => this.#mayRead(caller, subject));
+    const [state, { id, guid, context }] = await this.#find(caller, query);
+    const all = query.guid ? usesOf(state, guid) : usesOf(state, id, context);
+    return all.filter(({ subject }) => this.#mayRead(caller, subject));
   }
 
   /** The ids of the schemas that refer to a version. */
@@ -204,17 +228,18 @@ export class Schemas {
   }
 
   /**
-   * Returns a subject's settings, or the registry's defaults. Reading the defaults needs no
+   * Returns a subject's settings, or a context's defaults. Reading the defaults needs no
    * authorization, because they are visible in the settings of any subject anyway.
    */
   async getSubjectSettings(
     caller: Caller,
-    { subject }: { readonly subject: string },
+    query: { readonly subject: string; readonly topic?: string },
   ): Promise<SubjectSettings> {
-    return settingsOf(
-      await (subject === ALL_SUBJECTS ? this.#current() : this.#readable(caller, subject)),
-      subject,
-    );
+    const { subject } = await this.inTopic(query);
+    const state = await (unqualified(subject) === ''
+      ? this.#current()
+      : this.#readable(caller, subject));
+    return settingsOf(state, subject);
   }
 
   /**
@@ -230,16 +255,17 @@ export class Schemas {
       versionsOf(state, given.subject).at(-1);
     const { type, text, references } = latest ? schemaOf(state, latest) : given;
     const request = { ...given, type, text, references };
-    for (const { subject } of request.references)
+    for (const { subject } of referencesIn(contextOf(given.subject), references))
       access.check(caller, 'readSchemas', 'subject', subject);
     await loadFormats();
     const candidate = await slices.step(() => new Candidate(state, request));
     await slices.run(candidate.findEquivalent(parsed, search));
+    candidate.checkUsable(search);
     return candidate;
   }
 
   async #find(caller: Caller, query: SchemaQuery): Promise<[SchemasState, VersionedSchema]> {
-    const { subject = '', version = 0, guid = '', id = 0 } = query;
+    const { subject = '', version = 0, guid = '', id = 0 } = await this.inTopic(query);
     if (subject !== '') {
       const state = await this.#readable(caller, subject);
       return [
@@ -251,18 +277,22 @@ export class Schemas {
       ];
     }
     const name = guid.toLowerCase() || id;
+    const preferred = unqualified(query.preferredSubject ?? '');
     const rank = (one: SchemaVersion): number =>
-      (one.subject === query.preferredSubject ? 0 : 2) + Number(one.deleted);
-    const readable = (state: SchemasState): SchemaVersion | undefined =>
-      usesOf(state, name)
+      (unqualified(one.subject) === preferred ? 0 : 2) + Number(one.deleted);
+    const readable = (state: ClusterImage): SchemaVersion | undefined =>
+      usesOf(state, name, contextFor(state, name, query))
         .sort((a, b) => rank(a) - rank(b))
         .find((one) => this.#mayRead(caller, one.subject));
     const known = this.#deps.image();
-    const state = readable(known) === undefined ? await this.#current() : known;
-    const use = readable(state) ?? usesOf(state, name)[0];
+    // If contexts share the id, its meaning depends on the topic's settings, which may just have changed.
+    const isShared = Boolean(query.topic) && schemasNamed(known, id).length > 1;
+    const state = isShared || readable(known) === undefined ? await this.#current() : known;
+    const context = contextFor(state, name, query);
+    const use = readable(state) ?? usesOf(state, name, context)[0];
     if (use === undefined) {
       const why =
-        schemasNamed(state, name).length > 0
+        schemasNamed(state, name, context).length > 0
           ? ': it was deleted permanently. If it is registered again, it gets this id back'
           : '';
       throw new RegistryError('noSchema', `Schema ${String(name).slice(0, 40)} not found${why}`);
@@ -305,16 +335,46 @@ export class Schemas {
 export const versioned = (
   state: SchemasState,
   { id, subject, version, deleted }: SchemaVersion,
-): VersionedSchema => ({ ...schemaOf(state, { id }), subject, version, deleted });
+): VersionedSchema => ({ ...schemaOf(state, { id, subject }), subject, version, deleted });
 
-export function checkSubject(subject: string): void {
+/** Returns the context in which a query's id or GUID is meant. Undefined means any. */
+function contextFor(
+  image: ClusterImage,
+  name: SchemaId,
+  { topic, preferredSubject: subject = '' }: SchemaQuery,
+): string | undefined {
+  const isGuid = typeof name === 'string';
+  if (isGuid && new Set(schemasNamed(image, name).map(({ digest }) => digest)).size < 2)
+    return undefined;
+  if (topic) return contextOfRecord(image, name, { topic, subject });
+  return (
+    contextOf(subject) || (contextsWithUse(image, name, subject)[0] ?? (isGuid ? undefined : ''))
+  );
+}
+
+function hasPrefix(subject: string, prefix: string): boolean {
+  if (prefix.startsWith(':*:')) return unqualified(subject).startsWith(prefix.slice(3));
+  return (
+    subject.startsWith(prefix) ||
+    (prefix.startsWith(':.:') && qualified(':.:', subject).startsWith(prefix))
+  );
+}
+
+/** Throws unless `subject` is a valid name. With `orContext`, a context alone is valid too. */
+export function checkSubject(
+  subject: string,
+  { orContext = false }: { readonly orContext?: boolean } = {},
+): void {
   const isName =
     subject !== '' &&
     subject.length <= SUBJECT_LENGTH_MAX &&
     !/[\p{Cc}\p{Surrogate}]/u.test(subject);
-  if (isName && !/^:[.*]/.test(subject)) return;
+  const name = unqualified(subject);
+  const isPlaced =
+    name === '' ? orContext : !/^:[.*]/.test(name) && contextOf(subject) !== GLOBAL_CONTEXT;
+  if (isName && isPlaced) return;
   const advice = isName
-    ? 'Contexts are not supported: use a name without one'
+    ? 'Name a subject in a context like :.prod:orders-value'
     : `Use 1 to ${SUBJECT_LENGTH_MAX} characters, and no control characters`;
   throw new RegistryError(
     'invalidSubject',

@@ -11,7 +11,9 @@ import { covers, isMqttName, overlap } from '@relevo/base/mqtt-names';
 import { CLIENT_ID_PLACEHOLDER, filterFor, isPlaceholder } from '@relevo/base/mqtt-rules';
 import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
+import type { ClusterImage } from '@relevo/controller/image';
 import type { SecurityState } from '@relevo/controller/parts/security';
+import { topicOfSubject } from '@relevo/controller/schemas/contexts';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { namesIn } from '../../config/security-config.ts';
 import type { SecurityConfig } from '../../config/security-config.ts';
@@ -32,7 +34,7 @@ type Rules = Pick<SecurityState, 'acls' | 'roleMembers'>;
 export class AclAuthorizer implements Authorizer {
   readonly #superUsers: ReadonlySet<string>;
   readonly #allowsUnnamed: boolean;
-  readonly #image: () => Rules;
+  readonly #image: () => Rules & Pick<ClusterImage, 'topicsByName'>;
   readonly #topicsOf: (filter: string) => readonly string[];
   #built: RuleIndex | undefined;
 
@@ -41,7 +43,7 @@ export class AclAuthorizer implements Authorizer {
    */
   constructor(
     config: SecurityConfig,
-    image: () => Rules,
+    image: () => Rules & Pick<ClusterImage, 'topicsByName'>,
     topicsOf: (filter: string) => readonly string[],
   ) {
     this.#topicsOf = topicsOf;
@@ -81,7 +83,7 @@ export class AclAuthorizer implements Authorizer {
    * the records of its topic, needs its schemas.
    */
   #impliedRead(caller: Subject, subject: string): Verdict {
-    const topic = /^(.+)-(?:key|value)$/.exec(subject)?.[1];
+    const topic = topicOfSubject(this.#image(), subject);
     const rights = (['write', 'delete', 'alterConfigs'] as const).map((action): Right => ({
       action,
       type: 'subject',

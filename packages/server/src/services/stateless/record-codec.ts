@@ -139,13 +139,11 @@ export class RecordCodec {
       if (missing === undefined || (page.records.length > 0 && clock.monotonicMs() >= endMs))
         return page.records;
       const [part, id] = missing;
-      const writer = await this.#writer(caller, id, `${options.topic}-${part}`).catch(
-        (error: unknown) => {
-          if (!(error instanceof ApiError) || error.retriable) throw error;
-          page.isCurrent ||= error.code === 'RESOURCE_NOT_FOUND';
-          return error.message;
-        },
-      );
+      const writer = await this.#writer(caller, id, options.topic, part).catch((error: unknown) => {
+        if (!(error instanceof ApiError) || error.retriable) throw error;
+        page.isCurrent ||= error.code === 'RESOURCE_NOT_FOUND';
+        return error.message;
+      });
       if (page.writers[part].size === WRITERS_MAX) page.writers[part].clear();
       page.writers[part].set(id, writer);
     }
@@ -166,7 +164,7 @@ export class RecordCodec {
     for (const part of PARTS) {
       const id = options.ids[part];
       if (id === undefined) continue;
-      const writer = await this.#writer(caller, id, `${options.topic}-${part}`);
+      const writer = await this.#writer(caller, id, options.topic, part);
       await this.#deps.slices.run(this.#encodeInPlace(encoded, part, writer, options));
     }
     return encoded;
@@ -251,13 +249,19 @@ export class RecordCodec {
 
   /**
    * Returns the parsed schema with this id. A schema can be registered under several subjects. The
-   * result names `subject` if that is among them, because users expect their topic's subject.
+   * result names the topic's subject if that is among them, because users expect it.
    */
-  async #writer(caller: Caller, id: SchemaId, subject: string): Promise<Writer> {
-    const writer = await this.#deps.schemas.parsed(caller, id);
+  async #writer(caller: Caller, id: SchemaId, topic: string, part: RecordPart): Promise<Writer> {
+    const subject = `${topic}-${part}`;
+    const writer = await this.#deps.schemas.parsed(caller, id, {
+      topic,
+      preferredSubject: subject,
+    });
     return {
       ...writer,
-      ...usesOf(this.#deps.image(), writer.id).findLast((use) => use.subject === subject),
+      ...usesOf(this.#deps.image(), writer.id).findLast(
+        (use) => use.subject === writer.context + subject,
+      ),
     };
   }
 

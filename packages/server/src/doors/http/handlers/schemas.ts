@@ -1,4 +1,10 @@
 import { defined } from '@relevo/base/assert';
+import {
+  CONTEXT_SETTING,
+  contextSetTo,
+  referencesIn,
+  unqualified,
+} from '@relevo/base/schema-contexts';
 import type { Output } from '@relevo/http-api/api';
 import type { SCHEMA_ROUTES } from '@relevo/http-api/routes/schemas';
 import { rulesOf } from '../../../services/schemas/payload-checks.ts';
@@ -19,16 +25,20 @@ export const schemaHandlers = ({
       schemas.versions(caller, subject, true),
       schemas.getSubjectSettings(caller, { subject }),
     ]);
-    return { ...settings, subject, type: schema.type, versions, schema };
+    const references = referencesIn(schema.context, schema.references);
+    return { ...settings, subject, type: schema.type, versions, schema: { ...schema, references } };
   },
   describeTopicSchemas: async ({ topic }, { caller }) => {
     const described = defined(
       (await admin.describeTopics(caller, [topic]))[0],
       'the described topic',
     );
-    const { subjects } = await schemas.listSubjects(caller, { prefix: `${topic}-` });
+    const context = contextSetTo(described.topic.config.get(CONTEXT_SETTING)) ?? ':*:';
+    const { subjects } = await schemas.listSubjects(caller, { prefix: `${context}${topic}-` });
     // TopicRecordNameStrategy appends a record's name, which has no hyphen. So "orders-eu-value" belongs to another topic.
-    const own = subjects.filter(({ subject }) => !subject.includes('-', topic.length + 1));
+    const own = subjects.filter(
+      ({ subject }) => !unqualified(subject).includes('-', topic.length + 1),
+    );
     const validation = { key: 'off', value: 'off' };
     for (const { part, refuses } of rulesOf(described.topic))
       validation[part] = refuses ? 'refuse' : 'count';

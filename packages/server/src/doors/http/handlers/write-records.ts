@@ -75,7 +75,9 @@ async function chooseSchemas(
   { topic, keySchemaId, valueSchemaId }: CheckedInput<'writeRecords'>,
 ): Promise<SchemaIds> {
   const latest = (part: string): Promise<number | undefined> =>
-    schemas.getText(caller, { subject: `${topic}-${part}` }).then(({ id }) => id, unlessNotFound);
+    schemas
+      .getText(caller, { topic, subject: `${topic}-${part}` })
+      .then(({ id }) => id, unlessNotFound);
   const [key, value] = await Promise.all([
     keySchemaId ?? latest('key'),
     valueSchemaId ?? latest('value'),

@@ -1,4 +1,11 @@
 /** The routes of Confluent's schema registry. */
+import {
+  GLOBAL_CONTEXT,
+  contextName,
+  contextOf,
+  referencesIn,
+  unqualified,
+} from '@relevo/base/schema-contexts';
 import { LATEST } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
@@ -18,8 +25,14 @@ export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
   ...schemaHandlers(deps),
   ...subjectHandlers(deps),
   ...settingHandlers(deps),
-  'GET /contexts': async (_, input) =>
-    page('.'.startsWith(input.contextPrefix) ? ['.'] : [], input),
+  'GET /contexts': async (caller, input) => {
+    const { subjects } = await deps.schemas.listSubjects(caller, { deleted: true });
+    const names = new Set(['.', ...subjects.map(({ subject }) => contextName(contextOf(subject)))]);
+    return page(
+      [...names].filter((name) => name.startsWith(input.contextPrefix)),
+      input,
+    );
+  },
   'GET /v1/metadata/id': async () => ({
     scope: {
       path: [],
@@ -29,24 +42,29 @@ export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
 });
 
 function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
+  const find = (caller: Caller, input: Input): Promise<VersionedSchema> =>
+    schemas.getText(caller, { ...input, subject: '' });
   const byId: Handlers[string] = async (caller, input) =>
-    described(await schemas.getText(caller, input));
+    described(withReferences(await find(caller, input), input));
   const uses = async (
     caller: Caller,
     input: Input,
   ): Promise<{ subject: string; version: number }[]> =>
-    (await schemas.uses(caller, { id: input.id }))
+    (await schemas.uses(caller, { ...input, subject: '' }))
       .filter(({ deleted }) => input.deleted || !deleted)
       .map(({ subject, version }) => ({ subject, version }));
   return {
     'GET /schemas/types': async () => ['JSON', 'PROTOBUF', 'AVRO'],
     'GET /schemas/ids/:id': byId,
     'GET /schemas/guids/:guid': byId,
-    'GET /schemas/guids/:guid/ids': async (caller, input) => [
-      { context: '.', id: (await schemas.getText(caller, input)).id },
-    ],
-    'GET /schemas/ids/:id/schema': async (caller, input) =>
-      (await schemas.getText(caller, input)).text,
+    'GET /schemas/guids/:guid/ids': async (caller, { guid }) => {
+      const all = await schemas.uses(caller, { guid });
+      const ids = new Map(
+        all.reverse().map(({ subject, id }) => [contextName(contextOf(subject)), id]),
+      );
+      return [...ids.keys()].sort().map((context) => ({ context, id: ids.get(context) }));
+    },
+    'GET /schemas/ids/:id/schema': async (caller, input) => (await find(caller, input)).text,
     'GET /schemas/ids/:id/versions': async (caller, input) =>
       page(await uses(caller, input), input),
     'GET /schemas/ids/:id/subjects': async (caller, input) =>
@@ -54,7 +72,7 @@ function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
     'GET /schemas': async (caller, input) => {
       const { subjects } = await schemas.listSubjects(caller, {
         ...input,
-        prefix: input.subjectPrefix,
+        prefix: input.subjectPrefix ?? ':.:',
       });
       return page(
         subjects.flatMap(({ versions }) => versions.slice(input.latestOnly ? -1 : 0)),
@@ -77,7 +95,13 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   };
   // "latest" never resolves to a deleted version, even with `?deleted=true`.
   const byVersion = (caller: Caller, input: Input): Promise<VersionedSchema> =>
-    schemas.getText(caller, { ...input, deleted: input.deleted && input.version !== LATEST });
+    inAnyContext(schemas, caller, input, (subject) =>
+      schemas.getText(caller, {
+        ...input,
+        subject,
+        deleted: input.deleted && input.version !== LATEST,
+      }),
+    );
   const remove = async (
     caller: Caller,
     { subject, version, permanent }: Input,
@@ -87,7 +111,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
     'GET /subjects': async (caller, input) => {
       const { subjects } = await schemas.listSubjects(caller, {
         ...input,
-        prefix: input.subjectPrefix,
+        prefix: input.subjectPrefix ?? ':*:',
       });
       const wanted = subjects.filter(
         ({ versions }) => !input.deletedOnly || versions.every(({ deleted }) => deleted),
@@ -95,7 +119,9 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       return page(wanted, input).map(({ subject }) => subject);
     },
     'POST /subjects/:subject': async (caller, input) => {
-      const found = await schemas.lookUpSchema(caller, newSchemaOf(input), input.deleted);
+      const found = await inAnyContext(schemas, caller, input, (subject) =>
+        schemas.lookUpSchema(caller, { ...newSchemaOf(input), subject }, input.deleted),
+      );
       return described(await schemas.formatted(found, input));
     },
     'DELETE /subjects/:subject': remove,
@@ -129,7 +155,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       return described(await schemas.formatted(registered, input));
     },
     'GET /subjects/:subject/versions/:version': async (caller, input) =>
-      described(await byVersion(caller, input)),
+      described(withReferences(await byVersion(caller, input), input)),
     'GET /subjects/:subject/versions/:version/schema': async (caller, input) =>
       (await byVersion(caller, input)).text,
     'GET /subjects/:subject/versions/:version/referencedby': async (caller, input) =>
@@ -150,7 +176,7 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
     const { subject, defaultToGlobal } = input;
     const settings = await schemas.getSubjectSettings(caller, input);
     const isSet = settings.own.some((name) => (name === 'mode') === (what === 'mode'));
-    if (isSet || subject === '' || defaultToGlobal) return settings;
+    if (isSet || ['', GLOBAL_CONTEXT].includes(subject) || defaultToGlobal) return settings;
     const message = `Subject '${subject}' does not have subject-level ${what} configured`;
     throw new RegistryError(what === 'mode' ? 'noOwnMode' : 'noOwnLevel', message);
   };
@@ -191,6 +217,37 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   };
 }
 
+/**
+ * Tries the request's subject, and then, if it names no context, the subjects of that name in other
+ * contexts. Clients that know no contexts resolve references in this way.
+ */
+async function inAnyContext(
+  schemas: HttpDoorDeps['schemas'],
+  caller: Caller,
+  { subject, deleted }: Input,
+  find: (subject: string) => Promise<VersionedSchema>,
+): Promise<VersionedSchema> {
+  const attempt = (name: string): Promise<VersionedSchema | RegistryError> =>
+    find(name).catch((error: unknown) => {
+      if (error instanceof RegistryError) return error;
+      throw error;
+    });
+  const first = await attempt(subject);
+  if (!(first instanceof RegistryError)) return first;
+  const { subjects } = await schemas.listSubjects(caller, { prefix: `:*:${subject}`, deleted });
+  for (const { subject: other } of subjects) {
+    if (other === subject || unqualified(other) !== subject) continue;
+    const found = await attempt(other);
+    if (!(found instanceof RegistryError)) return found;
+  }
+  throw first;
+}
+
+const withReferences = (found: VersionedSchema, { referenceFormat }: Input): VersionedSchema =>
+  referenceFormat === 'qualified'
+    ? { ...found, references: referencesIn(found.context, found.references) }
+    : found;
+
 const normalization = ({ normalize, own }: SubjectSettings): object =>
   normalize === 'true' || own.includes('normalize') ? { normalize: normalize === 'true' } : {};
 
@@ -208,6 +265,7 @@ const described = ({
   metadata,
   ruleSet,
   deleted,
+  unchecked,
 }: VersionedSchema): object => ({
   subject,
   version,
@@ -219,4 +277,5 @@ const described = ({
   ...(ruleSet !== '' && { ruleSet: JSON.parse(ruleSet) as unknown }),
   schema: text,
   ...(deleted && { deleted }),
+  ...(unchecked !== '' && { unchecked }),
 });

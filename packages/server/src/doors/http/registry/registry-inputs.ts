@@ -1,4 +1,10 @@
 /** Reads the requests of Confluent's API. What Relevo does not know is refused, because ignoring it could change a result. */
+import {
+  contextNamed,
+  contextOf,
+  qualified,
+  withoutDefaultContext,
+} from '@relevo/base/schema-contexts';
 import { LATEST } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
@@ -30,21 +36,14 @@ const QUERY = z.strictObject({
   force: flag,
   aliases: flag,
   deletedAsNegative: flag,
-  // Accepted and ignored: with only one schema context, qualified and plain references are equal.
-  referenceFormat: z.string().optional(),
+  referenceFormat: z.string().default(''),
   contextPrefix: z.string().default(''),
-  subjectPrefix: z
-    .string()
-    .default('')
-    .transform((prefix) => prefix.replace(/^:[.*]:/, '')),
+  subjectPrefix: z.string().optional(),
   offset: z.coerce.number().int().min(0).default(0),
   limit: z.coerce.number().int().default(-1),
   format: z.enum(['serialized', 'resolved', 'default']).optional(),
   // In a look-up by id, `subject` chooses the context, and which subject's version is returned.
-  subject: z
-    .string()
-    .regex(/^(?!:\.[^:])/, 'contexts are not supported')
-    .optional(),
+  subject: z.string().default(''),
   fetchMaxId: offFlag,
   recursive: offFlag,
   key: z.union([z.string(), z.array(z.string())]).default([]),
@@ -80,6 +79,7 @@ const SCHEMA = z.strictObject({
   guid: z.string().default(''),
   // Fields of responses are accepted too, because tools send back what they have read.
   subject: z.string().optional(),
+  unchecked: z.string().optional(),
   ts: z.number().optional(),
   deleted: off,
   propagateSchemaTags: off,
@@ -117,7 +117,9 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
   readonly version: number;
   readonly id: number;
   readonly guid: string;
-  readonly subjectPrefix: string;
+  /** It begins with a context, and is undefined if the request has neither a prefix nor a context. */
+  readonly subjectPrefix: string | undefined;
+  readonly referenceFormat: string;
   readonly offset: number;
   readonly limit: number;
   readonly serialized: boolean;
@@ -141,6 +143,7 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
     400,
   );
   const {
+    context: named,
     subject = '',
     version,
     id = '0',
@@ -148,16 +151,24 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
   } = z.record(z.string(), z.string()).parse({ ...Object(request.params) });
   if (!/^-?\d{1,10}$/.test(id))
     throw new RegistryError('noSchema', 'Schema not found: an id is a number');
+  const context = contextNamed(named ?? '.');
+  if (contextOf(context) !== context)
+    throw new HttpError(400, 'the name of a context cannot have a colon');
+  // A context without a subject may lack its second colon.
+  const inContext = (name: string): string =>
+    withoutDefaultContext(qualified(context, name.replace(/^:\.[^:]*$/, '$&:')));
   return {
     ...query,
+    subjectPrefix:
+      (named ?? query.subjectPrefix) && qualified(context || ':.:', query.subjectPrefix ?? ''),
     body,
     guid,
     id: Number(id),
-    subject: withoutContext(subject),
+    subject: inContext(subject),
     version: version === undefined ? 0 : versionOf(version),
     deleted: query.deleted || query.deletedOnly || query.deletedAsNegative,
     resolved: format === 'resolved',
-    preferredSubject: withoutContext(query.subject ?? ''),
+    preferredSubject: inContext(query.subject),
     serialized: format === 'serialized',
     properties: [key].flat().map((name, at) => [name, [value].flat()[at]]),
   };
@@ -199,6 +210,7 @@ export function newSchemaOf(input: Input): NewSchema {
     references,
     id,
     guid,
+    unchecked: _,
     ...rest
   } = checked(SCHEMA, bodyOf(input), 422);
   return {
@@ -207,7 +219,10 @@ export function newSchemaOf(input: Input): NewSchema {
     type,
     id: Math.max(id, 0),
     guid: guid.toLowerCase(),
-    references: references.map((to) => ({ ...to, subject: withoutContext(to.subject) })),
+    references:
+      contextOf(input.subject) === ''
+        ? references.map((to) => ({ ...to, subject: withoutDefaultContext(to.subject) }))
+        : references,
     subject: input.subject,
     normalize: input.normalize,
   };
@@ -231,9 +246,6 @@ function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number)
   );
   throw new HttpError(status, causes.join('; '));
 }
-
-/** Strips the prefix `:.:` of the default schema context, the only one that Relevo has. */
-const withoutContext = (subject: string): string => subject.replace(/^:\.:/, '');
 
 function versionOf(text: string): number {
   if (/^(latest|-1)$/i.test(text)) return LATEST;

@@ -71,7 +71,8 @@ export function addRegistryRoutes(
       },
     );
     // Also accept extra slashes: some clients append the path to a URL that ends with a slash.
-    for (const url of [path, `/${path}`, ...(path.endsWith('?') ? [] : [`${path}/`])])
+    const paths = [path, `/${path}`, ...(path.endsWith('?') ? [] : [`${path}/`])];
+    for (const url of paths.flatMap((each) => [each, `/contexts/:context${each}`]))
       app.route({
         method,
         url,

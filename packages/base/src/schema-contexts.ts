@@ -1,0 +1,38 @@
+/**
+ * A context is a part of the schema registry with its own subjects, ids and defaults. The subject
+ * `:.prod:orders-value` is in the context `.prod`. The code knows a context by the prefix of its
+ * subjects, `:.prod:`, which is empty for the default context.
+ */
+
+/** The settings of this context apply to all others. It has no subjects. */
+export const GLOBAL_CONTEXT = ':.__GLOBAL:';
+
+/** The topic setting that names the context of the topic's schemas. */
+export const CONTEXT_SETTING = 'confluent.schema.validation.context.name';
+
+export const contextOf = (subject: string): string => /^:\.[^:]+:/.exec(subject)?.[0] ?? '';
+
+export const unqualified = (subject: string): string => subject.slice(contextOf(subject).length);
+
+/** Puts a subject into `context`, unless it names a context itself. */
+export const qualified = (context: string, subject: string): string =>
+  /^:[.*]/.test(subject) ? subject : context + subject;
+
+/** Removes `:.:`, with which Confluent's API can name the default context. */
+export const withoutDefaultContext = (subject: string): string => subject.replace(/^:\.:/, '');
+
+/** Returns the context that users call `prod`, `.prod` or `:.prod:`. The default one is `.`. */
+export const contextNamed = (name: string): string =>
+  withoutDefaultContext(`:.${name.replace(/^:?\.?|:$/g, '')}:`);
+
+/** Returns the context that a value of `CONTEXT_SETTING` names, or undefined if it leaves that open. */
+export const contextSetTo = (value: string | undefined): string | undefined =>
+  !value || value === 'default' ? undefined : contextNamed(value);
+
+export const contextName = (context: string): string => context.slice(1, -1) || '.';
+
+/** Returns the references of a schema in `context`, with the full names of their subjects. */
+export const referencesIn = <Reference extends { readonly subject: string }>(
+  context: string,
+  references: readonly Reference[],
+): Reference[] => references.map((to) => ({ ...to, subject: qualified(context, to.subject) }));

@@ -1,0 +1,74 @@
+/**
+ * Finds the context of a topic's schemas. A record has only an id, and imports can give one id a
+ * different schema in each context.
+ */
+import { ApiError } from '@relevo/base/errors';
+import {
+  CONTEXT_SETTING,
+  contextName,
+  contextOf,
+  contextSetTo,
+  qualified,
+  unqualified,
+} from '@relevo/base/schema-contexts';
+import type { ClusterImage } from '../image.ts';
+import type { SchemasState } from '../parts/schemas.ts';
+import { schemasNamed, usesOf } from './lookups.ts';
+
+type Topics = Pick<ClusterImage, 'topicsByName'>;
+
+/** Returns the context that the topic's settings name, or undefined if they leave it open. */
+export const contextOfTopic = ({ topicsByName }: Topics, topic: string): string | undefined =>
+  contextSetTo(topicsByName.get(topic)?.config.get(CONTEXT_SETTING));
+
+/** Returns the full name of a subject that is used for the records of `topic`. */
+export const subjectInTopic = (image: Topics, topic: string, subject: string): string =>
+  qualified(contextOfTopic(image, topic) ?? '', subject);
+
+/** Returns `T` for the subjects `T-key` and `T-value` of the default context, or of T's context. */
+export function topicOfSubject(image: Topics, subject: string): string | undefined {
+  const topic = /^(.+)-(?:key|value)$/.exec(unqualified(subject))?.[1];
+  return topic && ['', contextOfTopic(image, topic)].includes(contextOf(subject))
+    ? topic
+    : undefined;
+}
+
+/**
+ * Returns the contexts in which a subject of this name has the schema id or GUID. The default
+ * context hides the others, as it does from Confluent's deserializers.
+ */
+export function contextsWithUse(
+  state: SchemasState,
+  id: number | string,
+  subject: string,
+): string[] {
+  const contexts = usesOf(state, id)
+    .filter((use) => unqualified(use.subject) === subject)
+    .map((use) => contextOf(use.subject));
+  return contexts.includes('') ? [''] : contexts;
+}
+
+/**
+ * Returns the context of a schema id or GUID in a record of `topic`, whose reader expects `subject`.
+ * Throws INVALID_CONFIG if it could mean different schemas, because the wrong one may decode the
+ * record without an error.
+ */
+export function contextOfRecord(
+  image: SchemasState & Topics,
+  id: number | string,
+  { topic, subject }: Readonly<Record<'topic' | 'subject', string>>,
+): string {
+  const named = contextOf(subject) || contextOfTopic(image, topic);
+  if (named !== undefined) return named;
+  const likely = contextsWithUse(image, id, subject);
+  const found = schemasNamed(image, id).filter(
+    ({ context }) => likely.length === 0 || likely.includes(context),
+  );
+  if (found.every(({ digest }) => digest === found[0]?.digest))
+    return found.find(({ text }) => text !== '')?.context ?? '';
+  const names = found.map(({ context }) => `"${contextName(context)}"`).join(', ');
+  throw new ApiError(
+    'INVALID_CONFIG',
+    `schema ${id} differs between the contexts ${names}: set ${CONTEXT_SETTING} on topic "${topic}" to the one that its producers use`,
+  );
+}
