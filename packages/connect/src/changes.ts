@@ -20,6 +20,8 @@ export interface Change {
   /** Only Debezium's envelope has `op` and `before`. */
   readonly op?: string;
   readonly before?: unknown;
+  /** Its place in PostgreSQL's log, which orders the changes of all partitions. */
+  readonly lsn?: unknown;
 }
 
 interface Envelope extends Fields {
@@ -57,10 +59,10 @@ export function changeOf(
     );
   // `deleted`: MongoDB no longer had the document of an update.
   if (op === 'd' || op === 't' || source['deleted'] === true)
-    return { record, row: null, op, before };
+    return { record, row: null, op, before, lsn: source['lsn'] };
   // For MongoDB, it is JSON in a string.
   const whole = objectOf(typeof after === 'string' ? parseDocument(after) : after);
-  return { record, ...availablePartOf(whole), op, before };
+  return { record, ...availablePartOf(whole), op, before, lsn: source['lsn'] };
 }
 
 /** Placeholders also come without an envelope, after a transform has removed it. */
@@ -72,9 +74,23 @@ function availablePartOf(fields: Fields): Pick<Change, 'row' | 'isPartial'> {
 
 export const rowOf = (record: SinkRecord): Fields | null => changeOf(record, 'refuse').row;
 
+function keyNames({ key }: SinkRecord): string[] {
+  const fields = decode(key);
+  return isObject(fields) ? Object.keys(fields) : [];
+}
+
+const exceeds = (some: readonly string[], others: readonly string[]): boolean =>
+  some.some((name) => !others.includes(name));
+
+/** Whether the record's key and the target's each have a column that the other lacks, such as `id` and `email`. */
+export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boolean {
+  const names = keyNames(record);
+  return exceeds(columns, names) && exceeds(names, columns);
+}
+
 /**
- * Finds the key that a row had before a change, where the target's key has more columns than the record's.
- * A key without the record's columns does not count: it may by now belong to a row from another partition.
+ * Finds the key that a row had before a change, where the target's key has columns that the record's lacks. A key without the
+ * record's columns may by now belong to a row from another partition, so it only counts if the sink `knowsOwners` of its keys.
  */
 export class EarlierKeys {
   readonly #logger: ClientLogger;
@@ -84,19 +100,36 @@ export class EarlierKeys {
     this.#logger = logger;
   }
 
-  of({ record, op, before }: Change, columns: readonly string[]): Fields | undefined {
-    if ((op !== 'u' && op !== 'd') || columns.length <= (record.key === null ? 0 : 1))
-      return undefined;
-    const key = decode(record.key);
-    const names = isObject(key) ? Object.keys(key) : [];
-    if (names.length === columns.length || names.some((name) => !columns.includes(name)))
-      return undefined;
+  of(
+    { record, op, before }: Change,
+    columns: readonly string[],
+    { knowsOwners }: { readonly knowsOwners?: boolean } = {},
+  ): Fields | undefined {
+    if (op !== 'u' && op !== 'd') return undefined;
+    const names = keyNames(record);
+    const fillsColumn = record.key !== null && names.length === 0 && columns.length === 1;
+    if (fillsColumn || !exceeds(columns, names)) return undefined;
+    const isOther = exceeds(names, columns);
+    if (isOther && !knowsOwners)
+      return this.#warn(
+        columns,
+        "made of other columns than the records'",
+        "add those of the records' key to it",
+      );
     const old = new Map(Object.entries(isObject(before) ? before : {}));
     if (columns.every((name) => (old.get(name) ?? UNAVAILABLE) !== UNAVAILABLE))
       return Object.fromEntries(columns.map((name) => [name, old.get(name)]));
+    return this.#warn(
+      columns,
+      `${isOther ? 'other' : 'wider'} than the records', and "before" lacks its columns`,
+      'give the source table REPLICA IDENTITY FULL',
+    );
+  }
+
+  #warn(columns: readonly string[], problem: string, advice: string): undefined {
     if (!this.#hasWarned)
       this.#logger.warn(
-        `the target's key is wider than the records', and "before" lacks its columns, so an update of one of them leaves the old row behind; give the source table REPLICA IDENTITY FULL`,
+        `the target's key is ${problem}, so an update of one of them leaves the old row behind; ${advice}`,
         { key: columns.join(', ') },
       );
     this.#hasWarned = true;
@@ -123,7 +156,7 @@ export function keyOf(
     if (value !== null) return value;
     const advice =
       row === null
-        ? `a deletion needs it in its key, or in "before" (REPLICA IDENTITY FULL in PostgreSQL) if the target's key includes the record's`
+        ? `a deletion needs it in its key, or in "before" (REPLICA IDENTITY FULL in PostgreSQL). Except in an upsert from PostgreSQL to PostgreSQL, the target's key must also include the record's`
         : "add it to the value with a transform; a file's name does not count as a key";
     throw new RefusedError(
       `neither its value nor its key has "${column}", which is in the target's key; ${advice}`,

@@ -16,7 +16,8 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
       CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', deterministic = false)`),
   );
   const follow = async (document, earlier?) => (await reader(document, earlier)).following();
-  const rowsOf = (name) => sql(`SELECT * FROM ${name} ORDER BY id`);
+  const rowsOf = async (name) =>
+    (await sql(`SELECT to_json(t) AS row FROM ${name} t ORDER BY id`)).map(({ row }) => row);
 
   /** Reads all that is committed now, and returns the rows that the records leave. */
   async function replayed(read) {
@@ -108,6 +109,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
 
   test.each([
     ['ALTER TABLE @ ALTER price TYPE int USING price * 100', 'was rewritten'],
+    ['ALTER TABLE @ ALTER price TYPE bigint USING price * 100', 'was rewritten'],
     [
       'UPDATE @ SET price = 2 WHERE id = 11; ALTER TABLE @ DETACH PARTITION @2; ALTER TABLE @ ADD n int',
       'was detached or dropped',
@@ -130,6 +132,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
       'CREATE TABLE @3 (LIKE @); INSERT INTO @3 VALUES (21, 1); ALTER TABLE @ ATTACH PARTITION @3 DEFAULT',
       2,
     ],
+    ['ALTER TABLE @ ALTER price TYPE bigint', 2],
     [THIRD, 1],
     ['ALTER TABLE @ ALTER price SET DEFAULT 1; VACUUM FULL @', 1],
     ['TRUNCATE @; TRUNCATE @; ALTER TABLE @ ADD tax int', 1],
@@ -138,6 +141,96 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     const read = await resume();
     expect(await replayed(read)).toEqual(await rowsOf(name));
     expect(read.ops().filter((op) => op === 'r1')).toHaveLength(copies);
+  });
+
+  /** Runs the statements between two runs of a source, whose table `@` has 40 rows. */
+  async function widened(type: string, statements: string, { wasCopiedByOlder = false } = {}) {
+    const name = `widened${++count}`;
+    await sql(`CREATE TABLE ${name} (id ${type} PRIMARY KEY, n int, note text, at timestamptz DEFAULT now(), ok bool DEFAULT true);
+      INSERT INTO ${name} SELECT ${type === 'uuid' ? 'md5(n::text)::uuid' : 'n'}, n, E'a\\tb' FROM generate_series(0, 39) n`);
+    let first = await follow(source(name));
+    if (wasCopiedByOlder) {
+      // Stored positions have this text, so another one would count as a changed key.
+      expect(first.positions.get(`public.${name}`).shape.key).toBe('id 0 t 23 f');
+      const added = ['sample', 'type', 'untypedKey'];
+      const older = JSON.stringify([...first.positions], (field, value) =>
+        added.includes(field) ? undefined : value,
+      );
+      first = await follow(source(name), { ...first, positions: JSON.parse(older) });
+    }
+    await first.close();
+    for (const statement of statements.split(';')) await sql(statement.replaceAll('@', name));
+    return { name, read: await reader(source(name), first) };
+  }
+  const WIDEN = 'ALTER TABLE @ ALTER id TYPE bigint';
+  const idsAndNumbers = (rows) => rows.map(({ id, n }) => `${id} ${n}`).sort();
+
+  test.each([
+    ['int', WIDEN, {}],
+    ['int', WIDEN, { wasCopiedByOlder: true }],
+    [
+      'int',
+      `UPDATE @ SET n = 1; DELETE FROM @ WHERE id < 3; ${WIDEN}; DELETE FROM @ WHERE id < 9; UPDATE @ SET n = 2`,
+      {},
+    ],
+    ['int', `TRUNCATE @; ${WIDEN}`, {}],
+    ['smallint', `ALTER TABLE @ ALTER id TYPE int; UPDATE @ SET n = 1; ${WIDEN}`, {}],
+    ['int', 'CREATE DOMAIN @_id AS bigint; ALTER TABLE @ ALTER id TYPE @_id', {}],
+    ['uuid', 'ALTER TABLE @ ALTER id TYPE text; UPDATE @ SET n = 1', {}],
+    ['varchar(9)', 'ALTER TABLE @ ALTER id TYPE text', {}],
+    ['numeric(9, 2)', 'ALTER TABLE @ ALTER id TYPE numeric(12, 2)', {}],
+  ])('a widened key of type %s needs no copy: %s %j', async (type, statements, options) => {
+    const { name, read } = await widened(type, statements, options);
+    expect(idsAndNumbers(await replayed(read))).toEqual(idsAndNumbers(await sql(`TABLE ${name}`)));
+    await sql(`DELETE FROM ${name}`);
+    expect(await replayed(read)).toEqual([]);
+    expect(read.ops().filter((op) => op[0] === 'r')).toHaveLength(40);
+  });
+
+  test.each([
+    `${WIDEN} USING id + 1`,
+    `${WIDEN} USING id * 100; UPDATE @ SET n = 1`,
+    `DELETE FROM @ WHERE id < 30; ${WIDEN} USING id * 100; INSERT INTO @ VALUES (99, 1)`,
+    `${WIDEN}, ALTER n TYPE int USING nullif(n, 39)`,
+    'ALTER TABLE @ ALTER id TYPE numeric',
+    'ALTER TABLE @ ALTER n TYPE bigint USING n * 100; INSERT INTO @ VALUES (99, 1)',
+  ])('a widened column with other values stops it: %s', async (statements) => {
+    const { read } = await widened('int', statements);
+    await expect(read.until(() => false)).rejects.toThrow(/was rewritten|key has changed/);
+    expect(read.ops()).not.toContain('c99');
+  });
+
+  test('a widened column does not hide a truncated partition', async () => {
+    const read = await (
+      await altered('TRUNCATE @2; ALTER TABLE @ ALTER price TYPE bigint')
+    ).resume();
+    await expect(read.until(() => false)).rejects.toThrow('no longer give the table');
+  });
+
+  test('partitions that log less of an old row than their table are named, also nested and later ones', async () => {
+    await sql(`CREATE TABLE tree (id int PRIMARY KEY, n int NOT NULL) PARTITION BY RANGE (id); ALTER TABLE tree REPLICA IDENTITY FULL;
+      CREATE TABLE leaf1 PARTITION OF tree FOR VALUES FROM (0) TO (10);
+      CREATE TABLE bough PARTITION OF tree DEFAULT PARTITION BY LIST (id); CREATE TABLE leaf2 PARTITION OF bough FOR VALUES IN (11)`);
+    const followAdvice = async (call: Promise<unknown>, names: string) => {
+      await expect(call).rejects.toThrow(`: ${names}. Run`);
+      await call.catch(({ message }) => sql(message.split('Run: ')[1]));
+    };
+    await expect(check(source('tree'))).rejects.toThrow('public.leaf1, public.leaf2');
+    await followAdvice(follow(source('tree')), 'public.leaf1, public.leaf2');
+    const first = await follow(source('tree'));
+    await sql('CREATE TABLE leaf3 (LIKE tree); ALTER TABLE bough ATTACH PARTITION leaf3 DEFAULT');
+    await sql('INSERT INTO tree VALUES (12, 1)');
+    await followAdvice(replayed(first), 'public.leaf3');
+    const read = await reader(source('tree'), first);
+    await replayed(read);
+    expect(stage.lines.join()).toMatch(/lack columns in .*leaf3/);
+    await sql('UPDATE tree SET n = 2');
+    await read.until(() => read.ops().includes('u12'));
+    expect(read.records.at(-1).value.before).toEqual({ id: 12, n: 1 });
+
+    await sql(`ALTER TABLE tree REPLICA IDENTITY DEFAULT; CREATE UNIQUE INDEX by_n ON leaf1 (n);
+      ALTER TABLE leaf1 REPLICA IDENTITY USING INDEX by_n; ALTER TABLE leaf2 REPLICA IDENTITY DEFAULT`);
+    await followAdvice(check(source('tree')), 'public.leaf1');
   });
 
   test('with onAlter: ignore, it only warns', async () => {

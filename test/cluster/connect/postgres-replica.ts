@@ -46,7 +46,10 @@ export function replicaStage(brokerSettings = {}) {
     rmSync(directory, { recursive: true });
   });
 
-  return async (name: string, { partitions = 3, settings = {}, onTestFinished }) => {
+  return async (
+    name: string,
+    { partitions = 3, settings = {}, sinkSettings = {}, onTestFinished },
+  ) => {
     const client = await server.connect();
     await client.query(`CREATE SCHEMA ${name}; SET search_path = ${name}, public`);
     const [topic, connection] = [`${name}.${name}.t`, { kind: 'postgres', url: server.url }];
@@ -60,6 +63,7 @@ export function replicaStage(brokerSettings = {}) {
           table: `${name}.target`,
           offsetsTable: `${name}.offsets`,
           onTruncate: 'apply',
+          ...sinkSettings,
         },
       },
     };

@@ -201,6 +201,7 @@ export class Capture {
         if (nowMs - inspectedMs >= INSPECT_INTERVAL_MS) {
           await this.#requirePublished();
           await inspector.inspect();
+          await inspector.renewSamples();
           logEnd = parseLsn((await describeSlot(session, slot))?.logEnd ?? NO_LSN);
           inspectedMs = nowMs;
         }

@@ -43,7 +43,7 @@ export interface Table {
 }
 
 /** Follows domains, and one step from an array to its elements. */
-const typeOf = (oid: string): string => `LATERAL (
+export const typeOf = (oid: string): string => `LATERAL (
   WITH RECURSIVE steps(type, base, is_array, depth) AS (
     SELECT ${oid}, ${oid}, false, 0
     UNION ALL

@@ -59,7 +59,7 @@ export class ChangeReader {
   /** Changes of this transaction. */
   #seen = 0;
   /** The relation that was described since the last change. Before the first row of a partition, it is that partition. */
-  #described: number | undefined;
+  #described: Relation | undefined;
   #visibleXid: number | undefined;
 
   constructor(selection: Selection, deps: ReaderDeps) {
@@ -92,8 +92,12 @@ export class ChangeReader {
           break;
         case 'row': {
           const [isNew, known] = [this.#countChange(), this.#knownOf(message.oid)];
-          if (known && this.#described !== undefined && this.#described !== message.oid)
-            this.#deps.inspector.requirePartition(known.table, this.#described);
+          if (known && this.#described !== undefined && this.#described.oid !== message.oid)
+            await this.#deps.inspector.requirePartition(
+              known.table,
+              known.relation,
+              this.#described,
+            );
           this.#described = undefined;
           if (known === undefined) break;
           const isWhole = !message.after?.includes(undefined);
@@ -191,7 +195,7 @@ export class ChangeReader {
     const { oid, isFull, columns } = relation;
     const { session, positions, inspector } = this.#deps;
     const { tables, outbox, formatOf } = this.#selection;
-    this.#described = oid;
+    this.#described = relation;
     const table = tables.find((each) => each.oid === oid);
     if (table === undefined) return;
     if (table !== outbox && !inspector.hasSeen(this.#origin().xid)) {
@@ -213,6 +217,7 @@ export class ChangeReader {
         : (names[table.columns.findIndex((each) => each.name === name)] ?? []);
     const key = isFull ? table.key.flatMap(nameThen) : names.filter((_, at) => columns[at]?.isKey);
     const layout = { ...table, key, columns: await describeColumns(session, columns) };
+    await inspector.described(table, layout, this.#origin().xid);
     const keyPlaces = key.map((name) => names.indexOf(name));
     const isDeferred = table.hasDeferrableKey && isFull && table !== outbox;
     this.#relations.set(oid, {

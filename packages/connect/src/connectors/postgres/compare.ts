@@ -76,20 +76,23 @@ export async function compare(
   return [...leftOut].filter((column) => !given.has(column));
 }
 
-const expectedSql = (columns: readonly Column[]): string =>
-  `ROW(${columns.map(({ attnum, type }) => `(e.fields ->> '${attnum}')::${type}`).join()})::text`;
+const valuesSql = (columns: readonly Column[]): string =>
+  columns.map(({ attnum, type }) => `(e.fields ->> '${attnum}')::${type}`).join();
+
+const expectedSql = (columns: readonly Column[]): string => `ROW(${valuesSql(columns)})::text`;
 
 const actualSql = (columns: readonly Column[]): string =>
   `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
 
-/** For each key, the last value of each column since the last deletion. */
+/** For each key in its last spelling, the last value of each column since the last deletion. */
 function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
   const differing = columns.map(
     (column, at) => `CASE WHEN t.ctid IS NOT NULL AND e.fields ? '${column.attnum}' THEN
       CASE WHEN ${expectedSql([column])} <> ${actualSql([column])} THEN ${at} END END`,
   );
   return `WITH keyed AS (
-      SELECT n, fields, ${expectedSql(key)} AS key, max(n) FILTER (WHERE is_deletion) OVER (PARTITION BY ${expectedSql(key)}) AS deleted FROM relevo_edits e),
+      SELECT n, fields, first_value(${expectedSql(key)}) OVER (same ORDER BY n DESC) AS key, max(n) FILTER (WHERE is_deletion) OVER same AS deleted
+      FROM relevo_edits e WINDOW same AS (PARTITION BY ${valuesSql(key)})),
     e AS (SELECT key, jsonb_object_agg(name, value ORDER BY n) AS fields FROM keyed, jsonb_each(fields) field(name, value)
       WHERE n > coalesce(deleted, 0) GROUP BY key)
     SELECT coalesce(e.key, ${actualSql(key)}) AS key, num_nonnulls(e.key) AS expected, num_nonnulls(t.ctid) AS actual,

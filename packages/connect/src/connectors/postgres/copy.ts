@@ -4,7 +4,7 @@ import type { SourceRecord } from '../../connector.ts';
 import type { Table } from './catalog.ts';
 import type { Format } from './envelope.ts';
 import type { Tuple } from './pgoutput.ts';
-import { quoted } from './session.ts';
+import { literal, quoted } from './session.ts';
 import type { Session } from './session.ts';
 
 /** A batch is committed as a whole, so a slow transform must get through it soon. */
@@ -25,21 +25,26 @@ export async function* copyTable(
   format: Format,
   { lsn = 0n, limit, after: start }: CopyOptions,
 ): AsyncIterable<{ records: SourceRecord[]; lastKey: string[] }> {
-  const { columns, from, keyOrder } = table;
-  const names = columns.map(({ name }) => quoted(name)).join();
+  const { columns, keyOrder } = table;
   const places = keyOrder.map((name) => columns.findIndex((column) => column.name === name));
   const order = start === undefined ? '' : await prepareOrder(session, table, start);
   const origin = { atMs: Date.now(), xid: null };
-  for await (const rows of session.stream(
-    `COPY (SELECT ${names} FROM ${from} ${order} LIMIT ${limit ?? 'ALL'}) TO STDOUT`,
-    tupleOf,
-  ))
+  for await (const rows of readTuples(session, table, `${order} LIMIT ${limit ?? 'ALL'}`))
     while (rows.length > 0) {
       const batch = rows.splice(0, BATCH_RECORDS);
       const records: SourceRecord[] = [];
       for (const after of batch) format({ lsn, op: 'r', before: null, after }, origin, records);
       yield { records, lastKey: places.map((at) => batch.at(-1)?.[at] ?? '') };
     }
+}
+
+export function readTuples(
+  session: Session,
+  { columns, from }: Table,
+  clauses: string,
+): AsyncIterable<Tuple[]> {
+  const names = columns.map(({ name }) => quoted(name)).join();
+  return session.stream(`COPY (SELECT ${names} FROM ${from} ${clauses}) TO STDOUT`, tupleOf);
 }
 
 /** Returns the clauses for the rows after a key. */
@@ -59,7 +64,7 @@ async function prepareOrder(
     WHERE indrelid = ${oid} AND indisunique AND opcnamespace <> 'pg_catalog'::regnamespace`);
   const values = after.map((text, at) => {
     const type = columns.find(({ name }) => name === keyOrder[at])?.baseType;
-    return `E'${text.replace(/['\\]/g, '$&$&')}'::${type}`;
+    return `${literal(text)}::${type}`;
   });
   return `WHERE (${key}) > (${values.join()}) ORDER BY ${key}`;
 }

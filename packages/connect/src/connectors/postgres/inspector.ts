@@ -6,13 +6,17 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ClientLogger } from '@relevo/client';
 import { FatalError } from '../../errors.ts';
 import type { Table } from './catalog.ts';
+import type { Layout } from './envelope.ts';
 import { lsnText, parseLsn } from './pgoutput.ts';
+import type { Relation } from './pgoutput.ts';
 import { LOG } from './positions.ts';
 import type { Positions } from './positions.ts';
-import { requireChildren } from './publication.ts';
+import { requireChildren, requirePartitionIdentities } from './publication.ts';
+import { differingRows, takeSample } from './row-sample.ts';
 import type { Selection } from './selection.ts';
+import { STATE, stateOf } from './session.ts';
 import type { Session } from './session.ts';
-import { afterTruncation, alterationOf, shapesOf } from './shape.ts';
+import { afterTruncation, alterationOf, rewriteOf, shapesOf } from './shape.ts';
 import type { Alteration, Shape } from './shape.ts';
 
 interface InspectorDeps {
@@ -21,11 +25,17 @@ interface InspectorDeps {
   readonly logger: ClientLogger;
 }
 
+interface Pending extends Alteration {
+  readonly lsn: bigint;
+  /** The sampled rows that differed from the table before `lsn`. */
+  readonly differing?: readonly string[];
+}
+
 export class Inspector {
   /** The tables must be described again, and some may need a copy. */
   needsRestart = false;
   /** Each was made before its LSN. */
-  readonly pending: Map<Table, Alteration & { readonly lsn: bigint }> = new Map();
+  readonly pending: Map<Table, Pending> = new Map();
   readonly #selection: Selection;
   readonly #deps: InspectorDeps;
   #shapes = new Map<number, Shape>();
@@ -51,6 +61,38 @@ export class Inspector {
       positions.update(LOG, { horizon: any.horizon });
   }
 
+  /** Takes a new sample of each table whose sampled rows are gone, or had other columns. */
+  async renewSamples(): Promise<void> {
+    const { session, positions } = this.#deps;
+    for (const table of this.#selection.tables) {
+      const [{ sample }, shape] = [positions.get(table.sql), this.#shapes.get(table.oid)];
+      if (!shape?.key || this.pending.has(table)) continue;
+      const columns = shape.columns.map(({ name }) => name);
+      if (isDeepStrictEqual([sample?.key, sample?.columns], [table.key, columns])) continue;
+      try {
+        await session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE NOWAIT`);
+        // The sample must not be of a rewrite that no inspection has seen.
+        if (isSame(shape, (await shapesOf(session, [table])).get(table.oid)))
+          positions.update(table.sql, { sample: await takeSample(session, table.sql) });
+      } catch (error) {
+        if (stateOf(error) !== STATE.lockNotAvailable) throw error;
+      }
+      await session.query('ROLLBACK');
+    }
+  }
+
+  /** The log's next change has this layout. If it follows a widening that changed values, it must not join the earlier records. */
+  async described(table: Table, { columns }: Layout, xid: number): Promise<void> {
+    const { session, positions } = this.#deps;
+    const widened = this.pending.get(table)?.widened;
+    if (widened === undefined || widened.xmin === String(xid)) return;
+    if (!columns.some(({ name, typeName }) => name === widened.name && typeName === widened.type))
+      return;
+    const { sample } = positions.get(table.sql);
+    if ((await differingRows(session, table.sql, sample, widened.xmin))?.length !== 0)
+      this.react(table, rewriteOf(widened));
+  }
+
   /** Whether the last inspection came after the end of this transaction. Its id wraps around at 32 bits. */
   hasSeen(xid: number): boolean {
     const [any] = this.#shapes.values();
@@ -67,9 +109,19 @@ export class Inspector {
   }
 
   /** The log has a row of this partition, which may have come and gone between two inspections. */
-  requirePartition(table: Table, oid: number): void {
-    if (this.#shapes.get(table.oid)?.leaves.every((leaf) => leaf.oid !== oid))
-      this.react(table, { effect: 'wrong', cause: 'a partition was detached or dropped' });
+  async requirePartition(table: Table, root: Relation, partition: Relation): Promise<void> {
+    const shape = this.#shapes.get(table.oid);
+    if (shape === undefined) return;
+    const leaf = shape.leaves.find(({ oid }) => oid === partition.oid);
+    if (leaf === undefined)
+      return this.react(table, { effect: 'wrong', cause: 'a partition was detached or dropped' });
+    const logged = partition.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
+    if (root.columns.every(({ name, isKey }) => !isKey || logged.includes(name))) return;
+    await requirePartitionIdentities(this.#deps.session, table);
+    this.#deps.logger.warn(
+      'changes that a partition made without the replica identity of its table lack columns in "before"',
+      { partition: leaf.name },
+    );
   }
 
   /** All before `lsn` has been read, so what was pending until then has no explanation. */
@@ -79,8 +131,38 @@ export class Inspector {
       // A truncation that is not committed yet would come after the new copy, but with a lower LSN.
       await this.#deps.session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE; COMMIT`);
       await this.inspect();
-      if (this.pending.get(table) === alteration) this.react(table, alteration, lsn);
+      if (this.pending.get(table) === alteration) await this.#decide(table, alteration, lsn);
     }
+  }
+
+  /** A sampled row may differ because it has just been written. So it only counts if the log up to now does not change it. */
+  async #decide(table: Table, alteration: Pending, lsn: bigint): Promise<void> {
+    const { session, positions, logger } = this.#deps;
+    const { widened, differing: earlier } = alteration;
+    if (widened !== undefined) {
+      const differing = await differingRows(session, table.sql, positions.get(table.sql).sample);
+      if (differing === undefined || differing.some((row) => earlier?.includes(row)))
+        return this.react(table, rewriteOf(widened));
+      if (differing.length > 0 && earlier === undefined)
+        return void this.pending.set(table, {
+          ...alteration,
+          differing,
+          lsn: await this.#logEnd(),
+        });
+      logger.info(
+        'a column was widened, and sampled rows are unchanged; "relevo connect verify" compares all',
+        { table: table.sql, column: widened.name },
+      );
+    }
+    if (alteration.effect === 'none') this.#accept(table);
+    else this.react(table, alteration, lsn);
+  }
+
+  async #logEnd(): Promise<bigint> {
+    const { lsn } = await this.#deps.session.one<{ lsn: string }>(
+      'SELECT pg_current_wal_flush_lsn() AS lsn',
+    );
+    return parseLsn(lsn);
   }
 
   /** With `lsn`, a copy that only adds to the records may begin there. */
@@ -90,7 +172,7 @@ export class Inspector {
     const { sql, key } = table;
     if (onAlter === 'ignore') {
       logger.warn('the records may no longer give the table', { table: sql, why: cause });
-      if (positions.get(sql).lastKey) positions.update(sql, { lastKey: undefined });
+      positions.update(sql, { lastKey: undefined, sample: undefined });
       this.needsRestart ||= positions.get(sql).shape?.key !== this.#shapes.get(table.oid)?.key;
       return this.#accept(table);
     }
@@ -114,12 +196,12 @@ export class Inspector {
     const horizon = Math.max(shape.horizon, positions.get(LOG).horizon ?? 0);
     const alteration = await alterationOf(session, table, { earlier: { ...shape, horizon }, now });
     if (alteration?.effect === 'wrong') return this.react(table, alteration);
-    const { lsn } = await session.one<{ lsn: string }>('SELECT pg_current_wal_flush_lsn() AS lsn');
+    const lsn = await this.#logEnd();
     // A partition may have brought rows that were updated, and are gone by now.
     if (now.leaves.length > shape.leaves.length && this.#selection.onAlter !== 'ignore')
       await this.expectUnknownRows(table);
     if (alteration === undefined) this.#accept(table);
-    else this.pending.set(table, { ...alteration, lsn: parseLsn(lsn) });
+    else this.pending.set(table, { ...alteration, lsn });
   }
 
   /** Notes that the updates committed until now may be of rows that readers do not have. */

@@ -24,6 +24,15 @@ export interface Position {
   /** Equal keys share a partition. A table keeps the partitioning with which its copy began. */
   readonly isPartitionedByValue?: boolean;
   readonly shape?: Shape | undefined;
+  readonly sample?: RowSample | undefined;
+}
+
+/** A few rows of a table, as its records give them at this position. */
+export interface RowSample {
+  readonly key: readonly string[];
+  readonly columns: readonly string[];
+  /** A hash of the texts of `columns`, by the JSON array of the key's texts. */
+  readonly hashes: Readonly<Record<string, string>>;
 }
 
 /** Remembers which positions the next batch must carry. */

@@ -6,6 +6,8 @@ import type { Selection } from './selection.ts';
 import { STATE, quoted, stateOf } from './session.ts';
 import type { Session } from './session.ts';
 
+const NAMED_PARTITIONS_MAX = 50;
+
 /** Once a table without a replica identity is published, PostgreSQL refuses the application's updates and deletes. */
 export async function requirePublishable(
   session: Session,
@@ -28,6 +30,29 @@ export async function requirePublishable(
     throw new FatalError(
       `the key of ${sql} has a generated column, which PostgreSQL does not send; choose another key with REPLICA IDENTITY USING INDEX`,
     );
+}
+
+/** A partition does not inherit the replica identity, and PostgreSQL sends the columns that it has not logged as NULL. */
+export async function requirePartitionIdentities(
+  session: Session,
+  { oid, sql, key }: Table,
+): Promise<void> {
+  const found = await session.query<{ name: string }>(
+    `SELECT l.relnamespace::regnamespace || '.' || quote_ident(l.relname) AS name
+     FROM pg_class t, pg_partition_tree(t.oid) JOIN pg_class l ON l.oid = relid
+     WHERE t.oid = $1 AND l.relkind = 'r' AND l.relreplident <> 'f' AND (t.relreplident = 'f' OR NOT $2::name[] <@ ARRAY(
+       SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1])
+       WHERE indexrelid = pg_get_replica_identity_index(l.oid))) ORDER BY 1`,
+    oid,
+    key,
+  );
+  if (found.length === 0) return;
+  const names = found.slice(0, NAMED_PARTITIONS_MAX).map(({ name }) => name);
+  const rest = found.length > names.length ? ` and ${found.length - names.length} more` : '';
+  const statements = names.map((name) => `ALTER TABLE ${name} REPLICA IDENTITY FULL`);
+  throw new FatalError(
+    `these partitions lack the replica identity of ${sql}, so "before" would be incomplete: ${names.join(', ')}${rest}. Run: ${statements.join('; ')}`,
+  );
 }
 
 /** A query of a table shows the rows of its children by INHERITS, but their changes come under their own names. */

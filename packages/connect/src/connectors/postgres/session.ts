@@ -31,6 +31,8 @@ const NEEDS_USER = /^(0A|28|3D|3F|42(?!710|P07))/;
 const STREAM_BYTES_MAX = 128 * 1024;
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+/** For statements that take no parameters. */
+export const literal = (text: string): string => `E'${text.replace(/['\\]/g, '$&$&')}'`;
 
 export const STATE = {
   insufficientPrivilege: '42501',

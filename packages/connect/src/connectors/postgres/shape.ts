@@ -2,6 +2,7 @@
  * Some statements change rows without a word in the log. They leave traces in the catalog: a rewrite or a truncation gives a
  * table a new file, and each catalog row names the transaction that wrote it (xmin). This compares two states of the catalog.
  */
+import { typeOf } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import type { Session } from './session.ts';
 
@@ -13,6 +14,8 @@ export interface Shape {
   readonly horizon: number;
   /** All that decides the bytes and the equality of keys. */
   readonly key: string | null;
+  /** The same without the columns' types. Shapes that older versions have stored lack it, and each column's `type`. */
+  readonly untypedKey?: string | null;
   /** Dropped and generated columns count too. */
   readonly columnCount: number;
   /** A dropped column stays, because targets still have its values. */
@@ -20,6 +23,8 @@ export interface Shape {
     readonly name: string;
     readonly attnum: number;
     readonly xmin: string;
+    /** In SQL, with its length. A domain counts as its base type. */
+    readonly type?: string;
     readonly hasDefault: boolean;
   }[];
   /** The labels of its enums, by their ids. */
@@ -44,10 +49,20 @@ export interface Alteration {
   readonly cause: string;
   /**
    * `wrong`: further changes do not fit the earlier records. `extra`: readers have rows that are gone. `missing`: they only lack
-   * rows or fields. A truncation that is still in the log may explain the last two.
+   * rows or fields. A truncation that is still in the log may explain these two. `none`: the rows are the same.
    */
-  readonly effect: 'wrong' | 'extra' | 'missing';
+  readonly effect: 'wrong' | 'extra' | 'missing' | 'none';
+  /** This column was rewritten with a wider type. The effect is `wrong` after all if sampled rows have changed. */
+  readonly widened?: Shape['columns'][number];
 }
+
+/** From the first type to the second, each value keeps its text and its JSON. */
+const WIDENINGS = [
+  /^smallint(\[\])? to (integer|bigint)\1$/,
+  /^integer(\[\])? to bigint\1$/,
+  /^(?:uuid|character varying(?:\(\d+\))?)(\[\])? to (?:text|character varying(?:\(\d+\))?)\1$/,
+  /^numeric\(\d+,(\d+)\) to numeric\(\d+,\1\)$/,
+];
 
 /** It takes no locks on the tables, and no parameters, so that it also runs in a snapshot. */
 const shapesSql = (oids: readonly number[]): string => `
@@ -56,14 +71,10 @@ const shapesSql = (oids: readonly number[]): string => `
     UNION ALL SELECT root, inhrelid, attached || i.xmin::text FROM tree JOIN pg_inherits i ON inhparent = member
       WHERE (SELECT relispartition FROM pg_class WHERE oid = inhrelid))
   SELECT c.oid, pg_snapshot_xmin(pg_current_snapshot())::text::float8 AS horizon, relnatts AS "columnCount",
-    (SELECT string_agg(concat_ws(' ', attname, array_position(indkey, attnum), indimmediate,
-        CASE WHEN atttypid <> 'varchar'::regtype THEN atttypid ELSE 'text'::regtype::oid END,
-        (SELECT oid FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic),
-        atttypid = 'numeric'::regtype AND atttypmod < 0), ',' ORDER BY attnum)
-      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1])
-      WHERE indrelid = c.oid AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) AS key,
+    keyed.*,
     (SELECT coalesce(json_agg(found ORDER BY attnum), '[]') FROM (
-      SELECT attname AS name, attnum, xmin, atthasdef OR attidentity <> '' OR attname IN (
+      SELECT (SELECT format_type("typeOid", atttypmod) || CASE WHEN "isArray" THEN '[]' ELSE '' END FROM ${typeOf('atttypid')}) AS type,
+        attname AS name, attnum, xmin, atthasdef OR attidentity <> '' OR attname IN (
         SELECT attname FROM tree JOIN pg_attribute ON attrelid = member WHERE root = c.oid AND atthasmissing) AS "hasDefault"
       FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '') found) AS columns,
     (SELECT coalesce(jsonb_object_agg(e.oid, enumlabel), '{}') FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
@@ -74,7 +85,16 @@ const shapesSql = (oids: readonly number[]): string => `
         ARRAY(SELECT DISTINCT xmin::text FROM pg_class
           WHERE oid = ANY (l.oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = l.oid)) ORDER BY 1) AS "alteredBy"
       FROM tree JOIN pg_class l ON l.oid = member WHERE root = c.oid AND relkind = 'r') found) AS leaves
-  FROM pg_class c WHERE c.oid = ANY ('{${oids.join()}}')`;
+  FROM pg_class c, LATERAL (
+    SELECT string_agg(concat_ws(' ', place, type, equality), ',' ORDER BY attnum) AS key,
+      string_agg(concat_ws(' ', place, equality), ',' ORDER BY attnum) AS "untypedKey"
+    FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1]), LATERAL (
+      SELECT concat_ws(' ', attname, array_position(indkey, attnum), indimmediate) AS place,
+        CASE WHEN atttypid <> 'varchar'::regtype THEN atttypid ELSE 'text'::regtype::oid END AS type,
+        concat_ws(' ', (SELECT oid FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic),
+          atttypid = 'numeric'::regtype AND atttypmod < 0) AS equality) parts
+    WHERE indrelid = c.oid AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) keyed
+  WHERE c.oid = ANY ('{${oids.join()}}')`;
 
 /** The shapes by the oids of their tables. A dropped table has none. */
 export async function shapesOf(
@@ -93,7 +113,12 @@ export async function alterationOf(
   table: Table,
   { earlier, now }: { readonly earlier: Shape; readonly now: Shape },
 ): Promise<Alteration | undefined> {
-  if (now.key !== earlier.key) return { effect: 'wrong', cause: 'its key has changed' };
+  const { widened, altered } = changedColumns(earlier, now);
+  const isInKey = ({ name }: { name: string }): boolean => table.key.includes(name);
+  const isKeyWidened =
+    now.untypedKey === earlier.untypedKey && widened.some(isInKey) && !altered.some(isInKey);
+  if (now.key !== earlier.key && !isKeyWidened)
+    return { effect: 'wrong', cause: 'its key has changed' };
   if (Object.entries(earlier.labels).some(([id, label]) => (now.labels[id] ?? label) !== label))
     return { effect: 'wrong', cause: 'a value of an enum was renamed' };
   const [leavesThen, leavesNow] = [byOid(earlier), byOid(now)];
@@ -115,25 +140,32 @@ export async function alterationOf(
     return (await session.query(`SELECT FROM (${rows}) r WHERE ${condition} LIMIT 1`)).length > 0;
   };
   const refiled = now.leaves.filter(({ oid, file }) => file !== (leavesThen.get(oid)?.file ?? oid));
-  const altered = now.columns.find(({ attnum, xmin }) =>
-    earlier.columns.some((then) => then.attnum === attnum && then.xmin !== xmin),
-  );
+  const changed = altered[0] ?? widened.find((column) => !isInKey(column)) ?? widened[0];
+  let widening: Alteration | undefined;
   const horizonAge = `age('${earlier.horizon % 2 ** 32}'::xid)`;
   let emptied: Leaf | undefined;
   for (const leaf of refiled) {
     const isPartition = leaf.oid !== table.oid;
-    if (!isPartition && altered === undefined) continue;
+    if (!isPartition && changed === undefined) continue;
     // VACUUM FULL and CLUSTER keep the xmin of each row, but ALTER and TRUNCATE leave no old one.
     if (await hasRow(leaf, `${horizonAge} BETWEEN 0 AND age(xmin) - 1`, SAMPLE_ROWS)) continue;
-    if (altered && (await hasRow(leaf, 'true')))
-      return {
-        effect: 'wrong',
-        cause: `the column "${altered.name}" was altered and the table was rewritten`,
+    const isFilled = changed !== undefined && (await hasRow(leaf, 'true'));
+    if (isFilled && (altered.length > 0 || now.key === null)) return rewriteOf(changed);
+    // A sample can miss a USING that changes few values, such as the nulls. Outside the key, a copy mends those.
+    if (changed && altered.length === 0 && now.key !== null)
+      widening = {
+        ...rewriteOf(changed),
+        effect: isInKey(changed) ? 'none' : 'missing',
+        widened: changed,
       };
-    if (isPartition) emptied ??= leaf;
+    if (isPartition && !isFilled) emptied ??= leaf;
   }
   if (emptied)
-    return { effect: 'extra', cause: `the partition ${emptied.name} was truncated or rewritten` };
+    return {
+      ...widening,
+      effect: 'extra',
+      cause: `the partition ${emptied.name} was truncated or rewritten`,
+    };
 
   const filled = now.columns.find(({ name, attnum, hasDefault }) => {
     const then = earlier.columns.find((each) => each.name === name);
@@ -142,6 +174,7 @@ export async function alterationOf(
   });
   if (filled)
     return {
+      ...widening,
       effect: 'missing',
       cause: `the column "${filled.name}" was renamed, or added with values`,
     };
@@ -149,9 +182,35 @@ export async function alterationOf(
     // If it was created in place, only that transaction can have filled it unseen.
     const isInPlace = leaf.attachedBy.every((xid) => xid === leaf.createdBy);
     if (await hasRow(leaf, isInPlace ? `xmin = '${leaf.createdBy}'` : 'true'))
-      return { effect: 'missing', cause: `the partition ${leaf.name} was attached with rows` };
+      return {
+        ...widening,
+        effect: 'missing',
+        cause: `the partition ${leaf.name} was attached with rows`,
+      };
   }
-  return undefined;
+  return widening;
+}
+
+export const rewriteOf = ({ name }: { readonly name: string }): Alteration => ({
+  effect: 'wrong',
+  cause: `the column "${name}" was altered and the table was rewritten`,
+});
+
+/** The columns that got a wider type, and those that were altered in any other way. */
+function changedColumns(
+  earlier: Shape,
+  now: Shape,
+): Record<'widened' | 'altered', Shape['columns']> {
+  const widened: Shape['columns'][number][] = [];
+  const altered: typeof widened = [];
+  for (const column of now.columns) {
+    const then = earlier.columns.find(({ attnum }) => attnum === column.attnum);
+    if (then === undefined || then.xmin === column.xmin) continue;
+    const change = `${then.type} to ${column.type}`;
+    const isWider = then.type !== column.type && WIDENINGS.some((each) => each.test(change));
+    (isWider ? widened : altered).push(column);
+  }
+  return { widened, altered };
 }
 
 /** The earlier shape, with the files that a truncation of the whole table in the transaction `xid` explains. */

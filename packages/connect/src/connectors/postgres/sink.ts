@@ -21,6 +21,7 @@ import { CHUNK_KEYS, applyGroups, cascadeChecks, emptyTable } from './constraint
 import { DeferredTable } from './deferred-table.ts';
 import { castAll, identify, insertAll, keyColumns, textsOf, upsertAll } from './edits.ts';
 import type { Edit } from './edits.ts';
+import { KeyOwners, ownerOf } from './key-owners.ts';
 import { Offsets } from './offsets.ts';
 import type { Claim } from './offsets.ts';
 import { Pool } from './pool.ts';
@@ -108,21 +109,21 @@ class PostgresSink implements TableSink {
         throw classified(error);
       });
     const { offsetsTable, mode } = this.#settings;
-    const deferred = new DeferredTable({
-      offsetsTable,
-      pipeline: this.#context.name,
-      topicId: partition.topicId,
-    });
+    const scope = { offsetsTable, pipeline: this.#context.name, topicId: partition.topicId };
+    const [deferred, owners] = [new DeferredTable(scope), new KeyOwners(scope)];
     return {
       offset: claim.offset,
-      deferred: mode === 'upsert' ? this.#store(claim, deferred, use) : undefined,
+      deferred: mode === 'upsert' ? this.#store(claim, deferred, owners, use) : undefined,
       write: (rows, nextOffset) =>
-        use((session) => claim.advance(session, nextOffset, () => this.#write(session, rows))),
+        use((session) =>
+          claim.advance(session, nextOffset, () => this.#write(session, rows, owners)),
+        ),
       storedOffsets: () => use((session) => claim.readAll(session)),
       truncate: (offsets) =>
         use(async (session) => {
           await claim.moveAll(session, offsets, async () => {
             await deferred.clear(session);
+            await owners.clear(session);
             await emptyTable(session, await this.#describe(session));
           });
           return true;
@@ -130,7 +131,7 @@ class PostgresSink implements TableSink {
     };
   }
 
-  #store(claim: Claim, deferred: DeferredTable, use: Use): DeferredStore {
+  #store(claim: Claim, deferred: DeferredTable, owners: KeyOwners, use: Use): DeferredStore {
     return {
       chunkKeys: CHUNK_KEYS,
       ids: () => use((session) => deferred.ids(session)),
@@ -140,7 +141,7 @@ class PostgresSink implements TableSink {
         use(async (session) => {
           if (records.length > 0) await deferred.prepare(session);
           await claim.advance(session, nextOffset, async () => {
-            await this.#write(session, rows);
+            await this.#write(session, rows, owners);
             if (records.length > 0) await deferred.add(session, records);
           });
         }),
@@ -163,7 +164,12 @@ class PostgresSink implements TableSink {
               if (!(error instanceof RefusedError)) throw error;
               refused = new Map([[edits.length, error]]);
             }
-            refused ??= await applyGroups(session, table, edits, options);
+            refused ??= await applyGroups(
+              session,
+              table,
+              await owners.admit(session, table, edits),
+              options,
+            );
             return refused.size === 0;
           });
           return refused;
@@ -199,13 +205,18 @@ class PostgresSink implements TableSink {
   }
 
   checkRow(row: Row, signal: AbortSignal): Promise<void> {
-    return this.#pool.use(signal, (session) => this.#write(session, [row], castAll));
+    return this.#pool.use(signal, async (session) => {
+      const table = await this.#describe(session);
+      await castAll(session, table, this.#checkedEdits(table, [row]));
+    });
   }
 
   reset(): Promise<void> {
     return this.#session().use(undefined, async (session) => {
       await this.#offsets.remove(session);
-      await new DeferredTable({ ...this.#settings, pipeline: this.#context.name }).clear(session);
+      const scope = { ...this.#settings, pipeline: this.#context.name };
+      await new DeferredTable(scope).clear(session);
+      await new KeyOwners(scope).clear(session);
     });
   }
 
@@ -224,8 +235,15 @@ class PostgresSink implements TableSink {
           return rows.flatMap((row) => this.#editsOf(table, row));
         };
         async function* edits(): AsyncIterable<Edit[]> {
-          for (const range of verification.ranges)
-            for await (const rows of verification.read(range)) yield editsOf(rows);
+          for (const range of verification.ranges) {
+            const owners = new KeyOwners({
+              offsetsTable: 'pg_temp.relevo',
+              pipeline: '',
+              topicId: range.topic,
+            });
+            for await (const rows of verification.read(range))
+              yield* await owners.admit(session, table, [editsOf(rows)]);
+          }
         }
         await compare(session, table, edits(), verification);
         for (const problem of problems) verification.differs('different', problem);
@@ -243,14 +261,11 @@ class PostgresSink implements TableSink {
   }
 
   /** The table is described each time, so that a change of its columns needs no restart. */
-  async #write(
-    session: Session,
-    rows: readonly Row[],
-    apply = this.#settings.mode === 'upsert' ? upsert : insertAll,
-  ): Promise<void> {
+  async #write(session: Session, rows: readonly Row[], owners: KeyOwners): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);
-    await apply(session, table, this.#checkedEdits(table, rows));
+    const [edits = []] = await owners.admit(session, table, [this.#checkedEdits(table, rows)]);
+    await (this.#settings.mode === 'upsert' ? upsert : insertAll)(session, table, edits);
   }
 
   #checkedEdits(table: Table, rows: readonly Row[]): Edit[] {
@@ -268,8 +283,16 @@ class PostgresSink implements TableSink {
   }
 
   #editsOf(table: Table, change: Row): Edit[] {
+    const owner = this.#settings.mode === 'upsert' ? ownerOf(table, change) : undefined;
+    const edits = this.#rowEdits(table, change, owner !== undefined);
+    return owner ? edits.map((edit) => ({ ...edit, owner })) : edits;
+  }
+
+  #rowEdits(table: Table, change: Row, knowsOwners: boolean): Edit[] {
     const isAppended = this.#settings.mode === 'insert' && change.row !== null;
-    const earlier = isAppended ? undefined : this.#earlierKeys.of(change, table.key);
+    const earlier = isAppended
+      ? undefined
+      : this.#earlierKeys.of(change, table.key, { knowsOwners });
     if (earlier === undefined) return [this.#editOf(table, change)];
     const deletion = { isDeletion: true, isCaptured: true, texts: textsOf(table, earlier) };
     if (change.row === null) return [deletion];

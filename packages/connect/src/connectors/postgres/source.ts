@@ -24,8 +24,15 @@ import { Inspector } from './inspector.ts';
 import { outboxFormat, requireOutbox } from './outbox.ts';
 import { LOG, Positions } from './positions.ts';
 import type { Position } from './positions.ts';
-import { dropPublication, publish, requireChildren, requirePublishable } from './publication.ts';
+import {
+  dropPublication,
+  publish,
+  requireChildren,
+  requirePartitionIdentities,
+  requirePublishable,
+} from './publication.ts';
 import { replay } from './replay.ts';
+import { sampler } from './row-sample.ts';
 import type { Selection } from './selection.ts';
 import { CONNECTION, STATE, Session, stateOf } from './session.ts';
 import type { SessionOptions } from './session.ts';
@@ -236,10 +243,18 @@ class PostgresSource implements Source<Position> {
     }
     const outbox = outboxTable === undefined ? undefined : tables.at(-1);
     if (outbox) requireOutbox(outbox);
+    for (const table of tables)
+      if (table !== outbox) await requirePartitionIdentities(session, table);
     const formatOf: Selection['formatOf'] = (table, layout = table) => {
       if (table.oid === outbox?.oid) return outboxFormat(layout);
       const isByValue = positions?.get(table.sql).isPartitionedByValue;
-      return envelopeFormat(pipeline, layout, isByValue ? normalFormsOf(table) : undefined);
+      const format = envelopeFormat(pipeline, layout, isByValue ? normalFormsOf(table) : undefined);
+      if (positions === undefined) return format;
+      const keepSample = sampler(layout, positions);
+      return (change, origin, into) => {
+        keepSample(change);
+        format(change, origin, into);
+      };
     };
     return { tables, childless, outbox, outboxPrefix, copy, onAlter, formatOf };
   }

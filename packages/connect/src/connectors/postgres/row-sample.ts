@@ -1,0 +1,116 @@
+/**
+ * `ALTER id TYPE bigint` leaves the same traces in the catalog with and without `USING id * 100`. Only the rows can tell the
+ * two apart. So a table's position has the hashes of a few rows, which follow the changes that are read.
+ */
+import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import { describeTable } from './catalog.ts';
+import type { Table } from './catalog.ts';
+import { readTuples } from './copy.ts';
+import type { Layout } from './envelope.ts';
+import type { RowChange, Tuple } from './pgoutput.ts';
+import type { Positions, RowSample } from './positions.ts';
+import { literal, quoted } from './session.ts';
+import type { Session } from './session.ts';
+
+const ROWS_MAX = 16;
+const HASH_LENGTH = 11;
+
+/** Returns a function that applies a change to the table's sample. A row that leaves it makes room for the next one. */
+export function sampler(
+  layout: Layout,
+  positions: Positions,
+): (change: Pick<RowChange, 'op' | 'before' | 'after'>) => void {
+  const { sql, key } = layout;
+  if (key.length === 0) return () => undefined;
+  const [keyOf, empty] = [keyReader(layout, key), emptySample(layout)];
+  let full: RowSample | undefined;
+  return ({ op, before, after }) => {
+    if (op === 't') return positions.update(sql, { sample: undefined });
+    const { sample = empty } = positions.get(sql);
+    const [oldKey, newKey] = [before ? keyOf(before) : '', after ? keyOf(after) : ''];
+    if (sample !== full && Object.keys(sample.hashes).length >= ROWS_MAX) full = sample;
+    const isSampled = oldKey in sample.hashes || newKey in sample.hashes;
+    if ((!isSampled && sample === full) || !isDeepStrictEqual(key, sample.key)) return;
+    const kept = Object.entries(sample.hashes).filter(
+      ([each]) => each !== oldKey && each !== newKey,
+    );
+    const hash = after && hashOf(layout, sample.columns, after);
+    if (hash) kept.push([newKey, hash]);
+    else if (!isSampled) return;
+    positions.update(sql, {
+      sample: kept.length > 0 ? { ...sample, hashes: Object.fromEntries(kept) } : undefined,
+    });
+  };
+}
+
+/** The table may be ahead of the position. The changes in between then end at the same hashes. */
+export async function takeSample(session: Session, name: string): Promise<RowSample> {
+  const table = await describeTable(session, name);
+  const sample = emptySample(table);
+  return { ...sample, hashes: await readHashes(session, table, sample, 'true') };
+}
+
+/**
+ * The sampled rows that the table lacks or has with other values, each as its key and sampled hash. With `writtenBy`, only rows
+ * that this transaction has written count. Undefined: the sample can say nothing about the table's rows.
+ */
+export async function differingRows(
+  session: Session,
+  name: string,
+  sample: RowSample | undefined,
+  writtenBy?: string,
+): Promise<string[] | undefined> {
+  const table = await describeTable(session, name);
+  const rows = Object.entries(sample?.hashes ?? {});
+  const { columns } = emptySample(table);
+  const counts = writtenBy ? `xmin = '${writtenBy}'` : 'true';
+  if (!sample?.columns.every((column) => columns.includes(column)) || rows.length === 0) {
+    const any = await session.query(`SELECT FROM ${table.from} WHERE ${counts} LIMIT 1`);
+    return any.length === 0 ? [] : undefined;
+  }
+  const keys = rows.map(([key]) => `(${(JSON.parse(key) as string[]).map(literal).join()})`);
+  const where = `(${sample.key.map(quoted).join()}) IN (${keys.join()}) AND ${counts}`;
+  // COPY lifts the session's statement timeout, and the rollback restores it.
+  await session.query('BEGIN');
+  const found = await readHashes(session, table, sample, where);
+  await session.query('ROLLBACK');
+  return rows
+    .filter(([key, hash]) => (key in found ? found[key] !== hash : !writtenBy))
+    .map(String);
+}
+
+async function readHashes(
+  session: Session,
+  table: Table,
+  { key, columns }: RowSample,
+  where: string,
+): Promise<RowSample['hashes']> {
+  const [keyOf, hashes] = [keyReader(table, key), new Map<string, string>()];
+  for await (const rows of readTuples(session, table, `WHERE ${where} LIMIT ${ROWS_MAX}`))
+    for (const row of rows) hashes.set(keyOf(row), hashOf(table, columns, row) ?? '');
+  return Object.fromEntries(hashes);
+}
+
+const emptySample = ({ key, columns }: Layout): RowSample => ({
+  key,
+  columns: columns.map(({ name }) => name),
+  hashes: {},
+});
+
+const placesOf = ({ columns }: Layout, names: readonly string[]): number[] =>
+  names.map((name) => columns.findIndex((column) => column.name === name));
+
+function keyReader(layout: Layout, key: readonly string[]): (row: Tuple) => string {
+  const places = placesOf(layout, key);
+  return (row) => JSON.stringify(places.map((at) => row[at]));
+}
+
+/** Undefined: the row lacks one of the columns, such as an unchanged large value. */
+function hashOf(layout: Layout, columns: readonly string[], row: Tuple): string | undefined {
+  const texts = placesOf(layout, columns).map((at) => row[at]);
+  if (texts.includes(undefined)) return undefined;
+  const hash = createHash('sha256');
+  for (const text of texts) hash.update(`${text?.length}:`).update(text ?? '');
+  return hash.digest('base64').slice(0, HASH_LENGTH);
+}
