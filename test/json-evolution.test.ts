@@ -20,6 +20,10 @@ const refusals = (reader: Version, writer: Version) =>
 const isSame = (definition: Version, registered: Version) =>
   versionOfDefinition(textOf(definition), [{ text: textOf(registered) }]) !== undefined;
 const valibot = (field: v.GenericSchema) => toStandardJsonSchema(v.object({ field }));
+const catchAll = v.variant('kind', [
+  v.object({ kind: v.literal('a') }),
+  v.object({ kind: v.string() }),
+]);
 
 /** Writes a value, lets the broker's check see it, and reads it. */
 function sent(value: unknown, writer: StandardSchema, reader = writer): unknown {
@@ -64,6 +68,36 @@ describe("a library's update", () => {
   ])('a pattern of %s is known', (_, definition, pattern) => {
     const $schema = 'http://json-schema.org/draft-07/schema#';
     expect(isSame(definition, JSON.stringify({ $schema, type: 'string', pattern }))).toBe(true);
+  });
+
+  const kindOf = (kind: object) => ({
+    type: 'object',
+    properties: { kind },
+    required: ['kind'],
+    additionalProperties: false,
+  });
+
+  test.each<[string, StandardSchema, object]>([
+    ['an open object', type('object'), { type: 'object' }],
+    [
+      'a closed object',
+      type('object'),
+      { type: 'object', properties: {}, additionalProperties: false },
+    ],
+    [
+      'a last item',
+      type(['...', 'number[]', 'null']),
+      { type: 'array', minItems: 1, items: { type: 'number' } },
+    ],
+    [
+      'a variant',
+      toStandardJsonSchema(catchAll),
+      { oneOf: [{ const: 'a' }, { type: 'string' }].map(kindOf) },
+    ],
+  ])('a version without notes still serves: %s', (_, definition, schema) => {
+    const old = JSON.stringify({ $schema: 'http://json-schema.org/draft-07/schema#', ...schema });
+    expect([...refusals(definition, old), ...refusals(old, definition)]).toEqual([]);
+    expect(isSame(definition, old)).toBe(true);
   });
 
   test.each<[string, z.ZodType]>([
@@ -162,6 +196,23 @@ describe('what a definition accepts can be sent', () => {
     ['or(undefined)', zod(z.string().or(z.undefined())), 'a', undefined],
     ['a rounded multiple', zod(z.number().multipleOf(0.1)), 0.1 + 0.2],
     ['a pattern that counts', zod(z.string().regex(/^.{2,}$/)), '😀'],
+    ['two wildcards', zod(z.string().regex(/^.\S$/)), '😀'],
+    ["zod's flags", zod(z.string().regex(/^a.b$/ims).endsWith('c')), 'A\nB\nc'],
+    ['flags in a name', zod(z.record(z.string().regex(/^a/i), z.int())), { A: 1 }],
+    ['a variant with a catch-all', valibot(catchAll), { kind: 'a' }, { kind: 'b' }],
+    [
+      'an item after the rest',
+      type({ field: ['string', '...', 'number[]', 'null'] }),
+      ['a', 1, null],
+    ],
+    ['a last item', type({ field: ['...', 'number[]', 'null'] }), [1, null]],
+    [
+      'defaults of a last item',
+      type({ field: ['...', type({ n: 'number = 1' }).array(), { n: 'number = 2' }] }),
+      [{}, {}],
+      [{}],
+    ],
+    ['any object', type({ field: 'object' }), { a: { b: 1 } }],
     ['brand', valibot(v.pipe(v.string(), v.brand('Id'), v.readonly())), 'a'],
     ['finite', valibot(v.pipe(v.number(), v.finite())), 1.5],
     ['flags', valibot(v.pipe(v.string(), v.regex(/^a$/iu))), 'A'],
@@ -177,8 +228,28 @@ describe('what a definition accepts can be sent', () => {
     }
   });
 
+  test.each<[StandardSchema, string, StandardSchema]>([
+    [
+      type({ field: { a: 'string' } }),
+      "'[string]': 'unknown'",
+      type({ field: { a: 'string', '[string]': 'unknown' } }),
+    ],
+    [
+      valibot(v.looseObject({ a: v.string() })),
+      'v.objectWithRest',
+      valibot(v.objectWithRest({ a: v.string() }, v.unknown())),
+    ],
+  ])('an undeclared property is refused with a way to keep it: %#', (closed, advice, open) => {
+    const value = { field: { a: '', b: 1 } };
+    expect(() => sent(value, closed)).toThrow('field.b: is not allowed');
+    expect(() => sent(value, closed)).toThrow(advice);
+    expect(refusals(open, closed)).toEqual([]);
+    expect(sent(value, open)).toEqual(value);
+  });
+
   test.each<[z.ZodType, unknown]>([
     [z.ipv6(), 'localhost'],
+    [z.string().regex(/a/i).endsWith('c'), 'a'],
     [z.string().or(z.undefined()), 1],
     [z.number().multipleOf(0.1), 0.31],
     [z.string().min(3), '😀'],

@@ -112,7 +112,6 @@ describe('standardSchema', () => {
   test.each<[z.ZodType, string]>([
     [z.date(), 'z.iso.datetime()'],
     [z.bigint(), 'BigInt'],
-    [z.string().regex(/a/i), 'no flags'],
     [z.string().regex(/(a)\1/), 'back-references'],
     [z.string().refine(async () => true), 'synchronous'],
     [z.string().transform(async () => 1), 'synchronous'],

@@ -5,7 +5,12 @@
 import { exactJsonText } from '../exact-json.ts';
 import { SchemaError } from '../schema.ts';
 import { compile } from './compile.ts';
-import { ARKTYPE_OPTIONS, noteArkType } from './derived/arktype.ts';
+import {
+  ARKTYPE_CORRECTIONS,
+  ARKTYPE_OPTIONS,
+  noteArkType,
+  withOpenObjects,
+} from './derived/arktype.ts';
 import type { ArkType } from './derived/arktype.ts';
 import { closedForm, reachable } from './derived/closed-form.ts';
 import { addNote } from './derived/notes.ts';
@@ -25,8 +30,8 @@ const PLAIN_OPTIONS: Record<string, Options> = {
   valibot: { errorMode: 'ignore' },
   arktype: ARKTYPE_OPTIONS,
 };
-/** Finds what may match differently if an emoji counts as two characters, as in `.{8,}`. */
-const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)\{|\\u[fF]{4}/;
+/** Finds what may match differently if an emoji counts as two characters, as in `.{8,}` or `..`. */
+const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)[()*+?:]*([{.]|\[\^|\\[DSW])|\\u[fF]{4}/;
 
 interface Derived {
   /** The JSON Schema to register. */
@@ -45,7 +50,10 @@ export function derive(schema: StandardSchema): Derived {
     overrideZod(context);
     preprocesses ||= isPreprocess(context.zodSchema);
   };
-  const given = jsonSchemaOf(schema, { zod: { override }, valibot: VALIBOT_OPTIONS }[vendor]);
+  const given =
+    vendor === 'arktype'
+      ? withOpenObjects(compileOwn(jsonSchemaOf(schema, ARKTYPE_CORRECTIONS)))
+      : jsonSchemaOf(schema, { zod: { override }, valibot: VALIBOT_OPTIONS }[vendor]);
   const closed = closedForm(given, compileOwn);
   const nodes = reachable([closed]);
   if (vendor === 'arktype' && 'select' in schema) noteArkType(schema as unknown as ArkType, nodes);

@@ -11,7 +11,7 @@ import type { TypedSchema } from '../typed-schema.ts';
 import { asSent } from './as-sent.ts';
 import { branchGuard } from './branches.ts';
 import { derive } from './derive.ts';
-import { ASYNC } from './derived/refusals.ts';
+import { ASYNC, UNDECLARED } from './derived/refusals.ts';
 import { inputOf } from './forwarding.ts';
 import { pathText, titleOf } from './node.ts';
 import type { Node } from './node.ts';
@@ -27,6 +27,7 @@ import { hasReadings, noteReading } from './readings.ts';
 import { same } from './same.ts';
 import type { Issue, Result, StandardSchema } from './standard-schema.ts';
 import { cleaned, withDefaults } from './stored-form.ts';
+import { NOT_ALLOWED } from './validate.ts';
 
 export type { StandardSchema };
 
@@ -62,8 +63,9 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
   const checked = (stored: unknown): Payload => {
     if (stored === INVALID) throw refusal([], COMPUTED_DEFAULT);
     const finding = checkValue(root, stored);
-    if (finding) throw new PayloadError(finding);
-    return encode(stored);
+    if (!finding) return encode(stored);
+    const advice = finding.message === NOT_ALLOWED && UNDECLARED[schema['~standard'].vendor];
+    throw new PayloadError(advice ? { ...finding, message: `${NOT_ALLOWED}; ${advice}` } : finding);
   };
   return {
     schemaType: 'JSON',

@@ -31,6 +31,8 @@ export interface Violation {
 /** The properties or items that keywords have looked at. Only `unevaluated…` asks for them. */
 type Evaluated = Set<string | number> | undefined;
 
+export const NOT_ALLOWED = 'is not allowed by the schema';
+
 export const violation = (message: string): Violation => ({ path: [], message });
 export const findingOf = ({ path, message }: Violation): Finding => ({
   path: pathText(path.toReversed()),
@@ -128,9 +130,7 @@ export function mayMatch(node: Node, value: Json, budget: Budget): boolean {
 
 const wrongType = (expected: number, type: number): Violation =>
   violation(
-    expected === 0
-      ? 'is not allowed by the schema'
-      : `expected ${typesText(expected)}, got ${typesText(type)}`,
+    expected === 0 ? NOT_ALLOWED : `expected ${typesText(expected)}, got ${typesText(type)}`,
   );
 
 /** The library of a definition counts an emoji as two characters, and takes 0.1 + 0.2 for a multiple of 0.1. */

@@ -1,6 +1,9 @@
 /** ArkType's converter has no hook for what it can describe, so the notes are added afterwards. */
+import { exactJsonText } from '../../exact-json.ts';
+import type { JsonObject } from '../../exact-json.ts';
 import { ALL_TYPES, ANY } from '../node.ts';
 import type { Node } from '../node.ts';
+import { closableObjects } from './closed-form.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { notJson } from './refusals.ts';
 
@@ -20,15 +23,38 @@ const refuse = ({ code, domain }: { code: string; domain?: string }): never => {
   throw notJson(domain ?? (code === 'date' ? code : 'class'));
 };
 
-export const ARKTYPE_OPTIONS: Record<string, unknown> = {
-  // ArkType would describe the first three as any value, although none could be sent.
+/** ArkType would describe the first three as any value, although none could be sent. */
+const fallback = {
+  date: refuse,
+  proto: refuse,
+  domain: refuse,
+  default: ({ base }: { base: unknown }) => base,
+};
+
+export const ARKTYPE_OPTIONS: Record<string, unknown> = { fallback };
+
+export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
   fallback: {
-    date: refuse,
-    proto: refuse,
-    domain: refuse,
-    default: ({ base }: { base: unknown }) => base,
+    ...fallback,
+    /** JSON Schema cannot count items from the end, so the last ones may be anywhere in the rest. */
+    arrayPostfix({ base, elements }: { base: JsonObject; elements: JsonObject[] }): JsonObject {
+      const rest = 'additionalItems' in base ? 'additionalItems' : 'items';
+      base[rest] = { anyOf: [base[rest] ?? {}, ...elements] };
+      addNote(base, 'varies', 'items');
+      return base;
+    },
   },
 };
+
+/** ArkType 3 gives `object` an empty list of properties. If that were closed, it would hold only `{}`. */
+export function withOpenObjects(root: Node): string {
+  for (const { raw, properties } of closableObjects(root)) {
+    if (properties.size > 0 || 'patternProperties' in raw) continue;
+    delete raw['properties'];
+    addNote(raw, 'varies', 'additionalProperties');
+  }
+  return exactJsonText(root.raw);
+}
 
 export function noteArkType({ in: input }: ArkType, nodes: Iterable<Node>): void {
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));

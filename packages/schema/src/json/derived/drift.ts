@@ -47,8 +47,16 @@ export function withoutDrift(
   ]);
   budget.spend(5 * notes.length + reader.required.length * written.length);
   const varies = new Set(notes);
-  for (const keyword of ['pattern', 'multipleOf', 'propertyNames', 'additionalProperties'] as const)
+  for (const keyword of [
+    'pattern',
+    'multipleOf',
+    'propertyNames',
+    'additionalProperties',
+    'items',
+  ] as const)
     if (varies.has(keyword)) result[keyword] = undefined;
+  if (varies.has('oneOf'))
+    result.unions = reader.unions.map(({ branches }) => ({ keyword: 'anyOf', branches }));
   const isDeclared = (name: string): boolean => written.some((part) => part.properties.has(name));
   result.required =
     varies.has('required') && written.every(({ required }) => required.length === 0)

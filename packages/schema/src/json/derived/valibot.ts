@@ -8,6 +8,8 @@ import { notJson } from './refusals.ts';
 interface Valibot {
   readonly type: string;
   readonly requirement?: unknown;
+  readonly key?: string;
+  readonly literal?: unknown;
   readonly entries?: Record<string, Valibot>;
   readonly options?: readonly Valibot[];
   readonly wrapped?: Valibot;
@@ -38,12 +40,23 @@ export const VALIBOT_OPTIONS: Record<string, unknown> = {
     const { type, entries = {} } = valibotSchema;
     if (type === 'undefined' || type === 'void') return { not: {} };
     if (errors && type !== 'record') throw notJson(type);
+    if (type === 'variant' && json['oneOf'] && !hasDistinctTags(valibotSchema)) {
+      // Valibot takes the first option that fits, whereas `oneOf` refuses a value that fits two.
+      json['anyOf'] = json['oneOf'];
+      delete json['oneOf'];
+      addNote(json, 'varies', 'oneOf');
+    }
     for (const [name, entry] of Object.entries(entries))
       if ([json['required']].flat().includes(name) && takesUndefined(entry))
         allowUndefined(json, name);
     return json;
   },
 };
+
+function hasDistinctTags({ key = '', options = [] }: Valibot): boolean {
+  const tags = new Set(options.map(({ entries }) => entries?.[key]?.literal));
+  return tags.size === options.length && !tags.has(undefined);
+}
 
 function takesUndefined({ type, options = [], wrapped }: Valibot): boolean {
   if (type === 'union') return options.some(takesUndefined);

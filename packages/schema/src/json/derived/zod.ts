@@ -53,13 +53,8 @@ export function overrideZod({ zodSchema, jsonSchema: json, path }: ZodOverride):
   const checks = [zodSchema, ...(def.checks ?? [])];
   const where = path.length === 0 ? '' : `${pathText(path)}: `;
   for (const each of [def.out, ...checks]) {
-    const { pattern, fn, transform } = each?._zod.def ?? {};
+    const { fn, transform } = each?._zod.def ?? {};
     if (types.isAsyncFunction(fn ?? transform)) throw new SchemaError(where + ASYNC);
-    if (each !== def.out && types.isRegExp(pattern) && /[ims]/.test(pattern.flags)) {
-      throw new SchemaError(
-        `${where}JSON Schema has no flags for ${String(pattern)}; write it without them, as in [a-zA-Z], or use refine()`,
-      );
-    }
   }
   if (toJSONSchema !== undefined) return;
   if (type === 'date' && def.coerce) json['type'] = ['string', 'number'];
@@ -84,6 +79,11 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
     const { format = '', pattern } = def;
     const holder = holders[index];
     if (typeof holder?.['pattern'] !== 'string') continue;
+    if (/[ims]/.test(pattern?.flags ?? '')) {
+      // JSON Schema has no flags, so only the program can check this pattern.
+      delete holder['pattern'];
+      continue;
+    }
     if (format === 'includes' && def.position !== undefined) {
       holder['pattern'] = holder['pattern'].replace(/^\^\.\{(\d+),?\}/, '^[\\s\\S]{$1,}');
       addNote(holder, 'varies', 'pattern');

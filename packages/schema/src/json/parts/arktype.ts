@@ -26,6 +26,7 @@ interface Structure {
     readonly defaultables?: readonly (readonly [ArkNode, unknown])[];
     readonly optionals?: readonly ArkNode[];
     readonly variadic?: ArkNode;
+    readonly postfix?: readonly ArkNode[];
   };
 }
 
@@ -42,7 +43,19 @@ function shapeOf(node: ArkNode): Shape {
   if (node.kind === 'alias') return { kind: 'wrapper', inner: arkPart(node.resolution) };
   if (node.kind === 'union') return { kind: 'union', optionsFor: () => node.branches.map(arkPart) };
   if (node.kind === 'morph') return pipeOf([node.inner.in ?? [], node.inner.morphs].flat());
-  return node.structure ? containerOf(node.structure) : { kind: 'leaf' };
+  const { structure } = node;
+  if (structure === undefined) return { kind: 'leaf' };
+  if (!structure.sequence?.postfix) return containerOf(structure);
+  // The places of a tuple's last items depend on its length.
+  const sized = (length: number): Part =>
+    new Part({
+      run: (value) => arkPart(node).run(value),
+      shape: () => containerOf(structure, length),
+    });
+  return {
+    kind: 'union',
+    optionsFor: (value) => (Array.isArray(value) ? [sized(value.length)] : []),
+  };
 }
 
 function pipeOf([first, ...later]: readonly Stage[]): Shape {
@@ -55,14 +68,16 @@ function pipeOf([first, ...later]: readonly Stage[]): Shape {
 const isType = (stage: Stage | undefined): stage is ArkNode =>
   stage !== undefined && 'kind' in stage;
 
-function containerOf({ props, index = [], sequence = {} }: Structure): Shape {
-  const { prefix = [], defaultables = [], optionals = [], variadic } = sequence;
+function containerOf({ props, index = [], sequence = {} }: Structure, length = 0): Shape {
+  const { prefix = [], defaultables = [], optionals = [], variadic, postfix = [] } = sequence;
   const items = [
     ...prefix.map(arkPart),
     ...defaultables.map((item) => withDefault(...item)),
     ...optionals.map(arkPart),
   ];
   const members = new Map<Step, Part>(items.entries());
+  const postfixStart = Math.max(items.length, length - postfix.length);
+  for (const [at, item] of postfix.entries()) members.set(postfixStart + at, arkPart(item));
   for (const prop of props) members.set(prop.key, withDefault(prop.value, prop.default));
   return {
     kind: 'container',
