@@ -23,6 +23,12 @@ export interface Forwarding {
   readonly source?: unknown;
 }
 
+/** A field whose transform keeps its type, so that its value could be an input or an output. */
+export interface Conversion {
+  readonly path: string;
+  readonly output: unknown;
+}
+
 export interface TypedSchema<In, Out = In> {
   readonly schemaType: SchemaType;
   readonly definition: SchemaDefinition;
@@ -34,6 +40,8 @@ export interface TypedSchema<In, Out = In> {
   readonly encodeAsSent?: (key: In) => Payload;
   /** Only schemas with transforms have it: turns the parts of a value that were read back into inputs. */
   readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
+  /** Finds a conversion in a value that was encoded as `payload`, or that is yet to be encoded. */
+  readonly conversionOf?: (value: unknown, payload?: Payload) => Conversion | undefined;
   /** Whether values of Avro or Protobuf can contain a map, whose order changes the bytes. */
   readonly hasMaps?: boolean;
   /**

@@ -2,10 +2,16 @@
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
-import { defineTopic, serializers } from '@relevo/client';
+import { RelevoError, defineTopic, serializers } from '@relevo/client';
 import type { Topic } from '@relevo/client';
-import { encodeRecord, isTopic, partDecoder, readingsOf } from '@relevo/client/internal';
-import type { Registry } from '@relevo/client/internal';
+import {
+  encodeRecord,
+  isTopic,
+  noteReading,
+  partDecoder,
+  readingsOf,
+} from '@relevo/client/internal';
+import type { Readings, Registry } from '@relevo/client/internal';
 import type { Codec } from './codec.ts';
 import { CodecError, keepBytes, rememberBytes } from './codec.ts';
 import type { Fields, RecordBytes } from './deserialization.ts';
@@ -33,10 +39,40 @@ export function decodeFields(
   if (topic.value.serializer && record.value) rememberBytes(value, record.value);
   if (topic.value.schema?.schemaType === 'JSON' && record.value) keepBytes(value, record.value);
   return {
-    key: keyText(typeof key === 'object' && key !== null ? outputOf(key) : key),
+    key: textOfKey(key),
     value,
     read: readingsOf(topic, record, { key, value }),
   };
+}
+
+const textOfKey = (key: unknown): string | null =>
+  keyText(typeof key === 'object' && key !== null ? outputOf(key) : key);
+
+/**
+ * Repartition topics and stores keep only a key's text. If the target would repeat a conversion that all sources have applied,
+ * this finds the key's input again, or throws.
+ */
+export function withKeyReading(
+  event: Fields,
+  key: unknown,
+  { name, key: { schema } }: Topic,
+  sources: readonly (Topic | undefined)[],
+): Readings | undefined {
+  const { read } = event;
+  if (read?.key || !sources.every((source) => source?.key.schema)) return read;
+  const conversion = schema?.conversionOf?.(key);
+  if (!conversion || textOfKey(key) !== event.key) return read;
+  if (
+    sources.some((source) => source?.key.schema?.conversionOf?.(key)?.output !== conversion.output)
+  )
+    return read;
+  try {
+    return { ...read, key: noteReading(key, schema?.inputOf?.(key, { kind: 'output' })) };
+  } catch (cause) {
+    const field = conversion.path && `${conversion.path} in `;
+    const message = `${field}the key for topic "${name}" would be converted a second time; use a codec such as z.codec() in place of its transform, or undo the transform in the option key of to`;
+    throw new RelevoError('SERIALIZATION_FAILED', message, { cause });
+  }
 }
 
 /**

@@ -40,6 +40,10 @@ export interface Candidate {
 export interface Use {
   readonly topic: string;
   readonly part: RecordPart;
+  /** Only a module tells these three. */
+  readonly keyForm?: unknown;
+  readonly schemaIdIn?: unknown;
+  readonly hasMaps?: boolean | undefined;
 }
 
 /** The topic and part for which `subject` is the default one. */
@@ -91,7 +95,7 @@ export async function candidatesIn(
           schema.schemaType,
           schema.definition,
         );
-        candidate.uses = [...(candidate.uses ?? []), use];
+        candidate.uses = [...(candidate.uses ?? []), { ...use, hasMaps: schema.hasMaps }];
       }
   }
   return [...found.values()];
@@ -149,9 +153,9 @@ async function fromModule(file: string): Promise<(TopicPart & Use)[]> {
   const values = new Set(membersOf(exported).flatMap((each) => [each, ...membersOf(each)]));
   const parts = [...values].filter(isObject).flatMap((each) =>
     (['key', 'value'] as const).flatMap((part) => {
-      const { name: topic, [part]: typed } = each;
+      const { name: topic, [part]: typed, keyForm, schemaIdIn } = each;
       return typeof topic === 'string' && isTopicPart(typed)
-        ? [{ topic, part, subject: typed.subject, schema: typed.schema }]
+        ? [{ topic, part, keyForm, schemaIdIn, subject: typed.subject, schema: typed.schema }]
         : [];
     }),
   );

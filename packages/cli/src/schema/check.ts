@@ -16,6 +16,7 @@ import { pathOption } from '../path-option.ts';
 import { plural } from '../units.ts';
 import { candidatesIn, type Candidate, type FileOptions } from './candidates.ts';
 import { checkRecords } from './check-records.ts';
+import { keyMetadataOf } from './key-metadata.ts';
 
 interface CheckOptions extends FileOptions {
   readonly records?: boolean;
@@ -48,7 +49,7 @@ export async function registerSchemas(
   options: CheckOptions,
 ): Promise<ExitCode> {
   const verdicts = await verdictsOn(context, files, options);
-  const { schemas } = (await context.connect()).admin;
+  const { admin } = await context.connect();
   if (!allPass(verdicts, options)) context.out.note('nothing was registered');
   else
     for (const [candidate, verdict] of verdicts) {
@@ -59,7 +60,12 @@ export async function registerSchemas(
         candidate.uses?.[0] !== undefined &&
         candidate.uses.every(({ part }) => part === 'value');
       if (verdict.status === 'unchanged' && !mayRenew) continue;
-      const { version, id } = await schemas.register(requestOf(candidate, verdicts));
+      const metadata =
+        verdict.status === 'new' ? await keyMetadataOf(admin, candidate, sourceOf(candidate)) : '';
+      const { version, id } = await admin.schemas.register({
+        ...requestOf(candidate, verdicts),
+        metadata,
+      });
       if (version !== verdict.version)
         verdicts.set(candidate, { ...verdict, status: 'registered', version, id });
     }

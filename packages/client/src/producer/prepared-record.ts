@@ -12,7 +12,7 @@ import { RelevoError } from '../errors.ts';
 import { foreignNameHint } from '../foreign-names.ts';
 import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
-import { inputFor } from '../schemas/forwarding.ts';
+import { inputFor, warnOfConversion } from '../schemas/forwarding.ts';
 import type { Readings } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';
 import type { Keyed } from '../schemas/keys.ts';
@@ -199,6 +199,7 @@ export function encodeRecord(
     try {
       const input = inputFor(part, data, definition.takes, read?.[name]) as never;
       const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
+      warnOfConversion(definition, part, data, payload);
       if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);
       if (definition.schemaIdIn === 'payload') return framed(0, payload);
       headers = [...headers, [header, frameHead(NO_GUID, payload.message)]];

@@ -2,9 +2,11 @@
 import { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart } from '@relevo/schema/framing';
-import { noteReading, readingOf } from '@relevo/schema/json/readings';
+import { hasAmbiguousReadings, noteReading, readingOf } from '@relevo/schema/json/readings';
 import type { Reading } from '@relevo/schema/json/readings';
+import type { Payload } from '@relevo/schema/schema';
 import type { Fields, Topic, TopicPart } from './topic.ts';
+import { warnerOf } from './warnings.ts';
 
 /** The key and the value of a record, where its definition has changed them. */
 export type Readings = { readonly [Part in RecordPart]?: Reading | undefined };
@@ -48,4 +50,24 @@ export function inputFor(
   // A stream has its keys as text, so they have no identity.
   const isRead = name === 'key' || Object.is(data, reading.output);
   return schema.inputOf(data, { kind: isRead ? 'read' : 'derived', source });
+}
+
+const warned = new WeakSet<TopicPart>();
+
+/** A sum or a copy of what was read looks like a new input, which must keep working. So this can only warn. */
+export function warnOfConversion(
+  { name, takes }: Topic,
+  part: TopicPart,
+  data: unknown,
+  payload: Payload,
+): void {
+  const isDecided = part.name === 'key' ? takes === 'input' : takes !== undefined;
+  if (isDecided || !hasAmbiguousReadings() || warned.has(part)) return;
+  const conversion = part.schema?.conversionOf?.(data, payload);
+  if (conversion === undefined) return;
+  warned.add(part);
+  const remedy =
+    part.name === 'key' ? 'undo the transform first' : "define the topic with { takes: 'output' }";
+  const message = `its transform will convert it; if it comes from a value that was read, that is the second time, so ${remedy}; otherwise set { takes: 'input' }`;
+  warnerOf(name, part.name)({ path: conversion.path, message });
 }

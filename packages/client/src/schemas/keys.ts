@@ -11,6 +11,8 @@ import {
 } from '@relevo/schema/key-form';
 import type { Payload, SchemaSource } from '@relevo/schema/schema';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
+import { unlessMissing } from './schemas-admin.ts';
+import type { SchemaQuery, SchemasAdmin } from './schemas-admin.ts';
 import type { Topic } from './topic.ts';
 
 export interface Keyed {
@@ -22,14 +24,30 @@ export interface Keyed {
 type AnySchema = TypedSchema<never, unknown>;
 
 const SCALARS: readonly unknown[] = ['string', 'number', 'integer', 'boolean'];
-const known = new WeakMap<AnySchema, boolean>();
+const known = new WeakMap<object, boolean>();
 
 /** Whether equal keys of this schema could have different bytes. */
-export function hasKeyForms(schema: AnySchema): boolean {
+export function hasKeyForms(
+  schema: Pick<AnySchema, 'schemaType' | 'definition' | 'hasMaps'>,
+): boolean {
   if (schema.schemaType !== 'JSON') return schema.hasMaps === true;
   if (!known.has(schema))
     known.set(schema, !SCALARS.includes(JSON.parse(schema.definition.text.trim()).type));
   return known.get(schema) === true;
+}
+
+/** The metadata for the first version of a key's subject. It asks for canonical keys unless that could move existing ones. */
+export async function firstKeyMetadata(
+  schemas: Pick<SchemasAdmin, 'get'>,
+  query: SchemaQuery & { readonly subject: string },
+  { keyForm, schemaIdIn }: { readonly keyForm?: unknown; readonly schemaIdIn?: unknown },
+  isEmpty: () => boolean | Promise<boolean>,
+): Promise<string> {
+  if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS : '';
+  const deleted = await unlessMissing(schemas.get({ ...query, deleted: true }));
+  if (deleted !== undefined) return deleted.metadata;
+  // With its id in a header, a key can have the bytes of one that was written without a schema.
+  return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS : '';
 }
 
 export function canonicalKeyOf(schema: AnySchema, key: never): Payload | undefined {

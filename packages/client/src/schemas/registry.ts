@@ -4,7 +4,6 @@ import { contextOf, qualified } from '@relevo/base/schema-contexts';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';
-import { CANONICAL_KEYS } from '@relevo/schema/key-form';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import { AdminCalls } from '../admin-calls.ts';
@@ -12,7 +11,7 @@ import type { AdminCallOptions } from '../admin-options.ts';
 import type { ClientPorts } from '../client-ports.ts';
 import { RelevoError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';
-import { hasKeyForms, keyFormOf } from './keys.ts';
+import { firstKeyMetadata, hasKeyForms, keyFormOf } from './keys.ts';
 import type { Keyed } from './keys.ts';
 import { SchemasAdmin, unlessMissing } from './schemas-admin.ts';
 import type { RegisteredSchema, SchemaQuery, SubjectVersion } from './schemas-admin.ts';
@@ -91,7 +90,9 @@ export class Registry {
       const method = topic.register && !isFixed ? 'register' : 'lookUp';
       const hasForms = part === topic.key && hasKeyForms(schema);
       const metadata =
-        hasForms && method === 'register' ? await this.#keyMetadata(topic, isEmpty, call) : '';
+        hasForms && method === 'register'
+          ? await firstKeyMetadata(this.#admin, { subject, ...call }, topic, () => isEmpty)
+          : '';
       const finding = this.#finder(method, schema.schemaType, call)(
         subject,
         schema.definition,
@@ -149,16 +150,6 @@ export class Registry {
     } finally {
       this.#loading.delete(key);
     }
-  }
-
-  /** The metadata for the first version of a key's subject. It asks for canonical keys unless that could move existing ones. */
-  async #keyMetadata(topic: Topic, isEmpty: boolean, call: AdminCallOptions): Promise<string> {
-    if (topic.keyForm !== undefined) return topic.keyForm === 'canonical' ? CANONICAL_KEYS : '';
-    const { subject } = topic.key;
-    const deleted = await unlessMissing(this.#admin.get({ subject, deleted: true, ...call }));
-    if (deleted !== undefined) return deleted.metadata;
-    // With its id in a header, a key can have the bytes of one that was written without a schema.
-    return isEmpty || topic.schemaIdIn === 'payload' ? CANONICAL_KEYS : '';
   }
 
   /** Returns a function that finds a schema after its references. Each is sent once, although many may refer to it. */

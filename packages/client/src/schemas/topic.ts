@@ -9,6 +9,7 @@ import type { NamesOf } from '../options.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { string } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
+import { warnerOf } from './warnings.ts';
 
 /** A Standard Schema that gives JSON Schema, such as zod's; the result of `avro`, `protobuf` or `jsonSchema`; or a serializer. */
 export type DataFormat =
@@ -163,8 +164,9 @@ export function defineTopic(name: string, options: TopicOptions): Topic {
   return Object.freeze({
     [TOPIC]: true,
     name,
-    key: partOf('key', key, text('keySubject', keySubject), false),
+    key: partOf(name, 'key', key, text('keySubject', keySubject), false),
     value: partOf(
+      name,
       'value',
       value,
       text('valueSubject', valueSubject),
@@ -181,6 +183,7 @@ export const isTopic = (topic: unknown): topic is Topic =>
   typeof topic === 'object' && topic !== null && TOPIC in topic;
 
 function partOf(
+  topic: string,
   name: RecordPart,
   given: DataFormat,
   subject: string,
@@ -196,7 +199,7 @@ function partOf(
     throw invalid(name, right, given);
   }
   try {
-    return { ...part, schema: standardSchema(format) };
+    return { ...part, schema: standardSchema(format, warnerOf(topic, name)) };
   } catch (cause) {
     throw new RelevoError('INVALID_SCHEMA', `subject "${subject}": ${messageOf(cause)}`, { cause });
   }

@@ -2,7 +2,8 @@
  * Turns values that were read back into inputs. A transform has no inverse, but the JSON that it was given is known. That JSON
  * takes the place of a field only if the target's definition reads it as the field's present value.
  */
-import type { Forwarding } from '../typed-schema.ts';
+import type { Conversion, Forwarding } from '../typed-schema.ts';
+import { pathText } from './node.ts';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
 import type { Part, Path } from './parts/part.ts';
 import { isRecord } from './payload.ts';
@@ -57,6 +58,25 @@ export function inputOf(part: Part, value: unknown, given: Forwarding, path: Pat
     path,
     "no input is known that is read as this value; use a codec such as z.codec() in place of the transform, or send inputs to a definition with { takes: 'input' }",
   );
+}
+
+/** Finds a field that readers convert from the given value into another one of the same type. */
+export function conversionIn(
+  given: unknown,
+  stored: unknown,
+  output: unknown,
+  path: Path = [],
+): Conversion | undefined {
+  if (stored === output || given === output || typeof given !== typeof output) return undefined;
+  if (typeof given !== 'object') return { path: pathText(path), output };
+  for (const step of Array.isArray(stored)
+    ? stored.keys()
+    : Object.keys(isRecord(stored) ? stored : {})) {
+    const at = (value: unknown): unknown => memberOf(value, step);
+    const found = conversionIn(at(given), at(stored), at(output), [...path, step]);
+    if (found) return found;
+  }
+  return undefined;
 }
 
 /** Turns the members into inputs that lie below a wrapper, a union or a transform. */

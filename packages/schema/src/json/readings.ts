@@ -1,6 +1,7 @@
 /** Remembers the JSON that a definition has converted into an object, so that sending the object on does not convert it again. */
 import { DEPTH_MAX } from '../limits.ts';
 import { memberOf } from './parts/part.ts';
+import { isRecord } from './payload.ts';
 
 export interface Reading {
   /** What the reader got. */
@@ -11,12 +12,18 @@ export interface Reading {
   readonly isConverted: boolean;
   /** Whether a conversion has kept the type, as from cents to euros, so that the output could pass for an input. */
   readonly keepsType: boolean;
+  /** Whether the output may contain a default. */
+  readonly isFilled: boolean;
 }
 
 /** Definitions and streams can come from different bundles, which must share this map. */
 const SHARED = Symbol.for('relevo.readings');
 const readings: WeakMap<object, Reading> = Reflect.get(globalThis, SHARED) ?? new WeakMap();
 Reflect.set(globalThis, SHARED, readings);
+
+let hasAmbiguous = false;
+/** Whether this program has read an output that could pass for an input. */
+export const hasAmbiguousReadings = (): boolean => hasAmbiguous;
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
@@ -39,7 +46,9 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
     input !== undefined,
     typeof output === typeof input,
   ];
+  let isFilled = input === undefined || typeof input === 'object';
   if (isObject(output) && isObject(input)) {
+    isFilled = !Array.isArray(output) && !isRecord(output);
     differs = isConverted = keepsType = false;
     for (const name in output) {
       const member = noteReading(memberOf(output, name), memberOf(input, name), depth + 1);
@@ -47,11 +56,13 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
       differs = true;
       isConverted ||= member.isConverted;
       keepsType ||= member.keepsType;
+      isFilled ||= member.isFilled;
     }
     for (const name in input) if (!(name in output)) differs = isConverted = true;
   }
   if (!differs) return undefined;
-  const reading = { output, input, isConverted, keepsType };
+  const reading = { output, input, isConverted, keepsType, isFilled };
+  hasAmbiguous ||= keepsType;
   if (isObject(output) && input !== undefined) readings.set(output, reading);
   return reading;
 }

@@ -12,12 +12,13 @@ import { asSent } from './as-sent.ts';
 import { branchGuard } from './branches.ts';
 import { derive } from './derive.ts';
 import { ASYNC, UNDECLARED } from './derived/refusals.ts';
-import { inputOf } from './forwarding.ts';
+import { conversionIn, inputOf } from './forwarding.ts';
 import { pathText, titleOf } from './node.ts';
 import type { Node } from './node.ts';
 import { arkPart } from './parts/arktype.ts';
 import type { ArkNode } from './parts/arktype.ts';
 import { INVALID, Part, refusal } from './parts/part.ts';
+import type { Path } from './parts/part.ts';
 import { valibotPart } from './parts/valibot.ts';
 import { zodPart } from './parts/zod.ts';
 import type { ZodNode } from './parts/zod.ts';
@@ -26,16 +27,23 @@ import { project } from './project.ts';
 import { hasReadings, noteReading } from './readings.ts';
 import { same } from './same.ts';
 import type { Issue, Result, StandardSchema } from './standard-schema.ts';
-import { cleaned, withDefaults } from './stored-form.ts';
+import { cleaned, computedField, withDefaults } from './stored-form.ts';
 import { NOT_ALLOWED } from './validate.ts';
 
 export type { StandardSchema };
 
 const COMPUTED_DEFAULT =
   'a computed default cannot be stored through a transform, so each reader would get another value; give all properties that have defaults';
+const UNSTORED_DEFAULT =
+  'no input gives its default, so the record lacks it, and readers get other values if it ever changes; give the value, or use prefault with an input in place of default';
+const READERS_DEFAULT =
+  'a record lacks it and its default seems to be computed, so two readings can differ; let writers without the definition (HTTP, the command line, MQTT, connectors) give it, or use a constant default';
 
 /** Throws a `SchemaError` if JSON Schema cannot describe the input. */
-export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedSchema<In, Out> {
+export function standardSchema<In, Out>(
+  schema: StandardSchema<In, Out>,
+  warn?: (finding: Finding) => void,
+): TypedSchema<In, Out> {
   const { text, root, known } = derive(schema);
   const pruned = (node: Node, value: unknown): Json =>
     project(node, value as Json, { defaults: false });
@@ -46,9 +54,12 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
   };
   const parts = partsOf(schema);
   const whole = parts ?? new Part({ run: parse, shape: () => ({ kind: 'leaf' }) });
+  let computed: Path | undefined;
+  const onUnstored = (path: Path): void =>
+    warn?.({ path: pathText(path), message: UNSTORED_DEFAULT });
   const storedForm = (value: unknown): unknown => {
     const given = hasReadings(value) ? inputOf(whole, value, { kind: 'input' }) : value;
-    const input = withDefaults(whole, given);
+    const input = withDefaults(whole, given, { onUnstored });
     const output = parse(input);
     if (parts === undefined) return asSent(whole, root, input, output);
     if (same(input, output) && isJsonValue(input)) return input;
@@ -78,6 +89,13 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
       return checkValue(root, stored) ? checked(storedForm(input)) : encode(stored);
     },
     inputOf: (value, from) => inputOf(whole, value, from),
+    conversionOf(value, payload) {
+      const stored = payload ? withDoubles(decode(payload).value) : value;
+      const output = whole.run(stored);
+      const found = conversionIn(value, stored, output);
+      // Only the stored form tells a clean-up from a conversion.
+      return found && !payload ? conversionIn(value, storedForm(value), output) : found;
+    },
     reader(writer) {
       const guard = branchGuard(writer, text);
       return (payload) => {
@@ -86,7 +104,10 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
         guard?.(value, known === root ? kept : pruned(root, value));
         const input = exact ? withDoubles(kept) : kept;
         const output = parse(input);
-        noteReading(output, input);
+        if (noteReading(output, input)?.isFilled && warn && !computed) {
+          computed = computedField(whole, input);
+          if (computed) warn({ path: pathText(computed), message: READERS_DEFAULT });
+        }
         return output;
       };
     },

@@ -2,6 +2,7 @@
  * A record holds what was sent, with its defaults filled in and its clean-ups done. A clean-up, such as `trim`, is a step whose
  * result is JSON that the step would leave as it is. Every other step is a conversion, which only readers apply.
  */
+import { types } from 'node:util';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
 import type { Part, Path } from './parts/part.ts';
 import { isJsonValue, isRecord } from './payload.ts';
@@ -9,11 +10,43 @@ import { same } from './same.ts';
 
 /** Two calls of a default are this far apart, so that one that reads the clock gives two values. */
 const CLOCK_TICK_MS = 2;
+/** Today's date varies too slowly to be observed. Constant dates tend to be far away, such as 1970 or 9999. */
+const RECENT_DATE = /^20[2-8]\d-\d\d-\d\d/;
 /** By part: the input that was last found to give a constant output, and that output. */
 const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
 
+interface Hooks {
+  /** Gets each part that is given null or nothing. */
+  readonly onAbsent?: (part: Part, value: unknown, path: Path) => void;
+  /** Gets each default that is left to the readers because no input gives it. */
+  readonly onUnstored?: (path: Path) => void;
+}
+
+/** Finds a field that a record lacks, and whose default is a date or is seen to vary. */
+export function computedField(whole: Part, input: unknown): Path | undefined {
+  let found: Path | undefined;
+  const onAbsent: Hooks['onAbsent'] = (part, value, path) => {
+    const output = part.run(value);
+    const text = types.isDate(output) ? output.toJSON() : output;
+    const isDate = typeof text === 'string' && RECENT_DATE.test(text);
+    if (isDate || (output !== value && !isConstant(part, value))) found ??= path;
+  };
+  try {
+    withDefaults(whole, input, { onAbsent });
+  } catch {
+    // What a writer would refuse must still be read.
+  }
+  return found;
+}
+
 /** Fills in the defaults. Throws a `PayloadError` for a computed one that no record can hold. */
-export function withDefaults(part: Part, value: unknown, path: Path = []): unknown {
+export function withDefaults(
+  part: Part,
+  value: unknown,
+  hooks: Hooks = {},
+  path: Path = [],
+): unknown {
+  if (value === undefined || value === null) hooks.onAbsent?.(part, value, path);
   const { shape } = part;
   switch (shape.kind) {
     case 'leaf':
@@ -21,23 +54,23 @@ export function withDefaults(part: Part, value: unknown, path: Path = []): unkno
     case 'container':
       return mapMembers(shape, value, (inner, member, step) =>
         inner && inner.shape.kind !== 'leaf'
-          ? withDefaults(inner, member, [...path, step])
+          ? withDefaults(inner, member, hooks, [...path, step])
           : member,
       );
     case 'wrapper': {
       const { inner, intercepts, makeDefault, isOutput } = shape;
-      if (!intercepts?.(value)) return withDefaults(inner, value, path);
+      if (!intercepts?.(value)) return withDefaults(inner, value, hooks, path);
       const made = makeDefault?.();
       if (made === undefined) return value;
       const input = isOutput ? inner.inputFor(made) : made;
-      return input === INVALID
-        ? leftToReaders(part, value, path)
-        : withDefaults(inner, input, path);
+      if (input !== INVALID) return withDefaults(inner, input, hooks, path);
+      hooks.onUnstored?.(path);
+      return leftToReaders(part, value, path);
     }
     case 'union': {
       const options = shape.optionsFor(value);
       const option = chosen(options, value);
-      const filled = option ? withDefaults(option, value, path) : value;
+      const filled = option ? withDefaults(option, value, hooks, path) : value;
       if (filled === value || chosen(options, filled) === option) return filled;
       // With its defaults, the value fits an earlier option.
       return same(part.run(filled), option?.run(filled))
@@ -45,12 +78,12 @@ export function withDefaults(part: Part, value: unknown, path: Path = []): unkno
         : leftToReaders(part, value, path);
     }
     case 'intersection':
-      return shape.sides.reduce((filled, side) => withDefaults(side, filled, path), value);
+      return shape.sides.reduce((filled, side) => withDefaults(side, filled, hooks, path), value);
     case 'pipe': {
-      const filled = withDefaults(shape.inner, value, path);
+      const filled = withDefaults(shape.inner, value, hooks, path);
       if (shape.next === undefined) return filled;
       const passed = shape.inner.run(filled);
-      const wanted = withDefaults(shape.next, passed, path);
+      const wanted = withDefaults(shape.next, passed, hooks, path);
       if (Object.is(wanted, passed)) return filled;
       // The first stage may be one that parses JSON.
       const input = [wanted, isJsonValue(wanted) && JSON.stringify(wanted)].find((each) =>
@@ -120,17 +153,21 @@ function withInherited(value: unknown, names: Path): unknown {
   return { ...value, ...Object.fromEntries(known.map((name) => [name, Reflect.get(value, name)])) };
 }
 
-/** A default that cannot be stored may stay out of the record if it is a constant. Libraries do not say whether it is. */
-function leftToReaders(part: Part, input: unknown, path: Path): unknown {
+/** Libraries do not say whether a default is a constant, so it counts as one until it varies. */
+function isConstant(part: Part, input: unknown): boolean {
   const known = constants.get(part);
   const output = known && same(known.input, input) ? known.output : part.run(input);
   const isNew = known === undefined;
   if (isNew) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CLOCK_TICK_MS);
-  if (same(part.run(input), output)) {
-    // An object could be changed by its owner, so only the outputs for other inputs are compared later.
-    constants.set(part, { input: Object(input) === input ? INVALID : input, output });
-    return input;
-  }
+  if (!same(part.run(input), output)) return false;
+  // An object could be changed by its owner, so only the outputs for other inputs are compared later.
+  constants.set(part, { input: Object(input) === input ? INVALID : input, output });
+  return true;
+}
+
+/** A default that cannot be stored may stay out of the record if it is a constant. */
+function leftToReaders(part: Part, input: unknown, path: Path): unknown {
+  if (isConstant(part, input)) return input;
   throw refusal(
     path,
     "a computed default cannot be stored here, so each reader would get another value; give the value, put the default before the transform, or tell the union's options apart by a required field",

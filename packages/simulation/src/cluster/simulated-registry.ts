@@ -29,8 +29,12 @@ async function answerTo(channel: Channel, url: URL): Promise<object | undefined>
   if (route !== 'schemas' && route !== 'subjects') return undefined;
   if (version !== undefined) {
     const request = getSchemaRequest({ subject, deleted, version: Number(version) });
-    const { id, guid, type, text } = await channel.call(SchemasService.getSchema, request, CALL);
-    return { id, guid, schemaType: type, schema: text };
+    const { id, guid, type, text, metadata } = await channel.call(
+      SchemasService.getSchema,
+      request,
+      CALL,
+    );
+    return { id, guid, schemaType: type, schema: text, metadata: JSON.parse(metadata || 'null') };
   }
   const { subjects } = await channel.call(
     SchemasService.listSubjects,

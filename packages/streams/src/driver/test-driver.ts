@@ -220,7 +220,9 @@ export class TestDriver {
       wholeWithin('partition', partition, 0, this.#clean.topic(topic).partitions.length - 1);
     const list = Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)] as const);
     const fields = definition
-      ? withNewTopicKey(encodeRecord(definition, { key, value, headers: list }))
+      ? withNewTopicKey(
+          encodeRecord({ takes: 'input', ...definition }, { key, value, headers: list }),
+        )
       : {
           key: await fieldOf(key, options.key, keyText),
           value: await fieldOf(value, options.value, plainValue),

@@ -3,6 +3,7 @@ import type { Topic } from '@relevo/client';
 import { encodeRecord, headerInputs } from '@relevo/client/internal';
 import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
 import { fieldOf, outputOf } from '../output-format.ts';
+import { withKeyReading } from '../typed-topics.ts';
 import { checkedTime, isThenable } from '../values.ts';
 import { synchronous } from './operator.ts';
 import type { CreateOperator, Event, EventHandler } from './operator.ts';
@@ -35,12 +36,17 @@ export function sink(topic: string, options: AnySinkOptions): CreateOperator {
 
 /** The schemas are registered when the records are committed, so a failure of that never follows the policy for errors. */
 export const typedSink =
-  (topic: Topic, options: TypedSinkOptions): CreateOperator =>
+  (
+    topic: Topic,
+    options: TypedSinkOptions,
+    keySources: readonly (Topic | undefined)[],
+  ): CreateOperator =>
   ({ task }) => ({
     onEvent(event) {
       const { timestamp, headers } = recordOf(event, options);
       const key = options.key ? synchronous(options.key(event.value, event)) : event.key;
-      const record = encodeRecord(topic, { key, value: event.value ?? null, headers }, event.read);
+      const read = withKeyReading(event, key, topic, keySources);
+      const record = encodeRecord(topic, { key, value: event.value ?? null, headers }, read);
       task.write(
         topic.name,
         record.key,

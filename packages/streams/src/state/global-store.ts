@@ -10,6 +10,7 @@ import type { Codec } from '../codec.ts';
 import { deserialize } from '../deserialization.ts';
 import type { RecordBytes } from '../deserialization.ts';
 import { Failure } from '../error-policy.ts';
+import { checkKeyOrder } from '../key-orders.ts';
 import type { Counters } from '../metrics.ts';
 import type { Settings } from '../options.ts';
 import { decodeFields } from '../typed-topics.ts';
@@ -58,6 +59,7 @@ export class GlobalStore implements ReadableStore {
 
   lookUp(key: string): unknown {
     const text = this.get(key);
+    if (text === undefined) checkKeyOrder(this.#deps.settings, key);
     return text === undefined ? undefined : unpack(this.source.codec, decode(text));
   }
 
@@ -94,6 +96,7 @@ export class GlobalStore implements ReadableStore {
 
   #set(key: string, value: unknown, { partition, timestamp }: RowRecord): void {
     const old = this.#rows.get(key);
+    if (old === undefined) checkKeyOrder(this.#deps.settings, key);
     // A key moves when partitions are added. Instances must agree on its row, whichever partition they read first.
     const isOutdated =
       old !== undefined &&

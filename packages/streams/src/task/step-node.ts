@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { AssertionError, assert } from '@relevo/base/assert';
 import { unconverted } from '../codec.ts';
 import { copyOf } from '../copy.ts';
+import { checkKeyOrder } from '../key-orders.ts';
 import { NO_TIME, withValue } from '../operators/operator.ts';
 import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
 import { outputOf } from '../output-format.ts';
@@ -110,12 +111,16 @@ export class StepNode implements OperatorContext {
   }
 
   lookUp(side: number, key: string): unknown {
+    checkKeyOrder(this.task.settings, key);
     const table = this.#parents[side];
     return table && table.#operator.lookUp?.(key);
   }
 
   hasKey(event: Event): event is Event<string> {
-    if (event.key !== null) return true;
+    if (event.key !== null) {
+      checkKeyOrder(this.task.settings, event.key);
+      return true;
+    }
     this.task.counters.recordsWithoutKey++;
     this.task.host.warn('leaving out records without a key', { step: this.#name });
     return false;

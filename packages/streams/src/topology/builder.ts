@@ -126,10 +126,14 @@ class Builder {
     if (isTopic(topic)) checkFunction('key', options.key);
     else checkMethods('key', options.key, ['serialize']);
     checkMethods('value', options.value, ['serialize']);
-    this.flow.next('write', isTopic(topic) ? typedSink(topic, options) : sink(topic, options), {
-      writes: text('topic', nameOf(topic)),
-      writesTable: this instanceof TableBuilder,
-    });
+    this.flow.next(
+      'write',
+      isTopic(topic) ? typedSink(topic, options, keySourcesOf(this.flow)) : sink(topic, options),
+      {
+        writes: text('topic', nameOf(topic)),
+        writesTable: this instanceof TableBuilder,
+      },
+    );
   }
 }
 
@@ -403,6 +407,13 @@ const isWithTable = (args: WithTable | WithStream): args is WithTable =>
 
 const isWithGlobal = (args: JoinArguments): args is WithGlobal =>
   args[0] instanceof GlobalTableBuilder;
+
+/** The definitions of the topics whose keys reach this flow unchanged. Undefined stands for any other origin. */
+const keySourcesOf = ({ step }: Flow): (Topic | undefined)[] =>
+  upstreamOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
+    ({ reads, changesKeys }) =>
+      reads?.kind === 'input' ? [reads.definition] : changesKeys ? [undefined] : [],
+  );
 
 const ownKey: EventHandler = (_, { key }) => key;
 

@@ -1,0 +1,17 @@
+/** A definition belongs to no client, and so has no logger. Its warnings are those of the process, which also show in tests. */
+import type { RecordPart } from '@relevo/schema/framing';
+import { findingText } from '@relevo/schema/schema';
+import type { Finding } from '@relevo/schema/schema';
+
+// oxlint-disable-next-line no-restricted-globals -- A warning reads nothing from the environment.
+export const emitWarning = (text: string): void => process.emitWarning(text, 'RelevoWarning');
+
+/** Returns a function that reports each message once, with the first field that it concerns. */
+export function warnerOf(topic: string, part: RecordPart): (finding: Finding) => void {
+  const reported = new Set<string>();
+  return (finding) => {
+    if (reported.has(finding.message)) return;
+    reported.add(finding.message);
+    emitWarning(`the ${part} of topic "${topic}": ${findingText(finding)}`);
+  };
+}
