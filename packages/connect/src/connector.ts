@@ -17,6 +17,8 @@ export interface ConnectorContext {
   readonly directory: string;
   /** Removes secrets. Warnings also appear in `relevo connect status`. */
   readonly logger: ClientLogger;
+  /** The pipeline has `encode` for keys, so their bytes depend on a schema's version. */
+  readonly encodesKeys?: boolean;
 }
 
 /** Something that may be a mistake, but lets the pipeline start. */

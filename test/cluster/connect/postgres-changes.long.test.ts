@@ -10,7 +10,8 @@ import { LARGE } from './postgres-replica.ts';
 import { postgresStage } from './postgres-stage.ts';
 
 describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
-  const { stage, sql, urlOf, source, sink, writer, reader, check, verify } = postgresStage();
+  const { stage, sql, connectorOf, urlOf, source, sink, writer, reader, check, verify } =
+    postgresStage();
   beforeAll(() =>
     sql(`CREATE EXTENSION citext;
       CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', deterministic = false)`),
@@ -132,7 +133,6 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
       'CREATE TABLE @3 (LIKE @); INSERT INTO @3 VALUES (21, 1); ALTER TABLE @ ATTACH PARTITION @3 DEFAULT',
       2,
     ],
-    ['ALTER TABLE @ ALTER price TYPE bigint', 2],
     [THIRD, 1],
     ['ALTER TABLE @ ALTER price SET DEFAULT 1; VACUUM FULL @', 1],
     ['TRUNCATE @; TRUNCATE @; ALTER TABLE @ ADD tax int', 1],
@@ -144,7 +144,11 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
   });
 
   /** Runs the statements between two runs of a source, whose table `@` has 40 rows. */
-  async function widened(type: string, statements: string, { wasCopiedByOlder = false } = {}) {
+  async function widened(
+    type: string,
+    statements: string,
+    { wasCopiedByOlder = false, pipeline = {} } = {},
+  ) {
     const name = `widened${++count}`;
     await sql(`CREATE TABLE ${name} (id ${type} PRIMARY KEY, n int, note text, at timestamptz DEFAULT now(), ok bool DEFAULT true);
       INSERT INTO ${name} SELECT ${type === 'uuid' ? 'md5(n::text)::uuid' : 'n'}, n, E'a\\tb' FROM generate_series(0, 39) n`);
@@ -160,7 +164,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     }
     await first.close();
     for (const statement of statements.split(';')) await sql(statement.replaceAll('@', name));
-    return { name, read: await reader(source(name), first) };
+    return { name, read: await reader({ ...source(name), ...pipeline }, first) };
   }
   const WIDEN = 'ALTER TABLE @ ALTER id TYPE bigint';
   const idsAndNumbers = (rows) => rows.map(({ id, n }) => `${id} ${n}`).sort();
@@ -200,38 +204,116 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     expect(read.ops()).not.toContain('c99');
   });
 
-  test('a widened column does not hide a truncated partition', async () => {
-    const read = await (
-      await altered('TRUNCATE @2; ALTER TABLE @ ALTER price TYPE bigint')
-    ).resume();
-    await expect(read.until(() => false)).rejects.toThrow('no longer give the table');
+  test('a widened column outside the key is copied again', async () => {
+    const { name, read } = await widened(
+      'int',
+      'ALTER TABLE @ ALTER n TYPE bigint USING nullif(n, 39)',
+    );
+    await read.until(() => read.records.length === 80);
+    expect(idsAndNumbers(await replayed(read))).toEqual(idsAndNumbers(await sql(`TABLE ${name}`)));
   });
+
+  test('a widened key that is encoded stops it', async () => {
+    const { read } = await widened('int', WIDEN, { pipeline: { encode: 'key' } });
+    await expect(replayed(read)).rejects.toThrow('to other partitions');
+  });
+
+  test('after a widening, the status asks for verify, which finds a key outside the sample', async () => {
+    await sql(
+      'CREATE TABLE missed (id int PRIMARY KEY); INSERT INTO missed SELECT generate_series(1, 40)',
+    );
+    const { statuses } = await stage.start(source('missed'));
+    await stage.read('missed.public.missed', 40);
+    await sql('ALTER TABLE missed ALTER id TYPE bigint USING id + id / 40');
+    await expect
+      .poll(() => JSON.stringify(statuses.at(-1)), { timeout: 20_000 })
+      .toContain('relevo connect verify');
+    expect((await verify(source('missed'))).counts).toMatchObject({ missing: 1, extra: 1 });
+  });
+
+  test.each(['', 'INSERT INTO @ VALUES (11, 1);'])(
+    'a widened column does not hide a truncated partition: %s',
+    async (refill) => {
+      // The rows of the new partition fill the sample, so it lacks the row 19.
+      const { resume } =
+        await altered(`CREATE TABLE @0 PARTITION OF @ DEFAULT; INSERT INTO @ SELECT generate_series(-20, -1), 1;
+      INSERT INTO @ VALUES (19, 1); TRUNCATE @2; ${refill} ALTER TABLE @ ALTER price TYPE bigint`);
+      await expect((await resume()).until(() => false)).rejects.toThrow('no longer give the table');
+    },
+  );
 
   test('partitions that log less of an old row than their table are named, also nested and later ones', async () => {
     await sql(`CREATE TABLE tree (id int PRIMARY KEY, n int NOT NULL) PARTITION BY RANGE (id); ALTER TABLE tree REPLICA IDENTITY FULL;
       CREATE TABLE leaf1 PARTITION OF tree FOR VALUES FROM (0) TO (10);
       CREATE TABLE bough PARTITION OF tree DEFAULT PARTITION BY LIST (id); CREATE TABLE leaf2 PARTITION OF bough FOR VALUES IN (11)`);
-    const followAdvice = async (call: Promise<unknown>, names: string) => {
-      await expect(call).rejects.toThrow(`: ${names}. Run`);
-      await call.catch(({ message }) => sql(message.split('Run: ')[1]));
-    };
-    await expect(check(source('tree'))).rejects.toThrow('public.leaf1, public.leaf2');
-    await followAdvice(follow(source('tree')), 'public.leaf1, public.leaf2');
-    const first = await follow(source('tree'));
+    const warningOf = async () =>
+      (await check(source('tree'))).find((each) => each.warning)?.warning;
+    expect(await warningOf()).toContain(': public.leaf1, public.leaf2. Run');
+    const read = await follow(source('tree'));
+    expect(stage.lines.join()).toContain(await warningOf());
     await sql('CREATE TABLE leaf3 (LIKE tree); ALTER TABLE bough ATTACH PARTITION leaf3 DEFAULT');
-    await sql('INSERT INTO tree VALUES (12, 1)');
-    await followAdvice(replayed(first), 'public.leaf3');
-    const read = await reader(source('tree'), first);
-    await replayed(read);
-    expect(stage.lines.join()).toMatch(/lack columns in .*leaf3/);
+    await sql('INSERT INTO tree VALUES (1, 1), (2, 3), (12, 1); DELETE FROM tree WHERE id = 2');
+    expect(await replayed(read)).toEqual(await rowsOf('tree'));
+    expect(stage.lines.join()).toContain('ALTER TABLE public.leaf3 REPLICA IDENTITY FULL');
+    await sql((await warningOf()).split('Run: ')[1]);
+    expect(await warningOf()).toBeUndefined();
     await sql('UPDATE tree SET n = 2');
     await read.until(() => read.ops().includes('u12'));
     expect(read.records.at(-1).value.before).toEqual({ id: 12, n: 1 });
 
     await sql(`ALTER TABLE tree REPLICA IDENTITY DEFAULT; CREATE UNIQUE INDEX by_n ON leaf1 (n);
       ALTER TABLE leaf1 REPLICA IDENTITY USING INDEX by_n; ALTER TABLE leaf2 REPLICA IDENTITY DEFAULT`);
-    await followAdvice(check(source('tree')), 'public.leaf1');
+    expect(await warningOf()).toContain(': public.leaf1. Run');
+    await sql('INSERT INTO tree VALUES (3, 3)');
+    await read.upTo(3);
+    await sql('DELETE FROM tree WHERE id = 3');
+    await expect(replayed(read)).rejects.toThrow('without its key');
   });
+
+  test.each(['missing', 'foreign'])(
+    'a sink goes on with a warning if its table of owners is %s',
+    async (kind) => {
+      const name = `${kind}_notes`;
+      await sql(`CREATE TABLE ${name} (id int, email text PRIMARY KEY); CREATE ROLE ${name} LOGIN;
+      REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
+      const open = async (user: string) => {
+        const connector = await connectorOf(
+          sink(name, { url: urlOf(user), offsetsTable: kind + '_offsets' }),
+        );
+        const { signal } = new AbortController();
+        const opened = await connector.open({
+          topic: 't',
+          topicId: 'id',
+          partition: 0,
+          offset: 0,
+          signal,
+        });
+        return (op: string, lsn: number) => {
+          const [before, after] = op === 'd' ? [row, null] : [null, row];
+          const value = encode({
+            op,
+            before,
+            after,
+            source: { connector: 'postgresql', lsn },
+            ts_ms: 0,
+          });
+          return opened.write([connector.convert({ key: encode({ id: 1 }), value })], lsn);
+        };
+      };
+      const row = { id: 1, email: 'a' };
+      const writeAsAdministrator = await open('postgres');
+      if (kind === 'foreign') await writeAsAdministrator('c', 1);
+      await sql(`GRANT ALL ON ${name}, ${kind}_offsets TO ${name}`);
+      const write = await open(name);
+      await write('c', 2);
+      expect(await rowsOf(name)).toEqual([row]);
+      expect(stage.lines.join()).toContain(`${kind}_offsets_owners TO ${name}`);
+      const refusal = await write('d', 3).catch((error) => error);
+      await sql(refusal.message.split('run: ')[1]);
+      await write('d', 3);
+      expect(await rowsOf(name)).toEqual([]);
+    },
+  );
 
   test('with onAlter: ignore, it only warns', async () => {
     const read = await (await altered('DROP TABLE @2')).resume({ onAlter: 'ignore' });

@@ -5,6 +5,14 @@ import { historySeeds } from '../../lib/history-seeds.ts';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { replicaStage } from './postgres-replica.ts';
 
+/** Each type has equal values with different texts. PostgreSQL gives the unequal numbers 1 and -1 the same hash. */
+const KEY_TYPES = [
+  ['citext', ['e#', 'E#']],
+  ['text COLLATE blind', ['e#', 'É#', 'è#']],
+  ['numeric', ['#', '#.0', '-#']],
+  ['interval', ['# days 24 hours', '# days -24 hours', '# days']],
+] as const;
+
 describe.skipIf(postgresPrograms() === undefined)('a copy of a PostgreSQL table', () => {
   const replicaOf = replicaStage();
 
@@ -25,7 +33,7 @@ describe.skipIf(postgresPrograms() === undefined)('a copy of a PostgreSQL table'
     expect(new Set(places).size).toBe(31);
   });
 
-  test.for(historySeeds(3))(
+  test.for(historySeeds(4))(
     'by another unique column follows deletions, changes and swaps: history %i',
     async (seed, { onTestFinished }) => {
       const random = new Prng(seed);
@@ -34,15 +42,17 @@ describe.skipIf(postgresPrograms() === undefined)('a copy of a PostgreSQL table'
         onTestFinished,
       });
       const id = ['PRIMARY KEY', '', 'GENERATED ALWAYS AS IDENTITY'][seed % 3];
-      await replica.sql(`CREATE TABLE t (id int PRIMARY KEY, email citext UNIQUE DEFERRABLE, n int); ALTER TABLE t REPLICA IDENTITY FULL;
-      CREATE TABLE target (id int ${id}, email citext UNIQUE, n int); INSERT INTO t SELECT n, 'e' || n, 0 FROM generate_series(1, 8) n`);
+      const [type, spellings] = KEY_TYPES[seed % KEY_TYPES.length];
+      await replica.sql(`CREATE TABLE t (id int PRIMARY KEY, email ${type} UNIQUE DEFERRABLE, n int); ALTER TABLE t REPLICA IDENTITY FULL;
+      CREATE TABLE target (id int ${id}, email ${type} UNIQUE, n int);
+      INSERT INTO t SELECT n, replace('${spellings[0]}', '#', n::text)::${type}, 0 FROM generate_series(1, 8) n`);
       await replica.settle();
       for (const round of ['live', 'backlog', 'truncated', 'backlog']) {
         if (round === 'backlog') await replica.stop('sink');
         if (round === 'truncated') await replica.sql('TRUNCATE t');
         for (let n = 0; n < 120; n++) {
           const [one, other] = [random.integer(1, 12), random.integer(1, 12)];
-          const email = `'${random.pick(['e', 'E'])}${other}'`;
+          const email = `'${random.pick(spellings).replace('#', String(other))}'`;
           const isFree = `NOT EXISTS (SELECT FROM t WHERE email = ${email})`;
           await replica.sql(
             random.pick([

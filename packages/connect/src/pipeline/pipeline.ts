@@ -124,6 +124,7 @@ export async function buildPipeline(
       name,
       directory,
       logger: redacting(loggerWith(logger, { pipeline: name }), secrets),
+      encodesKeys: 'source' in settings && settings.encode?.key !== undefined,
     };
     const common = {
       name,

@@ -21,6 +21,8 @@ export interface Column extends ValueType {
   readonly isFixed: boolean;
   /** Only the server can tell whether two of its texts are equal values. */
   readonly hasOpaqueEquality: boolean;
+  /** A COLLATE clause if its collation can find different texts equal, else empty. */
+  readonly collate: string;
 }
 
 export interface Table {
@@ -60,6 +62,8 @@ const TABLE = `
     (SELECT coalesce(json_agg(a ORDER BY attnum), '[]') FROM (
       SELECT attnum, attname AS name, format_type(atttypid, atttypmod) AS type, resolved.*,
         attidentity = 'a' AS "isFixed",
+        coalesce((SELECT format('COLLATE %s.%I', collnamespace::regnamespace, collname) FROM pg_collation
+          WHERE oid = attcollation AND NOT collisdeterministic), '') AS "collate",
         (SELECT NOT collisdeterministic FROM pg_collation WHERE oid = attcollation) IS TRUE OR
           (SELECT typname IN ('interval', 'jsonb', 'numrange', 'nummultirange') OR
             (typnamespace <> 'pg_catalog'::regnamespace AND typtype <> 'e' AND typname NOT IN ('citext', 'ltree'))

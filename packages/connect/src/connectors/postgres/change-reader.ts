@@ -166,6 +166,8 @@ export class ChangeReader {
       deferred.isAmbiguous = false;
       return 'a transaction is too large for its deferrable key';
     }
+    if (table !== this.#selection.outbox && keyPlaces.some((at) => before?.[at] === null))
+      return 'a partition has logged an old row without its key, and needs REPLICA IDENTITY FULL';
     if (!before || !after || !this.#deps.scattered.has(table)) return undefined;
     const forms = normalFormsOf(table);
     const normal = (row: Tuple, at: number): unknown =>

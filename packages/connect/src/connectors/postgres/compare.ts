@@ -76,10 +76,10 @@ export async function compare(
   return [...leftOut].filter((column) => !given.has(column));
 }
 
-const valuesSql = (columns: readonly Column[]): string =>
-  columns.map(({ attnum, type }) => `(e.fields ->> '${attnum}')::${type}`).join();
+const valueSql = ({ attnum, type }: Column): string => `(e.fields ->> '${attnum}')::${type}`;
 
-const expectedSql = (columns: readonly Column[]): string => `ROW(${valuesSql(columns)})::text`;
+const expectedSql = (columns: readonly Column[]): string =>
+  `ROW(${columns.map(valueSql).join()})::text`;
 
 const actualSql = (columns: readonly Column[]): string =>
   `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
@@ -92,7 +92,7 @@ function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
   );
   return `WITH keyed AS (
       SELECT n, fields, first_value(${expectedSql(key)}) OVER (same ORDER BY n DESC) AS key, max(n) FILTER (WHERE is_deletion) OVER same AS deleted
-      FROM relevo_edits e WINDOW same AS (PARTITION BY ${valuesSql(key)})),
+      FROM relevo_edits e WINDOW same AS (PARTITION BY ${key.map((column) => `${valueSql(column)} ${column.collate}`).join()})),
     e AS (SELECT key, jsonb_object_agg(name, value ORDER BY n) AS fields FROM keyed, jsonb_each(fields) field(name, value)
       WHERE n > coalesce(deleted, 0) GROUP BY key)
     SELECT coalesce(e.key, ${actualSql(key)}) AS key, num_nonnulls(e.key) AS expected, num_nonnulls(t.ctid) AS actual,

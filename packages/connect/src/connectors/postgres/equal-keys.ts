@@ -31,15 +31,6 @@ export function normalFormsOf({ columns, key }: Table): Map<string, Normalize> {
 export const usesOnePartition = (table: Table): boolean =>
   table.key.length > 0 && table.key.every((name) => normalFormsOf(table).get(name) === constant);
 
-/** Unlike a normal form, this keeps different values apart, and so leaves those that only the server can compare as they are. */
-export function comparableText(column: Column, text: string): string {
-  const normalize = normalFormOf(column);
-  if (normalize === undefined || normalize === constant) return text;
-  return column.typeName.endsWith('citext')
-    ? text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase())
-    : normalize(text);
-}
-
 function normalFormOf({
   type,
   typeName,

@@ -11,7 +11,7 @@ import { lsnText, parseLsn } from './pgoutput.ts';
 import type { Relation } from './pgoutput.ts';
 import { LOG } from './positions.ts';
 import type { Positions } from './positions.ts';
-import { requireChildren, requirePartitionIdentities } from './publication.ts';
+import { identityWarning, requireChildren } from './publication.ts';
 import { differingRows, takeSample } from './row-sample.ts';
 import type { Selection } from './selection.ts';
 import { STATE, stateOf } from './session.ts';
@@ -117,9 +117,9 @@ export class Inspector {
       return this.react(table, { effect: 'wrong', cause: 'a partition was detached or dropped' });
     const logged = partition.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
     if (root.columns.every(({ name, isKey }) => !isKey || logged.includes(name))) return;
-    await requirePartitionIdentities(this.#deps.session, table);
     this.#deps.logger.warn(
-      'changes that a partition made without the replica identity of its table lack columns in "before"',
+      (await identityWarning(this.#deps.session, table)) ??
+        'changes that a partition made without the replica identity of its table lack columns in "before"',
       { partition: leaf.name },
     );
   }
@@ -149,13 +149,14 @@ export class Inspector {
           differing,
           lsn: await this.#logEnd(),
         });
-      logger.info(
-        'a column was widened, and sampled rows are unchanged; "relevo connect verify" compares all',
-        { table: table.sql, column: widened.name },
-      );
     }
     if (alteration.effect === 'none') this.#accept(table);
     else this.react(table, alteration, lsn);
+    if (widened !== undefined)
+      logger.warn(
+        'a column was widened, and only a sample of rows was compared. If the statement had a USING clause, run "relevo connect verify" with the file of this pipeline, and "relevo connect reset" if rows differ',
+        { table: table.sql, column: widened.name },
+      );
   }
 
   async #logEnd(): Promise<bigint> {
@@ -196,6 +197,12 @@ export class Inspector {
     const horizon = Math.max(shape.horizon, positions.get(LOG).horizon ?? 0);
     const alteration = await alterationOf(session, table, { earlier: { ...shape, horizon }, now });
     if (alteration?.effect === 'wrong') return this.react(table, alteration);
+    if (this.#selection.encodesKeys && now.key !== shape.key)
+      return this.react(table, {
+        effect: 'wrong',
+        cause:
+          'its key has changed to a wider type, and a wider schema for "encode" moves keys to other partitions',
+      });
     const lsn = await this.#logEnd();
     // A partition may have brought rows that were updated, and are gone by now.
     if (now.leaves.length > shape.leaves.length && this.#selection.onAlter !== 'ignore')

@@ -5,22 +5,30 @@
  *
  * Another row takes a key over only with an LSN that is not lower, and only the owner deletes it. A deletion need leave no trace:
  * if an earlier owner writes the key afterwards, its own deletion follows.
+ *
+ * Keys are stored as hashes. Where equal values can have different texts, the server makes the hash. Unequal values may then
+ * share it, so their spellings are stored too, and the server compares those.
  */
 import { createHash } from 'node:crypto';
+import type { ClientLogger } from '@relevo/client';
 import { hasOtherKey } from '../../changes.ts';
 import type { Change } from '../../changes.ts';
-import { FatalError } from '../../errors.ts';
-import type { Table } from './catalog.ts';
-import { keyColumns } from './edits.ts';
+import { RefusedError } from '../../errors.ts';
+import type { Column, Table } from './catalog.ts';
+import { arraysOf, identify, keyColumns } from './edits.ts';
 import type { Edit } from './edits.ts';
-import { comparableText } from './equal-keys.ts';
+import { normalFormsOf } from './equal-keys.ts';
 import { STATE, stateOf } from './session.ts';
 import type { Session } from './session.ts';
 
 const COLUMNS =
-  'pipeline text, topic_id text, key text, owner text NOT NULL, lsn numeric NOT NULL, PRIMARY KEY (pipeline, topic_id, key)';
+  'pipeline text, topic_id text, key text, spelling text NOT NULL, owner text NOT NULL, lsn numeric NOT NULL, n bigint, PRIMARY KEY (pipeline, topic_id, key, n)';
 /** That is 132 bits. */
 const HASH_LENGTH = 22;
+
+const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
+/** A row of the table. `spelling` is a JSON array of texts. */
+type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
 /** Undefined: the record's partition orders all changes of the target's key, or the record has no LSN. */
 export function ownerOf({ key }: Table, { record, lsn }: Change): Edit['owner'] {
@@ -33,51 +41,99 @@ export class KeyOwners {
   readonly #table: string;
   readonly #own: string;
   readonly #scope: readonly unknown[];
+  readonly #logger: ClientLogger;
+  readonly #unhashableTypes = new Set<string>();
+  /** What to do about a table that the user may not create or use. */
+  #advice: string | undefined;
 
   /** Without `topicId`, it covers all topics of the pipeline, and can only be cleared. */
-  constructor(scope: { offsetsTable: string; pipeline: string; topicId?: string }) {
+  constructor(
+    scope: { offsetsTable: string; pipeline: string; topicId?: string },
+    logger: ClientLogger,
+  ) {
+    this.#logger = logger;
     this.#table = `${scope.offsetsTable}_owners`;
     this.#own = `FROM ${this.#table} WHERE pipeline = $1 AND ($2::text IS NULL OR topic_id = $2)`;
     this.#scope = [scope.pipeline, scope.topicId];
+  }
+
+  /** Creates the table if these changes need it. Call it in the transaction that writes them, before `feasible` and `admit`. */
+  async prepare(session: Session, table: Table, changes: readonly Change[]): Promise<void> {
+    if (!changes.some((change) => ownerOf(table, change))) return;
+    const look = (): Promise<{ role: string; isUsable: boolean | null }> =>
+      session.one(
+        `SELECT quote_ident(current_user) AS role, bool_and(has_table_privilege(to_regclass($1), name)) AS "isUsable"
+         FROM unnest('{SELECT,INSERT,DELETE}'::text[]) name`,
+        this.#table,
+      );
+    const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
+    let found = await look();
+    if (found.isUsable === null && this.#advice === undefined) {
+      await attempt(
+        session,
+        STATE.insufficientPrivilege,
+        `SELECT pg_advisory_xact_lock(hashtext('${this.#table}')); ${create}`,
+      );
+      found = await look();
+    }
+    const advice = found.isUsable
+      ? undefined
+      : `the target's key is not that of the records, so the sink needs a table to follow keys that are deleted, changed or passed to another row; let an administrator run: ${create}; GRANT SELECT, INSERT, DELETE ON ${this.#table} TO ${found.role}`;
+    if (advice !== undefined && this.#advice === undefined) this.#logger.warn(advice, {});
+    this.#advice = advice;
+  }
+
+  /** Without the table, a deletion could hit the row of a new owner. So it is refused, and an update leaves its old row. */
+  feasible(edits: Edit[]): Edit[] {
+    const advice = this.#advice;
+    if (advice === undefined) return edits;
+    return edits.flatMap(({ owner, ...edit }, at) => {
+      if (owner === undefined || !edit.isDeletion) return [edit];
+      const isPartOfUpdate = edits[at + 1]?.owner === owner;
+      if (isPartOfUpdate) return [];
+      throw new RefusedError(advice);
+    });
   }
 
   /** Returns the groups without the edits that are out of date. Call it in the transaction that writes them. */
   async admit(session: Session, table: Table, groups: Edit[][]): Promise<Edit[][]> {
     const owned = groups.flatMap((edits) => edits.filter(({ owner }) => owner));
     if (owned.length === 0) return groups;
-    await this.#prepare(session);
     await session.query(
       'SELECT pg_advisory_xact_lock(hashtext($1))',
       [this.#table, ...this.#scope].join(),
     );
-    const keys = new Map(owned.map((edit) => [edit, targetKeyOf(table, edit)]));
-    const stored = await session.query<Record<'key' | 'owner' | 'lsn', string>>(
-      `DELETE ${this.#own} AND key = ANY ($3) RETURNING key, owner, lsn`,
+    const forms = normalFormsOf(table);
+    const spelled = table.columns.filter(({ name }) => forms.has(name));
+    const given = await this.#entriesOf(session, table, spelled, owned);
+    const stored = await session.query<Entry>(
+      `DELETE ${this.#own} AND key = ANY ($3) RETURNING ${FIELDS.join()}`,
       ...this.#scope,
-      [...keys.values()],
+      [...given.values()].map(({ key }) => key),
     );
-    const owners = new Map(
-      stored.map(({ key, owner, lsn }) => [key, { key: owner, lsn: BigInt(lsn) }]),
-    );
+    const ids = await idsOf(session, { ...table, columns: spelled }, [
+      ...stored,
+      ...given.values(),
+    ]);
+    const owners = new Map(stored.map((entry) => [ids.get(entry), entry]));
     const admitted = (edit: Edit): Edit[] => {
-      const [key, { owner, isDeletion, texts }] = [keys.get(edit), edit];
-      if (key === undefined || owner === undefined) return [edit];
-      const last = owners.get(key) ?? owner;
-      const isForeign = last.key !== owner.key;
-      if (isForeign && (isDeletion || owner.lsn < last.lsn)) return [];
-      if (isDeletion) owners.delete(key);
-      else owners.set(key, owner);
+      const [entry, { isDeletion, texts }] = [given.get(edit), edit];
+      if (entry === undefined) return [edit];
+      const id = ids.get(entry);
+      const last = owners.get(id) ?? entry;
+      const isForeign = last.owner !== entry.owner;
+      if (isForeign && (isDeletion || BigInt(entry.lsn) < BigInt(last.lsn))) return [];
+      if (isDeletion) owners.delete(id);
+      else owners.set(id, entry);
       // No update can give a row the identity column of its new owner.
       const replaces = isForeign && table.columns.some(({ isFixed }, at) => isFixed && texts[at]);
       return replaces ? [{ ...edit, isDeletion: true }, edit] : [edit];
     };
     const result = groups.map((edits) => edits.flatMap(admitted));
     await session.query(
-      `INSERT INTO ${this.#table} SELECT $1, $2, * FROM unnest($3::text[], $4::text[], $5::numeric[])`,
+      `INSERT INTO ${this.#table} SELECT $1, $2, * FROM unnest($3::text[], $4::text[], $5::text[], $6::numeric[]) WITH ORDINALITY`,
       ...this.#scope,
-      [...owners.keys()],
-      [...owners.values()].map(({ key }) => key),
-      [...owners.values()].map(({ lsn }) => String(lsn)),
+      ...FIELDS.map((field) => [...owners.values()].map((entry) => entry[field])),
     );
     return result;
   }
@@ -91,30 +147,83 @@ export class KeyOwners {
     if (usable.length > 0) await session.query(`DELETE ${this.#own}`, ...this.#scope);
   }
 
-  async #prepare(session: Session): Promise<void> {
-    const [missing] = await session.query<{ role: string }>(
-      'SELECT quote_ident(current_user) AS role WHERE to_regclass($1) IS NULL',
-      this.#table,
+  async #entriesOf(
+    session: Session,
+    table: Table,
+    spelled: readonly Column[],
+    edits: readonly Edit[],
+  ): Promise<Map<Edit, Entry>> {
+    const parts: [attnum: number, values: Edit['texts']][] = [];
+    for (const column of keyColumns(table)) {
+      const [texts = []] = arraysOf(table, [column], edits);
+      parts.push([
+        column.attnum,
+        spelled.includes(column) ? await this.#hashes(session, column, texts) : texts,
+      ]);
+    }
+    const spellings = arraysOf(table, spelled, edits);
+    const entryOf = ({ owner }: Edit, at: number): Entry => ({
+      key: hashOf(JSON.stringify(parts.map(([attnum, values]) => [attnum, values[at]]))),
+      spelling: JSON.stringify(spellings.map((texts) => texts[at])),
+      owner: String(owner?.key),
+      lsn: String(owner?.lsn),
+    });
+    return new Map(edits.map((edit, at) => [edit, entryOf(edit, at)]));
+  }
+
+  async #hashes(
+    session: Session,
+    { name, baseType, collate }: Column,
+    texts: Edit['texts'],
+  ): Promise<Edit['texts']> {
+    if (this.#unhashableTypes.has(baseType)) return texts;
+    const rows = await attempt<{ hash: string }>(
+      session,
+      STATE.undefinedFunction,
+      `SELECT hash_array(ARRAY[value::${baseType} ${collate}])::text AS hash FROM unnest($1::text[]) WITH ORDINALITY given(value, n) ORDER BY n`,
+      texts,
     );
-    if (missing === undefined) return;
-    const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
-    await session
-      .query(`SELECT pg_advisory_xact_lock(hashtext('${this.#table}')); ${create}`)
-      .catch((error: unknown) => {
-        if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
-        throw new FatalError(
-          `the target's key is not that of the records, so the sink needs a table to order their changes; let an administrator run: ${create}; GRANT SELECT, INSERT, DELETE ON ${this.#table} TO ${missing.role}`,
-        );
-      });
+    if (rows !== undefined) return rows.map(({ hash }) => hash);
+    this.#unhashableTypes.add(baseType);
+    this.#logger.warn(
+      "a type in the target's key has no hash function, so partitions are ordered by its texts; if equal values can have different texts, give the topic one partition",
+      { column: name },
+    );
+    return texts;
   }
 }
 
-function targetKeyOf(table: Table, { texts }: Edit): string {
-  const fields = keyColumns(table).map((column) => [
-    column.attnum,
-    comparableText(column, texts[table.columns.indexOf(column)] ?? ''),
-  ]);
-  return hashOf(JSON.stringify(fields));
+/** Entries of equal keys get the same id. The table has only the columns whose spellings are stored. */
+async function idsOf(
+  session: Session,
+  table: Table,
+  entries: readonly Entry[],
+): Promise<Map<Entry, string>> {
+  const editOf = ({ spelling }: Entry): Edit => ({
+    isDeletion: false,
+    texts: JSON.parse(spelling) as string[],
+  });
+  const ranks = table.columns.length > 0 ? await identify(session, table, entries.map(editOf)) : [];
+  return new Map(entries.map((entry, at) => [entry, `${entry.key} ${ranks[at] ?? 0}`]));
+}
+
+/** Undefined: the statement has failed with this SQLSTATE, and the transaction goes on. */
+async function attempt<Row extends object>(
+  session: Session,
+  state: string,
+  sql: string,
+  ...values: unknown[]
+): Promise<Row[] | undefined> {
+  await session.query('SAVEPOINT attempt');
+  let rows: Row[] | undefined;
+  try {
+    rows = await session.query<Row>(sql, ...values);
+  } catch (error) {
+    if (stateOf(error) !== state) throw error;
+    await session.query('ROLLBACK TO attempt');
+  }
+  await session.query('RELEASE attempt');
+  return rows;
 }
 
 const hashOf = (data: string | Uint8Array): string =>

@@ -33,10 +33,10 @@ export async function requirePublishable(
 }
 
 /** A partition does not inherit the replica identity, and PostgreSQL sends the columns that it has not logged as NULL. */
-export async function requirePartitionIdentities(
+export async function identityWarning(
   session: Session,
   { oid, sql, key }: Table,
-): Promise<void> {
+): Promise<string | undefined> {
   const found = await session.query<{ name: string }>(
     `SELECT l.relnamespace::regnamespace || '.' || quote_ident(l.relname) AS name
      FROM pg_class t, pg_partition_tree(t.oid) JOIN pg_class l ON l.oid = relid
@@ -46,13 +46,11 @@ export async function requirePartitionIdentities(
     oid,
     key,
   );
-  if (found.length === 0) return;
+  if (found.length === 0) return undefined;
   const names = found.slice(0, NAMED_PARTITIONS_MAX).map(({ name }) => name);
   const rest = found.length > names.length ? ` and ${found.length - names.length} more` : '';
   const statements = names.map((name) => `ALTER TABLE ${name} REPLICA IDENTITY FULL`);
-  throw new FatalError(
-    `these partitions lack the replica identity of ${sql}, so "before" would be incomplete: ${names.join(', ')}${rest}. Run: ${statements.join('; ')}`,
-  );
+  return `these partitions lack the replica identity of ${sql}, so "before" is incomplete: ${names.join(', ')}${rest}. Run: ${statements.join('; ')}`;
 }
 
 /** A query of a table shows the rows of its children by INHERITS, but their changes come under their own names. */

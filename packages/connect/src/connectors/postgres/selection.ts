@@ -10,6 +10,7 @@ export interface Selection {
   readonly outbox: Table | undefined;
   readonly outboxPrefix: string | undefined;
   readonly copy: boolean;
+  readonly encodesKeys: boolean;
   readonly onAlter: 'stop' | 'copy' | 'ignore';
   /** `layout` has the columns at the time of a change. */
   readonly formatOf: (table: Table, layout?: Layout) => Format;

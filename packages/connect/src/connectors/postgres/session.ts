@@ -36,6 +36,7 @@ export const literal = (text: string): string => `E'${text.replace(/['\\]/g, '$&
 
 export const STATE = {
   insufficientPrivilege: '42501',
+  undefinedFunction: '42883',
   undefinedColumn: '42703',
   invalidColumnReference: '42P10',
   objectInUse: '55006',

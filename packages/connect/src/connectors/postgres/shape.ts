@@ -151,6 +151,11 @@ export async function alterationOf(
     if (await hasRow(leaf, `${horizonAge} BETWEEN 0 AND age(xmin) - 1`, SAMPLE_ROWS)) continue;
     const isFilled = changed !== undefined && (await hasRow(leaf, 'true'));
     if (isFilled && (altered.length > 0 || now.key === null)) return rewriteOf(changed);
+    if (isFilled && isPartition)
+      return {
+        effect: 'wrong',
+        cause: `${rewriteOf(changed).cause}, which hides whether a partition was truncated`,
+      };
     // A sample can miss a USING that changes few values, such as the nulls. Outside the key, a copy mends those.
     if (changed && altered.length === 0 && now.key !== null)
       widening = {
@@ -158,7 +163,7 @@ export async function alterationOf(
         effect: isInKey(changed) ? 'none' : 'missing',
         widened: changed,
       };
-    if (isPartition && !isFilled) emptied ??= leaf;
+    if (isPartition) emptied ??= leaf;
   }
   if (emptied)
     return {

@@ -110,7 +110,10 @@ class PostgresSink implements TableSink {
       });
     const { offsetsTable, mode } = this.#settings;
     const scope = { offsetsTable, pipeline: this.#context.name, topicId: partition.topicId };
-    const [deferred, owners] = [new DeferredTable(scope), new KeyOwners(scope)];
+    const [deferred, owners] = [
+      new DeferredTable(scope),
+      new KeyOwners(scope, this.#context.logger),
+    ];
     return {
       offset: claim.offset,
       deferred: mode === 'upsert' ? this.#store(claim, deferred, owners, use) : undefined,
@@ -157,9 +160,15 @@ class PostgresSink implements TableSink {
             )
               return false;
             const table = await this.#describe(session);
+            await owners.prepare(
+              session,
+              table,
+              groups.flatMap(({ rows }) => rows),
+            );
             const edits: Edit[][] = [];
             try {
-              for (const { rows } of groups) edits.push(this.#checkedEdits(table, rows));
+              for (const { rows } of groups)
+                edits.push(owners.feasible(this.#checkedEdits(table, rows)));
             } catch (error) {
               if (!(error instanceof RefusedError)) throw error;
               refused = new Map([[edits.length, error]]);
@@ -216,7 +225,7 @@ class PostgresSink implements TableSink {
       await this.#offsets.remove(session);
       const scope = { ...this.#settings, pipeline: this.#context.name };
       await new DeferredTable(scope).clear(session);
-      await new KeyOwners(scope).clear(session);
+      await new KeyOwners(scope, this.#context.logger).clear(session);
     });
   }
 
@@ -234,15 +243,21 @@ class PostgresSink implements TableSink {
           for (const problem of this.#unknownFields(table, rows)) problems.add(problem);
           return rows.flatMap((row) => this.#editsOf(table, row));
         };
+        const { logger } = this.#context;
         async function* edits(): AsyncIterable<Edit[]> {
           for (const range of verification.ranges) {
-            const owners = new KeyOwners({
-              offsetsTable: 'pg_temp.relevo',
-              pipeline: '',
-              topicId: range.topic,
-            });
-            for await (const rows of verification.read(range))
+            const owners = new KeyOwners(
+              {
+                offsetsTable: 'pg_temp.relevo',
+                pipeline: '',
+                topicId: range.topic,
+              },
+              logger,
+            );
+            for await (const rows of verification.read(range)) {
+              await owners.prepare(session, table, rows);
               yield* await owners.admit(session, table, [editsOf(rows)]);
+            }
           }
         }
         await compare(session, table, edits(), verification);
@@ -264,8 +279,11 @@ class PostgresSink implements TableSink {
   async #write(session: Session, rows: readonly Row[], owners: KeyOwners): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);
-    const [edits = []] = await owners.admit(session, table, [this.#checkedEdits(table, rows)]);
-    await (this.#settings.mode === 'upsert' ? upsert : insertAll)(session, table, edits);
+    const edits = this.#checkedEdits(table, rows);
+    if (this.#settings.mode === 'insert') return insertAll(session, table, edits);
+    await owners.prepare(session, table, rows);
+    const [admitted = []] = await owners.admit(session, table, [owners.feasible(edits)]);
+    await upsert(session, table, admitted);
   }
 
   #checkedEdits(table: Table, rows: readonly Row[]): Edit[] {

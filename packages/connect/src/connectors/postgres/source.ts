@@ -26,9 +26,9 @@ import { LOG, Positions } from './positions.ts';
 import type { Position } from './positions.ts';
 import {
   dropPublication,
+  identityWarning,
   publish,
   requireChildren,
-  requirePartitionIdentities,
   requirePublishable,
 } from './publication.ts';
 import { replay } from './replay.ts';
@@ -118,7 +118,7 @@ class PostgresSource implements Source<Position> {
         ...(await this.#select(sessions.session, positions)),
         pipeline,
       };
-      for (const warning of generatedWarnings(options)) logger.warn(warning, {});
+      for (const warning of await warningsOf(sessions.session, options)) logger.warn(warning, {});
       yield* new Capture(options, { ...sessions, positions, topics, signal, logger }).run();
     } finally {
       stopListening();
@@ -155,7 +155,7 @@ class PostgresSource implements Source<Position> {
       });
       if (stored.has(LOG)) await inspector.inspect();
       const warnings = [
-        ...generatedWarnings(selection),
+        ...(await warningsOf(session, selection)),
         ...[...inspector.pending].map(
           ([{ sql }, { cause }]) => `${sql} may need a new copy: ${cause}`,
         ),
@@ -227,7 +227,7 @@ class PostgresSource implements Source<Position> {
 
   async #select(session: Session, positions?: Positions): Promise<Selection> {
     const { outboxTable, outboxPrefix, copy, onAlter = copy ? 'stop' : 'ignore' } = this.#settings;
-    const { name: pipeline } = this.#context;
+    const { name: pipeline, encodesKeys = false } = this.#context;
     await requireReplication(session);
     const { tables, childless } = await describeAll(
       session,
@@ -243,8 +243,6 @@ class PostgresSource implements Source<Position> {
     }
     const outbox = outboxTable === undefined ? undefined : tables.at(-1);
     if (outbox) requireOutbox(outbox);
-    for (const table of tables)
-      if (table !== outbox) await requirePartitionIdentities(session, table);
     const formatOf: Selection['formatOf'] = (table, layout = table) => {
       if (table.oid === outbox?.oid) return outboxFormat(layout);
       const isByValue = positions?.get(table.sql).isPartitionedByValue;
@@ -256,17 +254,23 @@ class PostgresSource implements Source<Position> {
         format(change, origin, into);
       };
     };
-    return { tables, childless, outbox, outboxPrefix, copy, onAlter, formatOf };
+    return { tables, childless, outbox, outboxPrefix, copy, encodesKeys, onAlter, formatOf };
   }
 }
 
-const generatedWarnings = ({ tables, outbox }: Selection): string[] =>
-  tables
-    .filter((table) => table !== outbox && table.generated.length > 0)
-    .map(
-      ({ sql, generated }) =>
+async function warningsOf(session: Session, { tables, outbox }: Selection): Promise<string[]> {
+  const warnings: string[] = [];
+  for (const table of tables.filter((each) => each !== outbox)) {
+    const { sql, generated } = table;
+    if (generated.length > 0)
+      warnings.push(
         `the records lack the generated columns of ${sql}: ${generated.join(', ')}. Let the target generate them too, or compute them in a transform`,
-    );
+      );
+    const warning = await identityWarning(session, table);
+    if (warning !== undefined) warnings.push(warning);
+  }
+  return warnings;
+}
 
 async function describeAll(
   session: Session,
