@@ -40,7 +40,7 @@ import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
 import { Journal } from '../journal/journal.ts';
-import { readJournal } from '../journal/journal-reader.ts';
+import { endOffsetOf, readJournal } from '../journal/journal-reader.ts';
 import { JOURNAL_LAYOUT, writeMetaProperties } from './meta-properties.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import { beginIncarnation } from './incarnations.ts';
@@ -270,6 +270,19 @@ export class LogDirectory {
   /** The partition as found at start-up, if it was there and was not deleted since. */
   found(name: string): PartitionDirectory | undefined {
     return this.#found.get(name);
+  }
+
+  /**
+   * Whether a log that is not open yet seems to have been written to shortly before the last run
+   * ended. It is only a hint for the order of opening: it reads no file, and so misses a log whose
+   * appends were all too large for the journal.
+   */
+  wasBeingWritten(name: string): boolean {
+    if (this.wasCleanShutdown || !this.#found.has(name)) return false;
+    const recoveryPoint = this.#offsets.recoveryPoints.get(name);
+    const journaled = this.#journal.found.get(name);
+    if (journaled?.isJournalBacked === true) return endOffsetOf(journaled) > (recoveryPoint ?? 0);
+    return journaled !== undefined || recoveryPoint === undefined;
   }
 
   *#openSteps(name: string, options: OpenLogOptions): Steps<PartitionLog> {

@@ -5,6 +5,7 @@ import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
+import { BATCH_OVERHEAD, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { readFile } from '../files/checkpoint-file.ts';
 import type { DirectoryNames } from '../files/directory-names.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
@@ -264,6 +265,17 @@ export class JournalReader {
 
 export const endOf = (entry: Entry | undefined): number =>
   entry === undefined ? 0 : entry.position + entry.records.length;
+
+/** The offset after the batches of the log's last entry, unchecked. 0 if that entry has none. */
+export function endOffsetOf({ entries }: FoundLog): number {
+  const records = entries.at(-1)?.records ?? new Uint8Array(0);
+  let end = 0;
+  for (let at = 0; at + BATCH_OVERHEAD <= records.length;) {
+    end = nextOffsetAt(records, at);
+    at += Math.max(BATCH_OVERHEAD, sizeInBytesAt(records, at));
+  }
+  return end;
+}
 
 function release(log: FoundLog): void {
   log.entries = [];
