@@ -148,6 +148,10 @@ export type Mutation =
   | 'repair-mixes-any-logs'
   | 'repeat-gets-new-epoch'
   | 'replaced-coordinator-answers'
+  | 'quiet-files-trusted'
+  | 'quiet-log-leads'
+  | 'quiet-log-subscribes'
+  | 'quiet-without-deadline'
   | 'reserve-used-up'
   | 'reset-goes-back'
   | 'revocation-answered-early'
@@ -387,6 +391,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'replaced-coordinator-answers':
     'a coordinator returns offsets although another one may have been elected',
   'reserve-used-up': 'appends may fill the disk to its last byte',
+  'quiet-files-trusted': 'a quiet log wakes without a check of its files',
+  'quiet-log-leads': 'a quiet replica becomes leader before it has checked its files',
+  'quiet-log-subscribes': 'a quiet follower reports its end before it has checked its files',
+  'quiet-without-deadline': 'a quiet replica is not woken when retention or a scrub comes due',
   'reset-goes-back':
     'a consumer whose offset was deleted goes back to the earlier log start of a new leader',
   'revocation-answered-early': 'a change of rights succeeds before the live brokers have it',

@@ -532,6 +532,12 @@ export class LeaderReplica {
     return next;
   }
 
+  /** Whether all records are committed, and nothing changes until the next append or message. */
+  get isAtRest(): boolean {
+    const isCommitted = this.hasEnoughInSync && this.#highWatermark === this.#logEnd;
+    return isCommitted && this.#pending === undefined && this.nextDeadlineMs() === Infinity;
+  }
+
   /** The replicas known to have everything below `offset` on stable storage. */
   syncedOn(offset: Offset): BrokerId[] {
     const on: BrokerId[] = this.#syncedEnd >= offset ? [this.#options.localId] : [];
@@ -625,12 +631,11 @@ export class LeaderReplica {
   }
 
   #alignFollowers(nowMs: number): void {
-    const before = new Map(this.#followers.map((follower) => [follower.brokerId, follower]));
-    this.#followers = [];
-    for (const brokerId of this.#replicas) {
-      if (brokerId === this.#options.localId) continue;
-      this.#followers.push(before.get(brokerId) ?? newFollower(brokerId, nowMs));
-    }
+    this.#followers = this.#replicas
+      .filter((id) => id !== this.#options.localId)
+      .map(
+        (id) => this.#followers.find(({ brokerId }) => brokerId === id) ?? newFollower(id, nowMs),
+      );
     this.#markMembers();
   }
 

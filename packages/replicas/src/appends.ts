@@ -309,7 +309,7 @@ export class Appends {
       const message = `${partition.name}: the batch was not appended before its timeout, nothing was written`;
       done(notWritten('REQUEST_TIMED_OUT', message));
     });
-    for (const partition of this.#deps.table.values()) partition.leader?.expire(nowMs);
+    for (const partition of this.#deps.table.awake()) partition.leader?.expire(nowMs);
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
@@ -328,7 +328,9 @@ export class Appends {
       ? refusalOf(image(), at, leaderEpoch, partition, isMarker)
       : leaseRefusal(lease);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
-    return defined(partition, 'a partition that is not refused exists');
+    const led = defined(partition, 'a partition that is not refused exists');
+    led.wake();
+    return led;
   }
 
   /**

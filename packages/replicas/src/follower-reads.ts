@@ -11,6 +11,8 @@
  */
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId, Offset } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -20,6 +22,7 @@ import type { LoopTurn } from './loop-turn.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { ReadOptions } from './partition-io.ts';
 import type { PartitionTable } from './partition-table.ts';
+import type { BackgroundWork } from './quiescence.ts';
 import type { Watchers } from './watchers.ts';
 
 /**
@@ -43,7 +46,7 @@ const FAILOVER_ROUND_TRIPS = 42;
 /** A failover is given two session timeouts, and this long for the election of a controller. */
 const ELECTION_WAIT_MS = 7000;
 
-interface FollowerReadsDeps extends DistanceDeps {
+interface FollowerReadsDeps extends DistanceDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly turn: LoopTurn;
@@ -74,14 +77,18 @@ class FollowerState {
   storePausedUntilMs = -Infinity;
   /** This is when the follower last could serve clients and had a stream to its leader. */
   inTouchMs = -Infinity;
+  /** Whether that was so at the follower's last review. */
+  isInTouch = false;
   /** These are the sizes of the batches above the high watermark. */
   readonly uncommitted = new ProducePurgatory<number>();
 }
 
-export class FollowerReads {
+export class FollowerReads implements BackgroundWork {
   readonly #deps: FollowerReadsDeps;
   readonly #states = new WeakMap<FollowerRole, FollowerState>();
   readonly #changed = new Set<Partition>();
+  /** When a periodic review last found the lease valid. It stands for those of the quiet followers. */
+  #leaseSeenMs = -Infinity;
   #timer: TimerHandle | undefined;
 
   constructor(deps: FollowerReadsDeps) {
@@ -91,9 +98,21 @@ export class FollowerReads {
   start(): void {
     this.#timer = this.#deps.timers.after(REVIEW_INTERVAL_MS, () => {
       this.start();
-      for (const partition of this.#deps.table.values())
+      const { clock, lease, table } = this.#deps;
+      const hasLease = lease.isValid();
+      if (!hasLease) for (const partition of table.values()) partition.wake();
+      for (const partition of table.awake())
         if (partition.follower !== undefined) this.#review(partition);
+      if (hasLease) this.#leaseSeenMs = clock.monotonicMs();
     });
+  }
+
+  dueInMs(partition: Partition): number {
+    if (partition.follower === undefined) return Infinity;
+    const { clock, lease } = this.#deps;
+    const { readableFrom, storePausedUntilMs } = this.#stateOf(partition.follower);
+    const isSteady = lease.isValid() && clock.monotonicMs() >= storePausedUntilMs;
+    return isSteady && readableFrom === this.readableFrom(partition) ? Infinity : 0;
   }
 
   close(): void {
@@ -159,15 +178,15 @@ export class FollowerReads {
    * silent and not replaced yet. A Kafka client that went there would learn of the next leader only
    * after its own timeout, which is a minute in librdkafka. If the controller fell silent with the
    * leader, the lease ends before the stream does. The wait is limited, because it may be this
-   * follower that is cut off.
+   * follower that is cut off. Overload stretches it, as it does the failover.
    */
   keepsClient(partition: Partition, options: ReadOptions): boolean {
     const { clock, lease, sessionTimeoutMs } = this.#deps;
     const { follower: role } = partition;
     if (role === undefined || (lease.isValid() && role.replica.hasAnswer)) return false;
     if (!this.#isOwnClient(partition, options) || !this.#isInSync(partition, role)) return false;
-    const waitedMs = clock.monotonicMs() - this.#stateOf(role).inTouchMs;
-    return waitedMs < 2 * sessionTimeoutMs + ELECTION_WAIT_MS;
+    const waitedMs = clock.monotonicMs() - this.#inTouchMs(this.#stateOf(role));
+    return waitedMs < 2 * stretched(this.#deps, sessionTimeoutMs) + ELECTION_WAIT_MS;
   }
 
   /** Whether the client is in this follower's zone, and knows of no other leader epoch. */
@@ -216,6 +235,7 @@ export class FollowerReads {
    * turn, when the leader's whole message is applied.
    */
   changed(partition: Partition): void {
+    partition.wake();
     this.#changed.add(partition);
     this.#deps.turn.atEnd(this.#reviewChanged);
   }
@@ -232,7 +252,9 @@ export class FollowerReads {
     if (role === undefined) return watchers.followerChanged(partition);
     const state = this.#stateOf(role);
     const from = this.readableFrom(partition);
-    if (from !== undefined && role.replica.hasAnswer) state.inTouchMs = clock.monotonicMs();
+    const isInTouch = from !== undefined && role.replica.hasAnswer;
+    state.inTouchMs = isInTouch ? clock.monotonicMs() : this.#inTouchMs(state);
+    state.isInTouch = isInTouch;
     const hasNews =
       from !== state.readableFrom || partition.logStartOffset !== state.logStartOffset;
     if (hasNews && role.replica.hasAnswer) acknowledge(partition);
@@ -245,6 +267,10 @@ export class FollowerReads {
     // began to follow, or they are only part of one message from the leader.
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
     else if (hasMoved) watchers.followerCommitted(partition, bytes);
+  }
+
+  #inTouchMs({ isInTouch, inTouchMs }: FollowerState): number {
+    return isInTouch ? Math.max(inTouchMs, this.#leaseSeenMs) : inTouchMs;
   }
 
   #stateOf(role: FollowerRole): FollowerState {

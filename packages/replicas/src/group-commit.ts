@@ -26,6 +26,7 @@ interface Owner {
   readonly isOpen: boolean;
   readonly log: PartitionLog;
   readonly follower: { readonly replica: FollowerReplica } | undefined;
+  wake(): void;
   synced(end: Offset): void;
   syncRefused(error: LogError): void;
   fail(reason: string): void;
@@ -49,6 +50,7 @@ export class GroupCommit {
 
   /** Schedules one sync for the end of this event-loop turn, covering all appends until then. */
   request(): void {
+    this.#partition.wake();
     if (this.#startedMs === undefined) this.#deps.turn.atEnd(this.#start);
   }
 

@@ -86,6 +86,14 @@ export class LeaderRole {
     if (end > partition.highWatermark) this.#uncommitted.add(end, Infinity, UNKNOWN_BYTES);
   }
 
+  /** Whether nothing waits for a timeout, a follower, the controller or free space. */
+  get isAtRest(): boolean {
+    const isTroubled =
+      this.hasFullDisk || this.shortage !== undefined || this.resignedMs !== undefined;
+    const waiting = this.waitingForAll.size + this.waitingForOwn.size;
+    return !isTroubled && waiting === 0 && this.replica.isAtRest;
+  }
+
   /** The leader has appended `batch`; it is not synced or answered yet. */
   appended(batch: Uint8Array, base: Offset, next: Offset, nowMs: number): void {
     this.replica.appended(next, nowMs);

@@ -16,6 +16,7 @@ import type {
   ReportLoadResponse,
   ReplicaLoad as WireLoad,
 } from '@relevo/rpc/gen/cluster/load';
+import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 
 const INTERVAL_MS = 1000;
@@ -46,7 +47,7 @@ export interface LoadReporterDeps {
    * run.
    */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
-  readonly replicas: () => Iterable<Partition>;
+  readonly replicas: Pick<PartitionTable, 'values' | 'takeChanged'>;
   readonly copies: () => readonly CopyProgress[];
   /** Sends a load report to the active controller. Rejects if the outcome is unknown. */
   readonly send: (request: ReportLoadRequest) => Promise<ReportLoadResponse>;
@@ -57,11 +58,6 @@ interface Measured {
   writeBytesPerSecond: number;
   /** The size and write rate that were last sent to the controller. */
   sent: ReplicaLoad | undefined;
-  /**
-   * The number of the last periodic size measurement that found this replica usable. An older
-   * number than the current one means that the replica is gone or unusable.
-   */
-  round: number;
 }
 
 type Changes = Map<string, { topicId: string; replicas: WireLoad[]; gone: number[] }>;
@@ -69,7 +65,6 @@ type Changes = Map<string, { topicId: string; replicas: WireLoad[]; gone: number
 export class LoadReporter {
   readonly #deps: LoadReporterDeps;
   readonly #measured = new Map<Partition, Measured>();
-  #round = 0;
   #measuredMs = 0;
   #sequence = 0;
   /**
@@ -133,23 +128,29 @@ export class LoadReporter {
   }
 
   /**
-   * Measures the size and write rate of all replicas. Returns the changes that the controller does
+   * Measures the size and write rate of the replicas. Returns the changes that the controller does
    * not know yet, split into one or more reports.
    */
   #changes(nowMs: number, isFirst: boolean): readonly Changes[] {
-    const round = ++this.#round;
     const elapsedMs = nowMs - this.#measuredMs;
     this.#measuredMs = nowMs;
     const changed: [Partition, Measured][] = [];
-    for (const partition of this.#deps.replicas()) {
-      if (!partition.isOpen || partition.failure !== undefined) continue;
+    const gone: Partition[] = [];
+    const { replicas } = this.#deps;
+    const recent = replicas.takeChanged();
+    for (const partition of isFirst ? new Set([...recent, ...replicas.values()]) : recent) {
+      if (!partition.isOpen || partition.failure !== undefined) {
+        if (this.#measured.delete(partition)) gone.push(partition);
+        continue;
+      }
       const bytes = partition.log.sizeBytes;
       let known = this.#measured.get(partition);
       if (known === undefined) {
-        known = { bytes, writeBytesPerSecond: 0, sent: undefined, round };
+        known = { bytes, writeBytesPerSecond: 0, sent: undefined };
         this.#measured.set(partition, known);
       }
-      known.round = round;
+      // A quiet replica is not measured again, so its last report must be final.
+      if (!partition.isAwake) Object.assign(known, { bytes, writeBytesPerSecond: 0 });
       if (measure(known, bytes, elapsedMs) || isFirst) changed.push([partition, known]);
     }
     const pages: Changes[] = [];
@@ -165,11 +166,7 @@ export class LoadReporter {
       return entry;
     };
     // Removed replicas are listed first, because a replica may have left and come back.
-    for (const [partition, known] of this.#measured) {
-      if (known.round === round) continue;
-      this.#measured.delete(partition);
-      entryOf(partition.topicId).gone.push(partition.number);
-    }
+    for (const { topicId, number } of gone) entryOf(topicId).gone.push(number);
     for (const [{ topicId, number }, known] of changed) {
       const { bytes, writeBytesPerSecond } = known;
       known.sent = { bytes, writeBytesPerSecond };

@@ -1,10 +1,10 @@
 /**
- * Periodic work for all replicas, with one timer each: request timeouts, lagging followers, disk
- * space, high watermark checkpoints, and retention.
+ * Periodic work for the replicas that are awake, with one timer each: request timeouts, lagging
+ * followers, disk space, high watermark checkpoints, and retention.
  */
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { BrokerId, Offset } from '@relevo/base/ids';
+import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { WaitNews } from '@relevo/broker/replica-state';
 import { JOURNAL_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
@@ -17,6 +17,7 @@ import { storedPartition } from '@relevo/controller/partition-image';
 import type { Appends } from './appends.ts';
 import { reviewDisks } from './full-disks.ts';
 import type { FullDisksDeps } from './full-disks.ts';
+import type { BackgroundWork } from './quiescence.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
@@ -65,16 +66,12 @@ export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly image: () => ClusterImage;
   readonly retention: Retention;
   readonly reviewIsr: (partition: Partition) => void;
+  readonly reviewQuiescence: (nowMs: number) => void;
   readonly retentionCheckMs: number;
 }
 
-export class Maintenance {
+export class Maintenance implements BackgroundWork {
   readonly #deps: MaintenanceDeps;
-  /**
-   * The high watermark last checkpointed for each replica. The key is not the name, because a
-   * replica that has moved away and back has a new log.
-   */
-  readonly #checkpointed = new WeakMap<Partition, Offset | undefined>();
   /**
    * The back-off for each damaged replica: the earliest time at which it may again be rebuilt from
    * the leader, and the current pause between such attempts.
@@ -90,6 +87,12 @@ export class Maintenance {
   constructor(deps: MaintenanceDeps) {
     this.#deps = deps;
     this.#pace = new TurnPace(deps);
+    const count = (matches: (partition: Partition) => boolean) => (): number =>
+      [...deps.table.values()].filter(matches).length;
+    deps.metrics.measureLeaders({
+      all: count(({ leader }) => leader !== undefined),
+      underReplicated: count((partition) => this.#isUnderReplicated(partition)),
+    });
   }
 
   start(): void {
@@ -115,13 +118,11 @@ export class Maintenance {
 
   /** The high watermarks of all replicas with a working log. */
   highWatermarks(): Map<string, Offset> {
-    return watermarksOf(this.#working());
+    return watermarksOf([...this.#deps.table.values()].filter(isWorking));
   }
 
-  #working(): Partition[] {
-    return [...this.#deps.table.values()].filter(
-      (each) => each.isOpen && each.failure === undefined,
-    );
+  dueInMs(partition: Partition): number {
+    return needsCheckpoint(partition) ? 0 : Infinity;
   }
 
   #every(intervalMs: number, run: () => void): void {
@@ -141,18 +142,10 @@ export class Maintenance {
     const nowMs = clock.monotonicMs();
     appends.expire(nowMs);
     this.#deps.deletions.expire(nowMs);
-    const counts = {
-      partitions: 0,
-      leaders: 0,
-      underReplicated: 0,
-      underMinIsr: 0,
-      offline: 0,
-      damaged: 0,
-    };
+    const counts = { underMinIsr: 0, offline: 0, damaged: 0 };
     let lag = 0;
     const waits: Record<WaitNews, string[]> = { extended: [], over: [] };
-    for (const partition of table.values()) {
-      counts.partitions += 1;
+    for (const partition of table.awake()) {
       partition.reviewDamage();
       if (partition.isDamagedInPart) counts.damaged += 1;
       if (partition.failure !== undefined) {
@@ -165,12 +158,10 @@ export class Maintenance {
       const role = partition.leader;
       if (role === undefined) continue;
       const { replica } = role;
-      counts.leaders += 1;
       const news = partition.state.takeNews(nowMs);
       if (news !== undefined) waits[news].push(partition.name);
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;
-      if (isSmall && this.#isUnderReplicated(partition, replica.isr)) counts.underReplicated += 1;
       if (!replica.hasEnoughInSync) counts.underMinIsr += 1;
       const isFull = reviewDisks(partition, role, nowMs, this.#deps);
       const hangs = partition.groupCommit.ageMs(nowMs) > stretched(this.#deps, SYNC_HANGS_MS);
@@ -184,9 +175,8 @@ export class Maintenance {
     }
     for (const news of ['extended', 'over'] as const)
       warnOfWait(this.#deps.logger, news, waits[news]);
-    metrics.partitions.set(counts.partitions);
-    metrics.leaders.set(counts.leaders);
-    metrics.underReplicated.set(counts.underReplicated);
+    metrics.partitions.set(table.size);
+    metrics.awake.set(table.awake().size);
     metrics.underMinIsr.set(counts.underMinIsr);
     metrics.offline.set(counts.offline);
     metrics.damaged.set(counts.damaged);
@@ -194,13 +184,17 @@ export class Maintenance {
     metrics.diskFree.set(directory.space.freeBytes);
     metrics.diskReserve.set(directory.space.reserveBytes);
     metrics.watermarkLag.set(lag);
+    this.#deps.reviewQuiescence(nowMs);
   }
 
   /**
    * Whether fewer replicas are in sync than the replication factor. New replicas that a
    * reassignment is still filling do not count as missing.
    */
-  #isUnderReplicated({ topicId, number }: Partition, isr: readonly BrokerId[]): boolean {
+  #isUnderReplicated({ topicId, number, leader }: Partition): boolean {
+    if (leader === undefined) return false;
+    const { isr, replicas } = leader.replica;
+    if (isr.length >= replicas.length) return false;
     const known = storedPartition(this.#deps.image(), topicId, number);
     return known !== undefined && isr.length < replicationFactorOf(known);
   }
@@ -265,18 +259,13 @@ export class Maintenance {
   // ----------------------------------------------------------------------------------- checkpoints
 
   #checkpoint(): void {
-    const moved = this.#working().filter(
-      // After a rewind, the high watermark may have returned to its old value.
-      (each) =>
-        this.#checkpointed.get(each) !== each.highWatermark ||
-        each.log.recoveryPoint < each.highWatermark,
-    );
+    const moved = [...this.#deps.table.awake()].filter(needsCheckpoint);
     const changed = watermarksOf(moved);
     const { directory, logger } = this.#deps;
     if (changed.size === 0 && !directory.mustWrite) return;
     directory.checkpoint(changed, this.#pace).then(
       () => {
-        for (const each of moved) this.#checkpointed.set(each, changed.get(each.name));
+        for (const each of moved) each.checkpointed = changed.get(each.name);
       },
       (error: unknown) => {
         if (!this.#closed) logger.error('could not write checkpoints', { why: messageOf(error) });
@@ -287,3 +276,10 @@ export class Maintenance {
 
 const watermarksOf = (partitions: readonly Partition[]): Map<string, Offset> =>
   new Map(partitions.map(({ name, highWatermark }) => [name, highWatermark]));
+
+const isWorking = ({ isOpen, failure }: Partition): boolean => isOpen && failure === undefined;
+
+/** The recovery point counts too, because after a rewind the high watermark may return to its old value. */
+const needsCheckpoint = (each: Partition): boolean =>
+  isWorking(each) &&
+  (each.checkpointed !== each.highWatermark || each.log.recoveryPoint < each.highWatermark);

@@ -42,6 +42,7 @@ import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
 import { Eraser } from './cleanup/eraser.ts';
 import type { EraserOptions } from './cleanup/eraser.ts';
 import { DamageChecks } from './integrity/damage-checks.ts';
+import { Quiescence } from './quiescence.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
 import { MinOffsetReports } from './cleanup/min-offset-reports.ts';
@@ -133,6 +134,8 @@ export interface PartitionManagerOptions {
   readonly sessionTimeoutMs: number;
   /** Whether `replica.selector.class` lets clients read from followers. Default: false. */
   readonly hasFollowerReads?: boolean;
+  /** `replica.quiet.ms`. */
+  readonly quietMs: number;
   /** `log.retention.check.interval.ms`. */
   readonly retentionCheckMs: number;
   /** `producer.id.expiration.ms`. */
@@ -214,6 +217,7 @@ export class PartitionManager implements PartitionIo {
   readonly #repairs: Repairs;
   readonly #cleaner: Cleaner;
   readonly #eraser: Eraser;
+  readonly #quiescence: Quiescence;
   readonly #strays: StrayDirectories;
   readonly #topics: TopicMetrics;
   #closed = false;
@@ -280,12 +284,10 @@ export class PartitionManager implements PartitionIo {
       archive,
       remote: archive.reads,
       storeLoads: archive.storeLoads,
+      prioritize: (topicId: string, number: number) => this.#prioritize(topicId, number),
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
-    this.#appends = new Appends({
-      ...shared,
-      prioritize: (topicId, number) => this.#reconciler.prioritize(topicId, number),
-    });
+    this.#appends = new Appends(shared);
     const readChecks = new ReadChecks(shared);
     this.#reader = new PartitionReader({ ...shared, readChecks });
     this.#queries = new PartitionQueries({ ...shared, readChecks });
@@ -329,6 +331,7 @@ export class PartitionManager implements PartitionIo {
       proposals: this.#proposals,
       reports: this.#reports,
       reconciler: this.#reconciler,
+      reviewQuiescence: (nowMs) => this.#quiescence.review(nowMs),
       retentionCheckMs: options.retentionCheckMs,
       fullnessOf: (id) => (id === localId ? space : this.#server.fullnessOf(id)),
     });
@@ -354,6 +357,15 @@ export class PartitionManager implements PartitionIo {
       { ...shared, strays, isReady, retention: this.#retention, cleaner: this.#cleaner },
       options.erase ?? { deadlineMs: -1, bytesPerSecond: Infinity },
     );
+    this.#quiescence = new Quiescence(shared, options.quietMs, [
+      this.#maintenance,
+      this.#retention,
+      this.#cleaner,
+      this.#scrubber,
+      this.#eraser,
+      archive,
+      ...(this.#followerReads ? [this.#followerReads] : []),
+    ]);
   }
 
   /**
@@ -395,6 +407,7 @@ export class PartitionManager implements PartitionIo {
     this.#reconciler.applyImage(delta);
     for (const { id } of delta.removedTopics) this.#hide(image.hiddenTopics.get(id));
     this.#archive.imageChanged();
+    this.#quiescence.imageChanged(image);
     this.#strays.imageChanged(image);
     this.#eraser.review();
     this.#topics.imageChanged(delta);
@@ -405,10 +418,10 @@ export class PartitionManager implements PartitionIo {
     // Restarted brokers may join in-sync sets again.
     for (const partition of this.#table.values()) {
       const replica = partition.leader?.replica;
-      for (const { after } of restarted) replica?.restarted(after.id, after.epoch, nowMs);
-      if (replica !== undefined && replica.isr.length < replica.replicas.length) {
-        this.#reviewIsr(partition);
-      }
+      if (replica === undefined) continue;
+      for (const { after } of restarted) replica.restarted(after.id, after.epoch, nowMs);
+      if (replica.isr.length < replica.replicas.length) this.#reviewIsr(partition);
+      if (!replica.isAtRest) partition.wake();
     }
   }
 
@@ -421,6 +434,7 @@ export class PartitionManager implements PartitionIo {
       const partition = this.#table.find(topic.id, number);
       if (partition === undefined) return;
       partition.topicChanged(topic);
+      partition.wake();
       this.#watchers.roleChanged(partition);
     });
   }
@@ -433,7 +447,7 @@ export class PartitionManager implements PartitionIo {
     this.#holds++;
     return () => {
       this.#holds--;
-      for (const partition of this.#table.values())
+      for (const partition of this.#table.awake())
         if (partition.leader?.replica.released() === true) partition.watermarkMoved();
     };
   }
@@ -490,10 +504,13 @@ export class PartitionManager implements PartitionIo {
   }
 
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
+    if (this.recovering !== undefined) this.#prioritize(at.topicId, at.partition);
     return this.#reader.read(at, options);
   }
 
   offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetOutcome[]> {
+    if (this.recovering !== undefined)
+      for (const { topicId, partition } of queries) this.#prioritize(topicId, partition);
     return this.#queries.offsetsFor(queries);
   }
 
@@ -537,7 +554,7 @@ export class PartitionManager implements PartitionIo {
       leading,
       following,
       offline,
-      damaged: [...this.#table.values()]
+      damaged: [...this.#table.awake()]
         .filter(({ isDamagedInPart }) => isDamagedInPart)
         .map((each) => ({ partition: each.name, reason: this.#repairs.describe(each) })),
       repairedSegments: this.#repairs.repaired,
@@ -560,8 +577,8 @@ export class PartitionManager implements PartitionIo {
     return this.#reconciler.recovering;
   }
 
-  replicas(): Iterable<Partition> {
-    return this.#table.values();
+  get replicas(): Pick<PartitionTable, 'values' | 'takeChanged'> {
+    return this.#table;
   }
 
   /** One replica on this broker, for tests and debugging. */
@@ -610,6 +627,13 @@ export class PartitionManager implements PartitionIo {
     this.#turn.close();
   }
 
+  /** A client needs the partition: has its log opened next, here and on the followers. */
+  #prioritize(topicId: string, number: number): void {
+    this.#reconciler.prioritize(topicId, number);
+    const partition = this.#table.find(topicId, number);
+    if (partition?.leader?.replica.hasHeardInSync === false) this.#server.askFor(partition);
+  }
+
   #events(): PartitionEvents {
     return {
       committed: (partition, bytes) => this.#watchers.committed(partition, bytes),
@@ -625,6 +649,8 @@ export class PartitionManager implements PartitionIo {
         if (partition.leader !== undefined) this.#reviewIsr(partition);
         this.#reports.review(partition);
       },
+      woke: (partition) => this.#table.woke(partition),
+      fellQuiet: (partition) => this.#table.fellQuiet(partition),
       ineligible: (partition) => this.#reports.review(partition),
       caughtUp: (partition) => this.#reconciler.review(partition),
       repairs: (partition, damage) => this.#repairs.take(partition, damage),
@@ -646,7 +672,9 @@ export class PartitionManager implements PartitionIo {
       partition.state.admits(nowMs),
       handsOver,
     );
-    if (proposal !== undefined) this.#proposals.propose(partition, replica, proposal);
+    if (proposal === undefined) return;
+    partition.wake();
+    this.#proposals.propose(partition, replica, proposal);
   }
 
   #awaitsHandOver({ topicId, number }: Partition): boolean {

@@ -23,8 +23,7 @@ export class PartitionMetrics {
   readonly repairedSegments: Counter;
   readonly repairBytes: Counter;
   readonly partitions: Gauge;
-  readonly leaders: Gauge;
-  readonly underReplicated: Gauge;
+  readonly awake: Gauge;
   readonly underMinIsr: Gauge;
   readonly offline: Gauge;
   readonly damaged: Gauge;
@@ -87,10 +86,9 @@ export class PartitionMetrics {
       'Bytes of damaged batches that were replaced from other replicas.',
     );
     this.partitions = gauge('relevo_partitions', 'Replicas on this broker.');
-    this.leaders = gauge('relevo_leader_partitions', 'Partitions led by this broker.');
-    this.underReplicated = gauge(
-      'relevo_under_replicated_partitions',
-      'Partitions led here that have a replica out of sync.',
+    this.awake = gauge(
+      'relevo_awake_replicas',
+      'Replicas that have recent or pending work. The others are quiet.',
     );
     this.underMinIsr = gauge(
       'relevo_under_min_isr_partitions',
@@ -137,5 +135,16 @@ export class PartitionMetrics {
       'The longest time since a log was completely scrubbed, or was opened if it never was scrubbed.';
     const read = (): Measured[] => [{ value: seconds() }];
     this.#metrics.measure('relevo_scrub_oldest_pass_age_seconds', help, read);
+  }
+
+  measureLeaders(count: Record<'all' | 'underReplicated', () => number>): void {
+    this.#metrics.measure('relevo_leader_partitions', 'Partitions led by this broker.', () => [
+      { value: count.all() },
+    ]);
+    this.#metrics.measure(
+      'relevo_under_replicated_partitions',
+      'Partitions led here that have a replica out of sync.',
+      () => [{ value: count.underReplicated() }],
+    );
   }
 }

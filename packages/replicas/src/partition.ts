@@ -31,6 +31,7 @@ import type {
 } from '@relevo/broker/replica-state';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
+import { storedPartition } from '@relevo/controller/partition-image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { readOnlyTopic, rewindFloorOf } from '@relevo/controller/parts/mirrors';
@@ -81,6 +82,10 @@ export interface PartitionEvents {
   repairs(partition: Partition, damage: LogError): boolean;
   /** The replica is offline: note that on disk, and tell the controller. */
   failed(partition: Partition): void;
+  /** The replica joins the periodic loops. */
+  woke(partition: Partition): void;
+  /** The replica leaves the periodic loops. */
+  fellQuiet(partition: Partition): void;
 }
 
 export interface PartitionDeps extends GroupCommitDeps, DistanceDeps {
@@ -117,7 +122,12 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
   readonly groupCommit: GroupCommit;
+  /** When `Quiescence` first saw the replica without new work; undefined after each piece of work. */
+  idleSinceMs: number | undefined;
+  /** The high watermark in the last checkpoint of the data directory. */
+  checkpointed: Offset | undefined;
   readonly #deps: PartitionDeps;
+  #isAwake = false;
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
@@ -125,7 +135,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * Followers that cannot catch up because the records that they need are damaged on this leader.
    * They are tracked so that this is logged only once.
    */
-  readonly #notCopied = new Set<BrokerId>();
+  #notCopied: Set<BrokerId> | undefined;
   #highWatermark: Offset = ZERO;
 
   constructor(topic: StoredTopic, number: number, deps: PartitionDeps) {
@@ -245,6 +255,37 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return this.log.endOffsetForEpoch(asked);
   }
 
+  // ------------------------------------------------------------------------------- quiescence
+
+  /** Whether the periodic loops visit this replica; see `quiescence.ts`. */
+  get isAwake(): boolean {
+    return this.#isAwake;
+  }
+
+  /** Whether the replica is healthy, all its records are committed and stable, and nothing waits. */
+  get isAtRest(): boolean {
+    const log = this.#log;
+    if (log?.state !== 'online' || log.damage !== undefined || !this.state.mayLead) return false;
+    if (this.lastStableOffset < log.logEndOffset || log.transactions.open.size > 0) return false;
+    if (this.report() !== undefined) return false;
+    if (this.#leader !== undefined) return this.state.isVerified && this.#leader.isAtRest;
+    return this.#follower?.replica.hasAnswer === true;
+  }
+
+  /** Call it on each event after which a periodic loop may have work for this replica. */
+  wake(): void {
+    this.idleSinceMs = undefined;
+    if (this.#isAwake || (this.#log === undefined && this.failure === undefined)) return;
+    this.#isAwake = true;
+    this.#deps.events.woke(this);
+  }
+
+  quiesce(): void {
+    this.#isAwake = false;
+    this.#deps.events.fellQuiet(this);
+    this.log.quiesce();
+  }
+
   // -------------------------------------------------------------------------------- lifecycle
 
   /**
@@ -269,6 +310,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * or loaded from the object store, while the replica had no role.
    */
   logLoaded(): void {
+    this.wake();
     const { localLogStartOffset, syncedEndOffset } = this.log;
     this.#highWatermark = Math.min(
       Math.max(this.#highWatermark, localLogStartOffset),
@@ -287,6 +329,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   /** What the controller must be told about this replica. */
   report(): Report | undefined {
+    const known = storedPartition(this.#deps.image(), this.topicId, this.number);
+    if (this.state.mayLead && known?.offline.length === 0) return undefined;
     const situation = this.#situation();
     return situation && this.state.report(situation);
   }
@@ -410,6 +454,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    */
   damageFound(damage: LogError): boolean {
     if (this.#log === undefined) return false;
+    this.wake();
     if (this.#deps.events.repairs(this, damage)) return true;
     const situation = this.#situation();
     const need = situation === undefined ? 'none' : this.state.needOf(situation);
@@ -432,10 +477,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * damaged here.
    */
   cannotCopy(follower: BrokerId, from: Offset): void {
-    if (!this.isDamagedInPart || this.#notCopied.has(follower)) return;
+    if (!this.isDamagedInPart || this.#notCopied?.has(follower) === true) return;
     // Log nothing yet while a running repair may still succeed.
     if (this.state.condition !== 'needed' && this.log.repair.missing.length === 0) return;
-    this.#notCopied.add(follower);
+    (this.#notCopied ??= new Set()).add(follower);
     logCannotCopy(this.#deps.logger, this.name, follower, from);
   }
 
@@ -528,6 +573,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   ): void {
     const role = this.#leader;
     if (role?.replica !== replica) return;
+    this.wake();
     const before = replica.isr;
     const moved = replica.isrOutcome(proposal, outcome, this.#deps.clock.monotonicMs());
     this.#noteIsr(before, replica.isr);
@@ -543,6 +589,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    */
   followerMoved(role: FollowerRole): void {
     if (this.#follower !== role) return;
+    this.wake();
     this.#highWatermark = role.replica.highWatermark;
     this.log.transactions.noteHighWatermark(this.#highWatermark);
     this.#deps.events.followerMoved(this);
@@ -608,6 +655,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   #leaveRole(error: ErrorCode): void {
+    this.wake();
     const leader = this.#leader;
     const follower = this.#follower;
     this.#leader = undefined;

@@ -61,6 +61,8 @@ import { Rewinds } from './rewinds.ts';
 const TURN_MS = 10;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
+/** Delay before the files of a quiet log are checked again, if the check could not be made. */
+const CHECK_RETRY_MS = 1_000;
 /**
  * How often the reconciler checks whether the cluster metadata shows this broker's current
  * registration (broker epoch). It does no work before that.
@@ -104,12 +106,14 @@ export class Reconciler {
   readonly #deps: ReconcilerDeps;
   readonly #queue = new Map<string, Key>();
   /**
-   * Settings by topic. The image's topics are immutable, so changed settings come with a new
-   * object.
+   * Settings by a topic's own values. The image is immutable, so changed values come with a new
+   * map.
    */
-  #settings = new WeakMap<StoredTopic, TopicSettings>();
+  #settings = new WeakMap<StoredTopic['config'], TopicSettings>();
   /** The defaults that `#settings` were made with. */
   #defaults: TopicSettings;
+  /** The logs of a topic share one configuration. */
+  #logConfigs = new WeakMap<StoredTopic, Required<LogConfig>>();
   readonly #byName = new Map<string, Partition>();
   /**
    * The names of logs that could not be opened because the disk is full, and for which this was
@@ -174,6 +178,7 @@ export class Reconciler {
     if (areDefaultsNew) {
       this.#defaults = { ...topicDefaults };
       this.#settings = new WeakMap();
+      this.#logConfigs = new WeakMap();
     }
     if (!this.#registered && isMutated('old-image-deletes')) {
       this.#unplaced.start();
@@ -232,10 +237,10 @@ export class Reconciler {
 
   /** The effective settings of the topic. */
   settingsOf(topic: StoredTopic): TopicSettings {
-    let settings = this.#settings.get(topic);
+    let settings = this.#settings.get(topic.config);
     if (settings === undefined) {
       settings = topicSettings(topic.config, this.#deps.topicDefaults);
-      this.#settings.set(topic, settings);
+      this.#settings.set(topic.config, settings);
     }
     return settings;
   }
@@ -322,10 +327,11 @@ export class Reconciler {
     // queues the partition again after that.
     if (replica === undefined || replica.failure !== undefined) return;
     replica.topicChanged(topic);
+    replica.wake();
     const settings = this.settingsOf(topic);
     if (this.#recoveries.has(replica)) return;
-    if (replica.isOpen) configure(replica, logConfigOf(replica, settings, this.#deps));
-    else this.#open(replica, wanted, settings);
+    if (replica.isOpen) configure(replica, this.#logConfigOf(topic));
+    else this.#open(replica, wanted, topic);
     if (!replica.isOpen || replica.failure !== undefined) return;
     if (!this.#rewinds.isReady(replica, () => this.review(replica))) return;
     const isHealthy = !wanted.offline.includes(localId) && replica.state.mayLead;
@@ -349,14 +355,14 @@ export class Reconciler {
     return partition;
   }
 
-  #open(partition: Partition, wanted: PartitionImage, settings: TopicSettings): void {
+  #open(partition: Partition, wanted: PartitionImage, stored: StoredTopic): void {
     const { directory, clock } = this.#deps;
     const { storageName: topic, number, topicId, name } = partition;
     const options = {
       topic,
       partition: number,
       topicId,
-      config: logConfigOf(partition, settings, this.#deps),
+      config: this.#logConfigOf(stored),
       nowMs: clock.wallMs(),
       onOffline: (reason: LogError) => partition.fail(reason.message),
       continuesAfterDamage: (damage: LogError) => partition.damageFound(damage),
@@ -370,10 +376,24 @@ export class Reconciler {
         directory.distrust(name, topicId);
       }
       if (directory.found(name) === undefined) this.#opened(partition, directory.openLog(options));
-      else this.#recoveries.add(partition, options);
+      else
+        this.#recoveries.add(
+          partition,
+          options,
+          stored.internal || directory.wasBeingWritten(name),
+        );
     } catch (error) {
       this.#notOpened(partition, error);
     }
+  }
+
+  #logConfigOf(topic: StoredTopic): Required<LogConfig> {
+    let config = this.#logConfigs.get(topic);
+    if (config === undefined) {
+      config = logConfigOf(topic, this.settingsOf(topic), this.#deps);
+      this.#logConfigs.set(topic, config);
+    }
+    return config;
   }
 
   #opened(partition: Partition, log: PartitionLog): void {
@@ -466,6 +486,8 @@ export class Reconciler {
         partition.applyLeaderState(wanted, minIsr, racks);
         return;
       }
+      if (partition.log.needsCheck && !isMutated('quiet-log-leads'))
+        return this.#checkFiles(partition);
       if (!this.#deps.storeLoads.isReady(partition, leaderEpoch, () => this.review(partition)))
         return;
       partition.becomeLeader(wanted, minIsr, racks);
@@ -485,6 +507,18 @@ export class Reconciler {
         follows: partition.follower.leaderId,
       });
     }
+  }
+
+  /** Checks the files of a quiet log before it leads (invariant L7), and then reconciles it again. */
+  #checkFiles(partition: Partition): void {
+    partition.becomeIdle();
+    partition.log.make().then(
+      () => this.review(partition),
+      (error: unknown) => {
+        if (!(error instanceof LogError)) throw error;
+        this.#deps.timers.after(CHECK_RETRY_MS, () => this.review(partition));
+      },
+    );
   }
 
   #delete(partition: Partition): void {
@@ -541,7 +575,7 @@ const newTally = (): Tally => ({ leading: 0, following: 0, idle: 0, deleted: 0, 
 function configure(partition: Partition, config: Required<LogConfig>): void {
   const { log } = partition;
   if (log.state !== 'online') return;
-  if (sameFields<LogConfig>(config, log.config)) return;
+  if (config === log.config || sameFields<LogConfig>(config, log.config)) return;
   log.configure(config);
   // Request a sync: if `flush.mode` has just changed to `sync`, the earlier appends are not durable
   // yet, and must become so.
@@ -553,13 +587,13 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
  * compiler reports a new setting that is missing here.
  */
 const logConfigOf = (
-  { topic, topicId }: Partition,
+  { internal, storageName }: StoredTopic,
   settings: TopicSettings,
   deps: ReconcilerDeps,
 ): Required<LogConfig> => ({
   // Coordinators' logs, which are all internal topics but the audit log, may use the space that is
   // kept in reserve on a nearly full disk.
-  usesReserve: deps.image().storedTopics.get(topicId)?.internal === true && topic !== AUDIT_TOPIC,
+  usesReserve: internal && storageName !== AUDIT_TOPIC,
   producerIdExpirationMs: deps.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,
   segmentMs: isCompacted(settings)

@@ -62,6 +62,7 @@ export function createPartitions(
       },
       sessionTimeoutMs: config['broker.session.timeout.ms'],
       hasFollowerReads: config['replica.selector.class'] !== 'none',
+      quietMs: config['replica.quiet.ms'],
       retentionCheckMs: config['log.retention.check.interval.ms'],
       producerIdExpirationMs: config['producer.id.expiration.ms'],
       strayDelayMs: config['deleted.topic.directory.retention.ms'],
@@ -116,7 +117,7 @@ export function loadReportsComponent(
     ...deps,
     localId: brokerId(config['node.id']),
     brokerEpoch: () => (partitions.recovering === undefined ? lifecycle.brokerEpoch : undefined),
-    replicas: () => partitions.replicas(),
+    replicas: partitions.replicas,
     copies: () => partitions.newReplicas.progress(),
     send: (request) => client.call(LoadService.reportLoad, request, REPORT_LIMITS),
   });

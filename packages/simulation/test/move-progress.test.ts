@@ -70,7 +70,8 @@ test('bytes and the time left are right, also after the controller has changed',
       );
       expect(metric('relevo_controller_moves')).toBe(1);
       expect(metric('relevo_controller_under_replicated_partitions')).toBe(0);
-      expect(cluster.process(2).metrics.values.get('relevo_under_replicated_partitions')).toBe(0);
+      const name = 'relevo_under_replicated_partitions';
+      expect(cluster.process(2).metrics.measured(name).get(name)).toBe(0);
       expect(cluster.unready(cluster.ids)).toEqual([]);
     };
     await world.sleep(10_000);

@@ -1,6 +1,6 @@
 /** What classic groups wait for. */
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { isMutated } from '@relevo/base/mutations';
-import { DeadlineQueue } from '../deadline-queue.ts';
 
 /** If a deadline is noticed this late, the process was paused and could hear nobody. */
 const PAUSE_MS = 1000;

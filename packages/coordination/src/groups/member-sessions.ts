@@ -1,3 +1,4 @@
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 /**
  * Sessions of group members. They are not replicated: after a failover every member gets a full one.
  *
@@ -8,7 +9,6 @@
  *   it was told to give up partitions│ the session timeout; and it must give them up within the
  *                                    │ rebalance timeout
  */
-import { DeadlineQueue } from '../deadline-queue.ts';
 
 export interface SessionTimes {
   readonly sessionTimeoutMs: number;

@@ -11,10 +11,10 @@
  *   empty for the retention of offsets, and all    │ the group is deleted
  *   topics that it has read are deleted            │
  */
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
 import { ofType, targetOf } from '../carried/entries.ts';
 import type { Adoption } from '../carried/entries.ts';
-import { DeadlineQueue } from '../deadline-queue.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
 import { checkEmpty } from './group-deletions.ts';

@@ -4,10 +4,10 @@
  * record from its copy, and a subscription can ask for the state at the very offsets where its live messages begin.
  */
 import { utf8Decode } from '@relevo/base/bytes';
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { covers } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
 import type { Adoption } from '../carried/entries.ts';
-import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type {
   CallId,

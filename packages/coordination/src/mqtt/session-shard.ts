@@ -7,9 +7,9 @@
  * A will moves to the outbox when its delay has passed or the session ends, whichever comes first.
  */
 import { utf8Decode } from '@relevo/base/bytes';
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
 import type { Adoption } from '../carried/entries.ts';
-import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type {
   CallId,

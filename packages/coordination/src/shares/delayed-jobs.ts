@@ -1,6 +1,6 @@
 /** The delayed jobs of one share partition: encoded pages, and a heap of the pages by their earliest job. */
 import { assert } from '@relevo/base/assert';
-import { DeadlineQueue } from '../deadline-queue.ts';
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { decodePage, encodePage } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 import { firstIndexWhere } from './offset-ranges.ts';

@@ -4,9 +4,9 @@
  *
  * Markers are ordered with a notice. The runtime delivers it only when the decision is committed (T1).
  */
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
-import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply, Shard } from '../shard.ts';
 import { isOpen, isPrepared, isValidIdentity } from './transaction.ts';

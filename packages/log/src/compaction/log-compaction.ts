@@ -90,10 +90,7 @@ export class LogCompaction {
     const stable = this.#host.producers.transactions.lastStableOffset(highWatermark);
     const end = Math.min(stable, this.changeableBelow) as Offset;
     const { compactedTo } = gapsFile.gaps;
-    this.#firstLookMs ??= nowMs;
-    // Compaction passes from before the log was opened may have left tombstones. They have all
-    // expired `delete.retention.ms` after the first call of this method.
-    const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
+    const horizonMs = this.#tombstonesExpireMs(nowMs);
     return this.#host.health.reading(() =>
       findDirt(segments.all, {
         config: config(),
@@ -104,6 +101,39 @@ export class LogCompaction {
         overdueBelow,
       }),
     );
+  }
+
+  /**
+   * How long neither `rollIfOld` nor a pass can come due if the log does not change. Limits that
+   * move by themselves, such as the recovery point, are ignored. Throws a LogError.
+   */
+  dueInMs(nowMs: number): number {
+    const { segments, health } = this.#host;
+    const { all, active } = segments;
+    const config = this.#host.config();
+    const horizonMs = this.#tombstonesExpireMs(nowMs);
+    const limits = { config, compactedTo: this.compactedTo, horizonMs, nowMs, overdueBelow: 0 };
+    return health.reading(() => {
+      const dirt = findDirt(all, { ...limits, end: active.nextOffset });
+      if (dirt.isDue) return 0;
+      const young = segments.of(dirt.upTo);
+      const activeMs = active.sizeBytes > 0 ? active.beginsMs(nowMs) : Infinity;
+      const dueMs = Math.min(
+        Math.min(dirt.oldestMs ?? Infinity, activeMs) + config.maxCompactionLagMs,
+        young.isActive ? Infinity : young.endsMs(nowMs) + config.minCompactionLagMs,
+        dirt.cleanBytes > 0 ? horizonMs : Infinity,
+      );
+      return dueMs - nowMs;
+    });
+  }
+
+  /**
+   * The earliest time at which a tombstone may be removed. Those that passes have left before the
+   * log was opened have all expired `delete.retention.ms` after the first call.
+   */
+  #tombstonesExpireMs(nowMs: number): number {
+    this.#firstLookMs ??= nowMs;
+    return this.#horizonMs ?? this.#firstLookMs + this.#host.config().deleteRetentionMs;
   }
 
   /**

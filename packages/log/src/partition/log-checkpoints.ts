@@ -37,7 +37,7 @@ export class LogCheckpoints {
    * `PartitionLog.advanceRecoveryPoint`.
    */
   async advance(highWatermark: Offset): Promise<void> {
-    const { health, recoveryPoint, durability, commit, segments, epochFile } = this.#log;
+    const { health, recoveryPoint, durability, commit, segments } = this.#log;
     health.assertOnline();
     this.noteHighWatermark(highWatermark);
     // Choose the new recovery point before waiting: later appends may have leader epochs that are
@@ -48,7 +48,7 @@ export class LogCheckpoints {
     if (durability.end < upTo) await commit.request();
     // A log with one segment needs no epoch file: after a crash, its epochs come from the batches
     // or a `.recovery` file.
-    if (segments.all.length > 1) await epochFile.write();
+    if (segments.all.length > 1) await this.#log.epochFile.write();
     // Do not raise the recovery point if the log was truncated in the meantime: records appended
     // since then are not synced, and their epochs are not in the epoch file.
     if (generation !== this.#log.generation) return;

@@ -1,7 +1,8 @@
 /** The state and the files of an open log, which everything that works on the log shares. */
 import { defined } from '@relevo/base/assert';
-import type { Offset } from '@relevo/base/ids';
+import type { Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
+import type { Gaps } from '../files/gaps.ts';
 import { Durability } from '../segment/durability.ts';
 import { EpochFile } from './epoch-file.ts';
 import { GapsFile } from '../compaction/gaps-file.ts';
@@ -35,7 +36,10 @@ export class LogParts {
   endOffset: Offset;
   /** Counts truncations and compactions, so that running reads notice them. */
   generation = 0;
+  /** Is told after each successful sync. */
+  syncWatcher: { synced(): void } | undefined;
   readonly directory: string;
+  readonly gaps: Gaps;
   readonly deps: PartitionLogDeps;
   readonly health: LogHealth;
   readonly segments: SegmentList;
@@ -47,11 +51,13 @@ export class LogParts {
   readonly syncedSegment: SyncedSegment;
   readonly durability: Durability;
   readonly files: LogFiles;
-  readonly gapsFile: GapsFile;
-  readonly epochFile: EpochFile;
   readonly recent: RecentWrites;
   readonly journalChoice: JournalChoice;
   readonly commit: GroupCommit = new GroupCommit(() => this.#sync());
+  readonly #topicId: Uuid;
+  readonly #topic: string | undefined;
+  #gapsFile: GapsFile | undefined;
+  #epochFile: EpochFile | undefined;
 
   constructor(
     options: PartitionLogOptions,
@@ -64,6 +70,9 @@ export class LogParts {
     const { indexIntervalBytes } = config;
     const { gaps } = recovered;
     this.directory = directory;
+    this.gaps = gaps;
+    this.#topicId = topicId;
+    this.#topic = topic;
     this.config = config;
     this.deps = deps;
     this.health = new LogHealth(directory, deps.logger, deps);
@@ -103,11 +112,19 @@ export class LogParts {
       segments: this.segments,
       isMade: !recovered.hasNoFiles,
     });
-    this.gapsFile = new GapsFile({ disk, directory, gaps, files: this.files, health });
-    this.epochFile = new EpochFile(disk, directory, this.epochs, health);
     const writes = deps.writes ?? new WriteCount();
     this.recent = new RecentWrites(writes);
     this.journalChoice = new JournalChoice(writes);
+  }
+
+  get gapsFile(): GapsFile {
+    const { deps, directory, gaps, files, health } = this;
+    return (this.#gapsFile ??= new GapsFile({ disk: deps.disk, directory, gaps, files, health }));
+  }
+
+  get epochFile(): EpochFile {
+    const { deps, directory, epochs, health } = this;
+    return (this.#epochFile ??= new EpochFile(deps.disk, directory, epochs, health));
   }
 
   /**
@@ -173,6 +190,7 @@ export class LogParts {
     if (active !== first && generation === this.generation) {
       this.syncedSegment.reached(active.baseOffset);
     }
+    this.syncWatcher?.synced();
   }
 
   /** Syncs in the background. If that fails, the log goes offline and reports it. */
@@ -184,10 +202,7 @@ export class LogParts {
    * Returns the view of this log that reads and scrubs (background checks for damage) use. When
    * they find damage, `onDamage` is called before the log's health state changes.
    */
-  readHost(
-    options: PartitionLogOptions,
-    onDamage: (segment: Segment) => void,
-  ): ReadHost & ScrubHost {
+  readHost(onDamage: (segment: Segment) => void): ReadHost & ScrubHost {
     const { directory, segments, recent, deps, health } = this;
     return {
       directory,
@@ -207,27 +222,37 @@ export class LogParts {
         onDamage(segment);
         return health.damaged(what, cause);
       },
-      repairFiles: () => this.#repairSmallFiles(options),
+      repairFiles: () => this.#repairSmallFiles(),
     };
   }
 
-  /**
-   * Rewrites `partition.metadata` and the epoch file from memory if they are damaged. Rejects like
-   * `EpochFile.write`.
-   */
-  async #repairSmallFiles({ directory, topicId, topic }: PartitionLogOptions): Promise<void> {
+  /** Rewrites `partition.metadata` from memory if it is damaged or missing. */
+  repairMetadata(): void {
     const { disk, logger } = this.deps;
-    const repaired = (name: string): void =>
-      logger.warn('repaired a damaged file', { path: `${directory}/${name}` });
+    const path = `${this.directory}/${METADATA_FILE}`;
     try {
-      if (readTopicId(disk, directory) !== topicId) {
-        replaceFileNow(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));
-        repaired(METADATA_FILE);
-      }
-      if (await this.epochFile.repair()) repaired(EPOCH_FILE);
+      if (readTopicId(disk, this.directory) === this.#topicId) return;
+      replaceFileNow(disk, path, encodeMetadata(this.#topicId, this.#topic));
+      logger.warn('repaired a damaged file', { path });
     } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
-      logger.warn('could not scrub the small files of a log', { directory, why: error.message });
+      this.#notRepaired(error);
     }
+  }
+
+  /** Rewrites the small files from memory if they are damaged. Rejects like `EpochFile.write`. */
+  async #repairSmallFiles(): Promise<void> {
+    this.repairMetadata();
+    const path = `${this.directory}/${EPOCH_FILE}`;
+    try {
+      if (await this.epochFile.repair()) this.deps.logger.warn('repaired a damaged file', { path });
+    } catch (error) {
+      this.#notRepaired(error);
+    }
+  }
+
+  #notRepaired(error: unknown): void {
+    if (!(error instanceof DiskError)) throw error;
+    const facts = { directory: this.directory, why: error.message };
+    this.deps.logger.warn('could not scrub the small files of a log', facts);
   }
 }

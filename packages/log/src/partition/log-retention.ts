@@ -10,7 +10,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import type { LogParts } from './log-parts.ts';
-import { isDueToRoll, segmentsToDrop } from './retention.ts';
+import { isDueBySizeOrStart, isDueToRoll, segmentsToDrop } from './retention.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
@@ -66,6 +66,28 @@ export class LogRetention {
     });
     if (count > 0) this.#dropOldest(count);
     return count;
+  }
+
+  dueInMs(nowMs: number, local?: RetentionConfig): number {
+    const { config, segments, startOffset, health, producers } = this.#log;
+    const { retentionMs, retentionBytes } = local ?? config;
+    const isOver = isDueBySizeOrStart(segments.all, {
+      config: { ...config, retentionBytes },
+      nowMs,
+      highWatermark: this.#log.endOffset,
+      localLogStartOffset: startOffset,
+      hold: undefined,
+    });
+    if (isOver) return 0;
+    let dueInMs = producers.expiresInMs();
+    for (const segment of [segments.first, segments.active]) {
+      if (retentionMs < 0 || segment.sizeBytes === 0) continue;
+      const endsMs = health.reading(() =>
+        Math.min(segment.endsMs(nowMs), local ? segment.writtenMs(nowMs) : Infinity),
+      );
+      dueInMs = Math.min(dueInMs, endsMs + retentionMs - nowMs);
+    }
+    return dueInMs;
   }
 
   /**

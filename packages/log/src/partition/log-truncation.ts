@@ -32,12 +32,6 @@ export class LogTruncation {
 
   truncateTo(offset: Offset): Offset {
     const log = this.#log;
-    log.health.assertOnline();
-    if (offset >= log.endOffset) {
-      // Also removes an epoch that this replica started as leader without writing a record.
-      log.epochs.truncateTo(log.endOffset);
-      return log.endOffset;
-    }
     if (offset < log.startOffset) {
       this.restartAt(offset);
       return offset;

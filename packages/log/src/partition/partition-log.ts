@@ -43,6 +43,7 @@ import { encodeSnapshot, snapshotBelow } from '../producers/producer-snapshot.ts
 import { duplicateOf } from '../producers/producer-state.ts';
 import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
+import { QuietFiles } from './quiet-files.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { runNow, syncStep } from '../files/steps.ts';
@@ -52,7 +53,7 @@ import type { TransactionState } from '../producers/transaction-state.ts';
 import { LogParts } from './log-parts.ts';
 import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LogReads } from '../segment/log-reads.ts';
-import type { LogReadOptions } from '../segment/log-reads.ts';
+import type { LogReadOptions, ReadHost } from '../segment/log-reads.ts';
 import type { ScrubHost } from '../segment/log-scrub.ts';
 import { LogCheckpoints } from './log-checkpoints.ts';
 import { LogRetention } from './log-retention.ts';
@@ -63,13 +64,18 @@ import { LogRewind } from './log-rewind.ts';
 const ZERO = 0 as Offset;
 const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
 
-export class PartitionLog {
-  readonly directory: string;
-  readonly topicId: Uuid;
+/** The parts of a log that change records which are already stored. */
+interface Rewrites {
   readonly compaction: LogCompaction;
   readonly erasure: LogErasure;
   readonly repair: LogRepair;
   readonly rewind: LogRewind;
+  readonly truncation: LogTruncation;
+}
+
+export class PartitionLog {
+  readonly directory: string;
+  readonly topicId: Uuid;
   readonly producers: LogProducers;
   readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
   /**
@@ -79,11 +85,12 @@ export class PartitionLog {
   readonly acceptsLoss: boolean;
   readonly #parts: LogParts;
   readonly #writer: SegmentWriter;
-  readonly #truncation: LogTruncation;
   readonly #retention: LogRetention;
   readonly #checkpoints: LogCheckpoints;
-  readonly #reads: LogReads;
-  readonly #scrubHost: ScrubHost;
+  readonly #quietFiles: QuietFiles;
+  // Most logs of a large broker are neither read nor rewritten, so these are made at first use.
+  #madeReads: LogReads | undefined;
+  #madeRewrites: Rewrites | undefined;
 
   /**
    * Opens the log in `directory`, or creates it. Blocking, including recovery. A torn tail is
@@ -118,12 +125,42 @@ export class PartitionLog {
     this.#checkpoints = new LogCheckpoints(parts);
     this.#writer = new SegmentWriter(parts, this.#checkpoints);
     this.#retention = new LogRetention(parts, this.#checkpoints, this.#writer);
-    const host = parts.readHost(options, (segment) => this.repair.note(segment));
-    this.#scrubHost = host;
-    this.#reads = new LogReads(host);
+    this.#quietFiles = new QuietFiles(parts, this.#writer, this);
+  }
+
+  get compaction(): LogCompaction {
+    return this.#rewrites.compaction;
+  }
+
+  get erasure(): LogErasure {
+    return this.#rewrites.erasure;
+  }
+
+  get repair(): LogRepair {
+    return this.#rewrites.repair;
+  }
+
+  get rewind(): LogRewind {
+    return this.#rewrites.rewind;
+  }
+
+  get #reads(): LogReads {
+    return (this.#madeReads ??= new LogReads(this.#readHost()));
+  }
+
+  get #rewrites(): Rewrites {
+    return (this.#madeRewrites ??= this.#makeRewrites());
+  }
+
+  #readHost(): ReadHost & ScrubHost {
+    return this.#parts.readHost((segment) => this.repair.note(segment));
+  }
+
+  #makeRewrites(): Rewrites {
+    const parts = this.#parts;
     const { health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment } = parts;
-    const rewrites: CompactionHost = {
-      ...host,
+    const host: CompactionHost = {
+      ...this.#readHost(),
       health,
       durability,
       gapsFile,
@@ -137,11 +174,15 @@ export class PartitionLog {
       replaced: () => parts.generation++,
       dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
     };
-    this.compaction = new LogCompaction(rewrites);
-    this.erasure = new LogErasure(rewrites, this.compaction);
-    this.repair = new LogRepair(rewrites, this.compaction, this.#reads);
-    this.rewind = new LogRewind(parts, this);
-    this.#truncation = new LogTruncation(parts, this.#checkpoints, this.compaction, this.repair);
+    const compaction = new LogCompaction(host);
+    const repair = new LogRepair(host, compaction, this.#reads);
+    return {
+      compaction,
+      repair,
+      erasure: new LogErasure(host, compaction),
+      rewind: new LogRewind(parts, this),
+      truncation: new LogTruncation(parts, this.#checkpoints, compaction, repair),
+    };
   }
 
   // ----------------------------------------------------------------------------------------- state
@@ -232,7 +273,7 @@ export class PartitionLog {
   }
   /** Compaction may have removed batches below this offset. From there on, a gap is damage. */
   get gapsBelow(): Offset {
-    return this.#parts.gapsFile.gaps.below;
+    return this.#parts.gaps.below;
   }
 
   /**
@@ -273,20 +314,31 @@ export class PartitionLog {
   }
 
   /**
-   * Whether `bytes` can be appended without blocking to create the files of a new log. If not, call
-   * `make` first, which creates them asynchronously.
+   * Whether `bytes` can be appended without blocking to create the files of a new log, or to check
+   * those of a quiet one. If not, call `make` first, which does so asynchronously.
    */
   acceptsNow(bytes: number): boolean {
-    return this.#parts.files.acceptsNow(bytes);
+    return !this.needsCheck && this.#parts.files.acceptsNow(bytes);
   }
 
   /**
-   * Creates the files of a new log asynchronously. Concurrent calls share one run. Rejects with a
-   * LogError: after `diskFull` it can be called again, after any other the log is offline.
+   * Creates the files of a new log, or checks those of a quiet one, asynchronously. Concurrent calls
+   * share one run. Rejects with a LogError; it can be called again unless the log is offline.
    * `priority`: `urgent` if somebody already waits for the result, like a leader for its follower.
    */
   make(priority: Priority = 'normal'): Promise<void> {
-    return this.#parts.files.make(priority);
+    return this.needsCheck ? this.#quietFiles.check(priority) : this.#parts.files.make(priority);
+  }
+
+  /** Whether the log has closed its files, and has not checked them since: see `QuietFiles`. */
+  get needsCheck(): boolean {
+    return this.#quietFiles.needsCheck;
+  }
+
+  /** Closes the log's files as soon as they hold all its records. The log stays usable. */
+  quiesce(): void {
+    this.#madeReads = undefined;
+    this.#quietFiles.quiesce();
   }
 
   /**
@@ -326,6 +378,7 @@ export class PartitionLog {
     maxBytes?: number,
   ): AppendResult {
     this.#parts.health.assertOnline();
+    this.#quietFiles.wakeNow();
     const { latestEpoch } = this;
     const place = { baseOffset: this.#parts.endOffset, leaderEpoch: epoch, latestEpoch, maxBytes };
     const header = prepareBatch(batch, place, nowMs, this.#parts.config, this.#parts.deps.crc32c);
@@ -347,8 +400,9 @@ export class PartitionLog {
     leaderEpoch: LeaderEpoch = EPOCH_MAX,
   ): Appended {
     this.#parts.health.assertOnline();
+    this.#quietFiles.wakeNow();
     const baseOffset = this.#parts.endOffset;
-    const { gaps } = this.#parts.gapsFile;
+    const { gaps } = this.#parts;
     const after = { logEndOffset: baseOffset, latestEpoch: this.latestEpoch, leaderEpoch, gaps };
     const headers = checkFollowerBatches(batches, after, this.#parts.deps.crc32c);
     const { segmentBytes } = this.#parts.config;
@@ -441,7 +495,7 @@ export class PartitionLog {
    * how far into the list of segments it begins. The caller must close the returned scrub.
    */
   scrub(startAt: number): LogScrub {
-    return new LogScrub(this.#scrubHost, startAt);
+    return new LogScrub(this.#readHost(), startAt);
   }
 
   /** The largest epoch up to `epoch`, and the offset after its last record (KIP-101, KIP-279). */
@@ -478,7 +532,12 @@ export class PartitionLog {
    * Returns the new end: where the last batch ends. Offsets above it no longer count as synced.
    */
   truncateTo(offset: Offset): Offset {
-    return this.#truncation.truncateTo(offset);
+    const { health, epochs, endOffset } = this.#parts;
+    health.assertOnline();
+    if (offset < endOffset) return this.#rewrites.truncation.truncateTo(offset);
+    // Removes an epoch that this replica started as leader without writing a record.
+    epochs.truncateTo(endOffset);
+    return endOffset;
   }
 
   /**
@@ -486,7 +545,7 @@ export class PartitionLog {
    * state to start with, as the leader's `producersBelow` has encoded it; it is ignored if damaged.
    */
   truncateFullyAndStartAt(offset: Offset, producers?: Uint8Array): void {
-    this.#truncation.restartAt(offset, producers);
+    this.#rewrites.truncation.restartAt(offset, producers);
   }
 
   // -------------------------------------------------------------------------- truncating the start
@@ -511,6 +570,11 @@ export class PartitionLog {
     local?: RetentionConfig,
   ): number {
     return this.#retention.apply(nowMs, highWatermark, hold, local);
+  }
+
+  /** How long `applyRetention` has nothing to do if the log does not change. Throws a LogError. */
+  retentionDueInMs(nowMs: number, local?: RetentionConfig): number {
+    return this.#retention.dueInMs(nowMs, local);
   }
 
   // -------------------------------------------------------------------------- closing and deleting

@@ -100,10 +100,24 @@ function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segm
  */
 export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLimits): number {
   const due = segmentsDue(segments, limits);
-  const bySize = { ...limits, config: { ...limits.config, retentionMs: -1 } };
+  const bySize = withoutAgeLimit(limits);
   const first = limits.hold?.yieldsToSize === true ? segmentsDue(segments, bySize) : 0;
   return due - segmentsOnHold(segments.slice(first, due), limits);
 }
+
+/** Whether retention has a segment to roll or delete for another reason than its age. */
+export function isDueBySizeOrStart(segments: readonly Segment[], limits: RetentionLimits): boolean {
+  const ageless = withoutAgeLimit(limits);
+  const active = segments.at(-1);
+  return (
+    segmentsDue(segments, ageless) > 0 || (active !== undefined && isDueToRoll(active, ageless))
+  );
+}
+
+const withoutAgeLimit = (limits: RetentionLimits): RetentionLimits => ({
+  ...limits,
+  config: { ...limits.config, retentionMs: -1 },
+});
 
 function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): number {
   const { config, highWatermark, localLogStartOffset } = limits;

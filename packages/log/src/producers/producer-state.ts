@@ -328,6 +328,12 @@ export class ProducerState {
     this.#evict(this.#monotonicMs());
   }
 
+  /** How long until `sweep` has a producer to remove. */
+  expiresInMs(): number {
+    const [oldest] = this.#entries.values();
+    return (oldest?.receivedMs ?? Infinity) + this.#expirationMs - this.#monotonicMs();
+  }
+
   #live(producerId: ProducerId, nowMs: number): ProducerEntry | undefined {
     const entry = this.#entries.get(producerId);
     return entry === undefined || this.#isExpired(entry, nowMs) ? undefined : entry;

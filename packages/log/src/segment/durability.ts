@@ -102,6 +102,12 @@ export class Durability {
     );
   }
 
+  /** Whether the log's own files durably hold all its changes, so that they may be closed. */
+  get isSettled(): boolean {
+    const needsJournal = this.#journaled !== undefined || this.#flushing !== undefined;
+    return !this.hasWork && !this.#isNew && !needsJournal && this.#runEnd === this.#end;
+  }
+
   /**
    * Whether the segment has a truncation that is not durable yet. Nothing may be appended to it
    * then: a power cut could undo the truncation and mix old sectors with newly appended ones.

@@ -9,6 +9,7 @@ import { int32At, setInt32 } from '@relevo/record/ints';
 import type { Offset } from '@relevo/base/ids';
 
 const ENTRY_BYTES = 8;
+const NOTHING = new Uint8Array(0);
 const FIRST_CAPACITY = 64;
 
 /**
@@ -19,7 +20,7 @@ export const OFFSET_INDEX_ENTRIES_MAX: number = (10 * 2 ** 20) / ENTRY_BYTES;
 
 export class OffsetIndex {
   readonly baseOffset: Offset;
-  #bytes: Uint8Array = new Uint8Array(0);
+  #bytes: Uint8Array = NOTHING;
   #entries = 0;
 
   constructor(baseOffset: Offset) {

@@ -7,8 +7,8 @@ const HINTS_MAX = 16;
  * needs no search. Unlike the index these positions are exact batch boundaries.
  */
 export class PositionHints {
-  #offsets: number[] = [];
-  #positions: number[] = [];
+  readonly #offsets: number[] = [];
+  readonly #positions: number[] = [];
   #next = 0;
 
   find(offset: Offset): number | undefined {
@@ -21,11 +21,5 @@ export class PositionHints {
     this.#offsets[this.#next] = offset;
     this.#positions[this.#next] = position;
     this.#next = (this.#next + 1) % HINTS_MAX;
-  }
-
-  clear(): void {
-    this.#offsets = [];
-    this.#positions = [];
-    this.#next = 0;
   }
 }

@@ -30,17 +30,17 @@ export class SegmentCache {
     this.#open.add(segment);
     if (this.#open.size <= this.#max) return;
     for (const oldest of this.#open) {
-      this.#open.delete(oldest);
-      this.#release(oldest);
+      this.evict(oldest);
       return;
     }
   }
 
   /**
-   * Releases an evicted segment. Ignores disk errors, because that segment usually belongs to
+   * Releases a segment. Ignores disk errors, because its writes are synced, and it may belong to
    * another log than the caller's.
    */
-  #release(segment: Releasable): void {
+  evict(segment: Releasable): void {
+    this.#open.delete(segment);
     try {
       segment.release();
     } catch (error) {

@@ -184,6 +184,10 @@ export class SegmentList {
     }
   }
 
+  quiesce(): void {
+    for (const segment of this.#segments) segment.quiesce();
+  }
+
   /**
    * Closes all segments. Ignores disk errors: everything is synced by now, or the log is offline
    * anyway.

@@ -65,7 +65,7 @@ export class Segment {
   readonly #directory: string;
   readonly #indexIntervalBytes: number;
   readonly #cache: SegmentCache;
-  readonly #hints: PositionHints = new PositionHints();
+  #hints: PositionHints | undefined;
   #file: DiskFile | undefined;
   #indexes: SegmentIndexes | undefined;
   #sizeBytes = 0;
@@ -79,6 +79,10 @@ export class Segment {
   #indexesChanged = false;
   /** Whether the segment has unsynced writes, so that its file must stay open. */
   #pinned = false;
+  /** Whether the log is quiet, so that the cache may close the file although the segment is active. */
+  #isQuiet = false;
+  /** The value of `lastIndexedPosition` while the indexes are not loaded. */
+  #lastIndexedPosition = 0;
 
   constructor(options: SegmentOptions) {
     this.baseOffset = options.baseOffset;
@@ -115,6 +119,11 @@ export class Segment {
     if (this.#state === 'sealed') this.#cache.touch(this);
     return defined(this.#indexes, 'the indexes of a segment');
   }
+  /** The byte position of a batch near the end of the segment. It needs no read. */
+  get lastIndexedPosition(): number {
+    return this.#indexes?.placeOf(this.#nextOffset - 1).position ?? this.#lastIndexedPosition;
+  }
+
   /** The index files exist and are up to date. */
   get hasIndexFiles(): boolean {
     return this.#state === 'sealed' && !this.#indexesChanged;
@@ -177,7 +186,7 @@ export class Segment {
       base: this.baseOffset,
     });
     this.#file ??= this.#disk.open(this.path(LOG_SUFFIX), 'existing');
-    if (this.#state === 'sealed') this.#cache.touch(this);
+    if (this.#state === 'sealed' || this.#isQuiet) this.#cache.touch(this);
     return this.#file;
   }
 
@@ -390,7 +399,7 @@ export class Segment {
     const { indexes } = this;
     this.#state = 'active';
     this.#cache.forget(this);
-    this.#hints.clear();
+    this.#hints = undefined;
     const { end } = runNow(this.#resume(indexes, offset, this.#sizeBytes));
     const { position, error } = end;
     if (error !== undefined) throw this.#cannotTruncate(offset, position, error.message);
@@ -415,7 +424,7 @@ export class Segment {
   locate(offset: Offset): BatchPlace {
     const { baseOffset } = this;
     if (offset === baseOffset) return { position: 0, exact: true, base: baseOffset };
-    const hint = this.#hints.find(offset);
+    const hint = this.#hints?.find(offset);
     if (hint !== undefined) return { position: hint, exact: true, base: offset };
     return this.indexes.placeOf(offset);
   }
@@ -469,7 +478,7 @@ export class Segment {
 
   /** Remembers that a read from `offset` can start at the byte `position`, without a search. */
   hint(offset: Offset, position: number): void {
-    this.#hints.add(offset, position);
+    (this.#hints ??= new PositionHints()).add(offset, position);
   }
 
   /** Rebuilds wrong indexes from the batches, unless a header is damaged. */
@@ -499,7 +508,7 @@ export class Segment {
   }
 
   *#rebuildSteps(): Steps<void> {
-    this.#hints.clear();
+    this.#hints = undefined;
     const { indexes, end } = yield* this.#buildSteps();
     // Keep the old indexes if a damaged batch has stopped the rebuild. The incomplete new indexes
     // would lack the batches after the damage, so retention would delete those batches too early.
@@ -511,9 +520,24 @@ export class Segment {
   // -------------------------------------------------------------------------- closing and deleting
 
   release(): void {
-    if (this.#pinned || this.#state === 'active') return;
+    if (this.#pinned || (this.isActive && !this.#isQuiet)) return;
     this.#close();
-    if (!this.#indexesChanged) this.#indexes = undefined;
+    if (!this.hasIndexFiles) return;
+    this.#lastIndexedPosition = this.lastIndexedPosition;
+    this.#indexes = undefined;
+  }
+
+  /** Closes the file of a quiet log. A read opens it again, within the limit of the cache. */
+  quiesce(): void {
+    this.#isQuiet = true;
+    this.#cache.evict(this);
+  }
+
+  /** Opens the file anew by its name, and keeps it open for appends. */
+  wake(): void {
+    this.#cache.evict(this);
+    this.#isQuiet = false;
+    this.file();
   }
 
   close(): void {
@@ -582,7 +606,7 @@ export class Segment {
   #reset(): void {
     this.#sizeBytes = 0;
     this.#nextOffset = this.baseOffset;
-    this.#hints.clear();
+    this.#hints = undefined;
     this.#indexes = this.emptyIndexes();
     this.#indexesChanged = true;
   }

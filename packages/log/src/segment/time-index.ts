@@ -8,6 +8,7 @@ import { int32At, int64At, setInt32, setInt64 } from '@relevo/record/ints';
 import type { Offset } from '@relevo/base/ids';
 
 const ENTRY_BYTES = 12;
+const NOTHING = new Uint8Array(0);
 const FIRST_CAPACITY = 16;
 
 export interface TimeIndexEntry {
@@ -17,7 +18,7 @@ export interface TimeIndexEntry {
 
 export class TimeIndex {
   readonly baseOffset: Offset;
-  #bytes: Uint8Array = new Uint8Array(0);
+  #bytes: Uint8Array = NOTHING;
   #entries = 0;
 
   constructor(baseOffset: Offset) {

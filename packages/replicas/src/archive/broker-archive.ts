@@ -25,6 +25,7 @@ import type { BrokerUploads, RepairedUploads, TopicUploads } from '@relevo/rpc/g
 import type { DamagedSpan } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
+import type { BackgroundWork } from '../quiescence.ts';
 import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
 import { PointUploads } from './point-uploads.ts';
 import { PointerCommits } from './pointer-commits.ts';
@@ -81,7 +82,7 @@ interface Loop {
   failure?: { count: number; message: string; retryMs: number } | undefined;
 }
 
-export class BrokerArchive {
+export class BrokerArchive implements BackgroundWork {
   readonly reads: RemoteReads;
   readonly storeLoads: StoreLoads;
   readonly points: PointUploads;
@@ -187,6 +188,19 @@ export class BrokerArchive {
     this.#timer ??= this.#deps.timers.after(TICK_MS, this.#tick);
   }
 
+  dueInMs(partition: Partition): number {
+    const { leader, isHidden, isTiered } = partition;
+    if (this.#deps.image().archive === undefined || leader === undefined || isHidden)
+      return Infinity;
+    const { uploader, retention, refresh, uploading, checking } = this.#of(partition);
+    const hasWork = (loop: Loop): boolean =>
+      loop.isBusy === true || loop.failure !== undefined || loop.isDue();
+    if (hasWork(uploading) || hasWork(checking) || this.points.limitOf(partition) < Infinity)
+      return 0;
+    const uploadInMs = isTiered || this.#parts.options.backsUp ? uploader.dueInMs : Infinity;
+    return Math.min(uploadInMs, retention.dueInMs, refresh.dueInMs);
+  }
+
   close(): void {
     this.#timer?.cancel();
     this.points.cancel();
@@ -263,7 +277,7 @@ export class BrokerArchive {
   readonly #tick = (): void => {
     const { table, timers, applyRetention } = this.#deps;
     this.#timer = timers.after(TICK_MS, this.#tick);
-    for (const partition of table.values()) {
+    for (const partition of table.awake()) {
       if (partition.leader !== undefined) {
         const { uploading, checking } = this.#of(partition);
         this.#review(uploading);
@@ -389,7 +403,9 @@ export class BrokerArchive {
     if (partition?.leader === undefined || !partition.knowsLatest)
       throw unavailable('the partition has a new leader');
     const { localLogStartOffset } = partition;
-    await this.#of(partition).checks.repair(damage.problem);
+    await this.#of(partition)
+      .checks.repair(damage.problem)
+      .finally(() => partition.wake());
     return { localLogStartOffset };
   }
 

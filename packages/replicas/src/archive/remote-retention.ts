@@ -56,6 +56,15 @@ export class RemoteRetention {
     return this.#isExpired(this.#oldest.range, this.#spareBytes(pointer.bytes));
   }
 
+  /** How long until `isDue`, if the log and its pointer do not change. */
+  get dueInMs(): number {
+    if (this.isDue) return 0;
+    const { pointer, log } = this.#uploader.partition;
+    const { retentionMs } = log.config;
+    if (this.#oldest === undefined || !hasRemotePart(pointer) || retentionMs < 0) return Infinity;
+    return retentionMs - this.#ageMs(this.#oldest.range);
+  }
+
   /**
    * Applies retention to the partition's records in the object store: raises their start offset in
    * the metadata past the uploads that exceed the retention limits. Call it within

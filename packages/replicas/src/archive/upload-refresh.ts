@@ -28,9 +28,13 @@ export class UploadRefresh {
   }
 
   get isDue(): boolean {
+    return this.dueInMs <= 0;
+  }
+
+  get dueInMs(): number {
     const { pointer, logStartOffset } = this.#uploader.partition;
-    if (pointer.manifest === undefined || !this.#isOld(this.#cleanMs)) return false;
-    return logStartOffset > 0 || this.#mayHoldCompacted;
+    if (pointer.manifest === undefined) return Infinity;
+    return logStartOffset > 0 || this.#mayHoldCompacted ? this.#leftMs(this.#cleanMs) : Infinity;
   }
 
   /** Call it within `Uploader.exclusively`. */
@@ -63,7 +67,7 @@ export class UploadRefresh {
       ...startingAt(partition.pointer, partition.logStartOffset),
     };
     const { refreshedMs = 0 } = pointer.manifest ? await remote.page(pointer.manifest) : {};
-    if (!this.#isOld(refreshedMs)) return refreshedMs;
+    if (this.#leftMs(refreshedMs) > 0) return refreshedMs;
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
     this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
@@ -85,9 +89,12 @@ export class UploadRefresh {
     return pointer.endOffset !== log.logEndOffset || pointer.bytes !== log.sizeBytes;
   }
 
-  /** A time in the future comes from a wrong clock, and must not put the refresh off. */
-  #isOld(wallMs: number): boolean {
+  /**
+   * How long a refresh at `wallMs` still counts. A time in the future comes from a wrong clock, and
+   * must not put the next one off.
+   */
+  #leftMs(wallMs: number): number {
     const { clock, options } = this.#parts;
-    return Math.abs(clock.wallMs() - wallMs) >= this.#share * options.refreshMs;
+    return this.#share * options.refreshMs - Math.abs(clock.wallMs() - wallMs);
   }
 }

@@ -151,6 +151,15 @@ export class Uploader {
     return bytes >= options.rangeBytes || hasRolled || isOld ? bytes : 0;
   }
 
+  /** How long the records that are not uploaded yet may wait, if no more arrive. */
+  get dueInMs(): number {
+    const { clock, options } = this.#parts;
+    const { localLogStartOffset, logEndOffset } = this.partition;
+    if (Math.max(this.uploaded.endOffset, localLogStartOffset) >= logEndOffset) return Infinity;
+    if (this.#belowRewinds(logEndOffset) < logEndOffset) return 0;
+    return (this.#waitingSinceMs ?? -Infinity) + options.rangeMs - clock.monotonicMs();
+  }
+
   /**
    * Runs `job` under this partition's archive lock, so that uploads, retention and restore points
    * take turns. Rejects if the leadership is over.

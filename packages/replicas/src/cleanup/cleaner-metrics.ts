@@ -10,12 +10,13 @@ export class CleanerMetrics {
   readonly #passSeconds: Gauge;
   readonly #leftShare: Gauge;
   readonly #mapShare: Gauge;
-  readonly #dirtyShare: Gauge;
+  readonly #metrics: Metrics;
   readonly #uncleanable: Gauge;
   readonly #uncleanableBytes: Gauge;
   readonly #delay: Gauge;
 
   constructor(metrics: Metrics) {
+    this.#metrics = metrics;
     this.readBytes = metrics.counter(
       'relevo_compaction_read_bytes_total',
       'Bytes of logs read by compaction.',
@@ -41,10 +42,6 @@ export class CleanerMetrics {
       'relevo_compaction_last_buffer_ratio',
       'Share of log.cleaner.dedupe.buffer.size that the last compaction needed.',
     );
-    this.#dirtyShare = metrics.gauge(
-      'relevo_compaction_dirty_ratio_max',
-      'Share of a log that is not compacted yet: the maximum of all compacted logs.',
-    );
     this.#uncleanable = metrics.gauge(
       'relevo_compaction_failed_logs',
       'Logs whose last compaction failed.',
@@ -59,14 +56,20 @@ export class CleanerMetrics {
     );
   }
 
-  /** Updates the gauges after the cleaner has scanned all logs. */
+  measureDirtyShare(highest: () => number): void {
+    this.#metrics.measure(
+      'relevo_compaction_dirty_ratio_max',
+      'Share of a log that is not compacted yet: the maximum of all compacted logs.',
+      () => [{ value: highest() }],
+    );
+  }
+
+  /** Updates the gauges after the cleaner has looked at the logs that are awake. */
   looked(totals: {
-    readonly dirtyShare: number;
     readonly uncleanable: number;
     readonly uncleanableBytes: number;
     readonly delayMs: number;
   }): void {
-    this.#dirtyShare.set(totals.dirtyShare);
     this.#uncleanable.set(totals.uncleanable);
     this.#uncleanableBytes.set(totals.uncleanableBytes);
     this.#delay.set(totals.delayMs / 1000);

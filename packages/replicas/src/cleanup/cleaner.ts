@@ -18,6 +18,7 @@ import type { Dirt } from '@relevo/log/compaction/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BackgroundWork } from '../quiescence.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -68,13 +69,15 @@ interface Candidate {
   readonly dirt: Dirt;
 }
 
-export class Cleaner {
+export class Cleaner implements BackgroundWork {
   readonly #deps: CleanerDeps;
   readonly #options: CleanerOptions;
   /** When to compact a log again whose last compaction has failed, on the monotonic clock. */
   readonly #retries = new WeakMap<PartitionLog, number>();
   /** The offset up to which a log must be compacted, however little of it is new. */
   readonly #demanded = new WeakMap<PartitionLog, Offset>();
+  /** The share of each log that was not compacted when the cleaner last looked at it. */
+  readonly #dirtyShares = new WeakMap<PartitionLog, number>();
   #isCompacting = false;
   #timer: TimerHandle | undefined;
   /** Wakes the running compaction if it is sleeping because of its rate limit. */
@@ -84,6 +87,7 @@ export class Cleaner {
   constructor(deps: CleanerDeps, options: CleanerOptions) {
     this.#deps = deps;
     this.#options = options;
+    deps.cleanerMetrics.measureDirtyShare(() => this.#highestDirtyShare());
   }
 
   start(): void {
@@ -101,6 +105,13 @@ export class Cleaner {
     if (this.#isCompacting) return;
     this.#timer?.cancel();
     this.#after(DEMAND_DELAY_MS);
+  }
+
+  dueInMs(partition: Partition): number {
+    const { log } = partition;
+    if (!log.config.isCompacted) return Infinity;
+    const nowMs = this.#deps.clock.wallMs();
+    return this.#dirtOf(partition, nowMs)?.isDue === false ? log.compaction.dueInMs(nowMs) : 0;
   }
 
   close(): void {
@@ -121,16 +132,23 @@ export class Cleaner {
     else void this.#compact(next);
   };
 
+  #highestDirtyShare(): number {
+    let highest = 0;
+    for (const partition of this.#deps.table.values())
+      if (partition.isOpen && partition.failure === undefined && partition.log.config.isCompacted)
+        highest = Math.max(highest, this.#dirtyShares.get(partition.log) ?? 0);
+    return highest;
+  }
+
   /** The log to compact next. */
   #next(): Candidate | undefined {
     const { table, clock, cleanerMetrics } = this.#deps;
     const nowMs = clock.wallMs();
     let next: Candidate | undefined;
-    const totals = { dirtyShare: 0, uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
-    for (const partition of table.values()) {
+    const totals = { uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
+    for (const partition of table.awake()) {
       const dirt = this.#dirtOf(partition, nowMs);
       if (dirt === undefined) continue;
-      totals.dirtyShare = Math.max(totals.dirtyShare, dirt.dirtyShare);
       totals.delayMs = Math.max(totals.delayMs, overdueMs(partition.log, dirt, nowMs));
       const isDue = dirt.isDue || (dirt.areTombstonesDue && this.#dropsTombstones(partition));
       if (clock.monotonicMs() < (this.#retries.get(partition.log) ?? 0)) {
@@ -173,7 +191,9 @@ export class Cleaner {
         partition.rewindFloor,
         this.#deps.archive.readsUpTo(partition),
       );
-      return log.compaction.dirt(end as Offset, nowMs, this.#demanded.get(log));
+      const dirt = log.compaction.dirt(end as Offset, nowMs, this.#demanded.get(log));
+      this.#dirtyShares.set(log, dirt.dirtyShare);
+      return dirt;
     } catch (error) {
       // Skip this log. If the error took it offline, the log has reported that itself.
       if (error instanceof LogError) return undefined;
@@ -215,6 +235,8 @@ export class Cleaner {
         return;
       }
     }
+    // The pass has moved the time at which tombstones expire.
+    partition.wake();
     this.#isCompacting = false;
     this.#after(0);
   }

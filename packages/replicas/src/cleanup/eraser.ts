@@ -28,6 +28,7 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchError } from '@relevo/record/batch-error';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
+import type { BackgroundWork } from '../quiescence.ts';
 import { TurnPace } from '../turn-pace.ts';
 import { CLEANER_SLICE_MS } from './cleaner.ts';
 import type { Cleaner } from './cleaner.ts';
@@ -84,7 +85,7 @@ interface Replica {
 
 type Outcome = Obstacle | undefined;
 
-export class Eraser {
+export class Eraser implements BackgroundWork {
   readonly #deps: EraserDeps & RecordExpiryDeps;
   readonly #options: EraserOptions;
   readonly #replicas = new WeakMap<PartitionLog, Replica>();
@@ -123,6 +124,17 @@ export class Eraser {
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();
+  }
+
+  dueInMs(partition: Partition): number {
+    if (this.deadlineMs < 0 || !isInUse(partition)) return Infinity;
+    const replica = this.#replicas.get(partition.log);
+    if (replica === undefined || replica.leader !== partition.leader) return 0;
+    const cleanMs = Object.values(replica.tasks).map((task) =>
+      task.run ? -Infinity : task.cleanMs,
+    );
+    const dueMs = Math.min(...cleanMs) + this.deadlineMs / TASKS_PER_DEADLINE;
+    return dueMs - this.#deps.clock.monotonicMs();
   }
 
   /** Describes what may keep records on this broker's disk beyond the deadline. */
@@ -167,7 +179,7 @@ export class Eraser {
   async #round(): Promise<void> {
     const { table, clock, directory } = this.#deps;
     this.#isBusy = true;
-    const replicas = [...table.values()].filter(isInUse).map((each) => this.#replicaOf(each));
+    const replicas = [...table.awake()].filter(isInUse).map((each) => this.#replicaOf(each));
     this.#roundMs = clock.monotonicMs();
     await this.#try(
       this.#journal,

@@ -118,6 +118,7 @@ export class RecordDeletions {
         if (partition.leader !== role) return this.#review(deletion);
       }
       if (offset > partition.localLogStartOffset) {
+        partition.wake();
         partition.log.deleteRecordsBefore(offset);
         role.boundsMoved();
       }

@@ -23,12 +23,12 @@ import type { MinCommittedOffset } from '@relevo/broker/min-committed-offsets';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/tiering';
-import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { FreeSpace } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BackgroundWork } from '../quiescence.ts';
 import type { MinOffsetReports } from './min-offset-reports.ts';
 import type { Lease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
@@ -52,12 +52,11 @@ export interface RetentionDeps {
   readonly space: FreeSpace;
   readonly archive: BrokerArchive;
   readonly minOffsets: MinOffsetReports;
-  readonly topicDefaults: TopicSettings;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
-export class Retention {
+export class Retention implements BackgroundWork {
   readonly #deps: RetentionDeps;
-  readonly #settings = new WeakMap<StoredTopic, TopicSettings>();
   /**
    * Leaders whose retention has deleted records that a group had not read. They are tracked so that
    * this is logged only once.
@@ -71,9 +70,22 @@ export class Retention {
     this.#deps = deps;
   }
 
-  /** Applies retention to all replicas, spread over several event-loop turns. */
+  /** Applies retention over several event-loop turns. Low space wakes the tiered logs, which can free some. */
   run(): void {
-    this.#applySome([...this.#deps.table.values()], 0, 0);
+    const { table, space } = this.#deps;
+    if (space.isLow)
+      for (const partition of table.values()) if (partition.isTiered) partition.wake();
+    this.#applySome([...table.awake()], 0, 0);
+  }
+
+  dueInMs(partition: Partition): number {
+    const settings = this.#settingsOf(partition);
+    if (settings === undefined) return Infinity;
+    if (this.kept(partition).bytes > 0) return 0;
+    const { log, isTiered } = partition;
+    const nowMs = this.#deps.clock.wallMs();
+    const localMs = isTiered ? log.retentionDueInMs(nowMs, localRetention(settings)) : Infinity;
+    return Math.min(log.retentionDueInMs(nowMs), localMs);
   }
 
   /**
@@ -306,13 +318,7 @@ export class Retention {
 
   #settingsOf({ topicId }: Partition): TopicSettings | undefined {
     const topic = this.#deps.image().topicsById.get(topicId);
-    if (topic === undefined) return undefined;
-    let settings = this.#settings.get(topic);
-    if (settings === undefined) {
-      settings = topicSettings(topic.config, this.#deps.topicDefaults);
-      this.#settings.set(topic, settings);
-    }
-    return settings;
+    return topic && this.#deps.settingsOf(topic);
   }
 }
 

@@ -2,8 +2,9 @@
  * Opens the logs that existed when the broker started. After a crash this is a recovery, which may
  * read a lot. A few logs are opened at a time: reads and syncs run off the event loop, and
  * computing is done in slices, so that heartbeats and Raft are not delayed. Logs that clients need
- * come first.
+ * come first, then those that were being written, and then the quiet ones.
  */
+import { Fifo } from '@relevo/base/fifo';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { LogDirectory, OpenLogOptions } from '@relevo/log/directory/log-directory';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -34,7 +35,11 @@ export interface RecoveryProgress {
 export class Recoveries {
   readonly #deps: RecoveriesDeps;
   readonly #waiting = new Map<Partition, OpenLogOptions>();
-  readonly #prioritized = new Set<Partition>();
+  /** The order of opening. A log may stand in several queues, or be open already. */
+  readonly #needed = new Fifo<Partition>();
+  readonly #busy = new Fifo<Partition>();
+  readonly #quiet = new Fifo<Partition>();
+  readonly #isNeeded = new Set<Partition>();
   readonly #running = new Set<Partition>();
   readonly #pace: Pace;
   #done = 0;
@@ -57,38 +62,42 @@ export class Recoveries {
     return this.#waiting.has(partition) || this.#running.has(partition);
   }
 
-  add(partition: Partition, options: OpenLogOptions): void {
+  add(partition: Partition, options: OpenLogOptions, wasBusy: boolean): void {
     if (this.progress === undefined) {
       this.#startedMs = this.#deps.clock.monotonicMs();
       this.#loggedMs = this.#startedMs;
       this.#done = 0;
     }
     this.#waiting.set(partition, options);
+    (wasBusy ? this.#busy : this.#quiet).push(partition);
     this.#startMore();
   }
 
   /** If the partition's log is in the queue of logs to open, moves it to the front. */
   prioritize(partition: Partition): void {
-    if (this.#waiting.has(partition)) this.#prioritized.add(partition);
+    if (!this.#waiting.has(partition) || this.#isNeeded.has(partition)) return;
+    this.#isNeeded.add(partition);
+    this.#needed.push(partition);
   }
 
   /** Removes a log from the queue of logs to open. An opening that has started is completed. */
   drop(partition: Partition): void {
     this.#waiting.delete(partition);
-    this.#prioritized.delete(partition);
+    this.#isNeeded.delete(partition);
   }
 
   close(): void {
     this.#closed = true;
     this.#waiting.clear();
-    this.#prioritized.clear();
+    this.#isNeeded.clear();
   }
 
   #startMore(): void {
     while (this.#running.size < AT_ONCE && !this.#closed) {
-      const [partition] = this.#prioritized.size > 0 ? this.#prioritized : this.#waiting.keys();
-      const options = partition === undefined ? undefined : this.#waiting.get(partition);
-      if (partition === undefined || options === undefined) return;
+      const partition = this.#needed.shift() ?? this.#busy.shift() ?? this.#quiet.shift();
+      if (partition === undefined) return;
+      const options = this.#waiting.get(partition);
+      if (options === undefined) continue;
       this.drop(partition);
       this.#running.add(partition);
       void this.#open(partition, options);

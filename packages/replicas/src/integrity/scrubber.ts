@@ -19,6 +19,8 @@ import type { LogScrub } from '@relevo/log/segment/log-scrub';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
+import type { BackgroundWork } from '../quiescence.ts';
 
 /** Bytes read at a time; checking them takes a fraction of a millisecond. */
 export const SCRUB_PIECE_BYTES: number = 128 * 1024;
@@ -61,7 +63,7 @@ interface Passes {
   sinceMs: number;
 }
 
-export class Scrubber {
+export class Scrubber implements BackgroundWork {
   readonly #deps: ScrubberDeps;
   readonly #options: ScrubberOptions;
   readonly #passes = new WeakMap<PartitionLog, Passes>();
@@ -87,6 +89,12 @@ export class Scrubber {
 
   start(): void {
     if (this.#options.intervalMs > 0) this.#after(this.#lookMs);
+  }
+
+  dueInMs({ log }: Partition): number {
+    if (this.#options.intervalMs === 0) return Infinity;
+    const nowMs = this.#deps.clock.monotonicMs();
+    return this.#passesOf(log, nowMs).dueMs - nowMs;
   }
 
   close(): void {
@@ -140,7 +148,7 @@ export class Scrubber {
   #look(): PartitionLog[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const due: { readonly log: PartitionLog; readonly dueMs: number }[] = [];
-    for (const partition of this.#deps.table.values()) {
+    for (const partition of this.#deps.table.awake()) {
       if (!partition.isOpen || partition.failure !== undefined) continue;
       const { log } = partition;
       const { dueMs } = this.#passesOf(log, nowMs);

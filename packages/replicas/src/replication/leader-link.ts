@@ -72,6 +72,8 @@ const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
  * The most partition positions (subscriptions and acknowledgements) in one message to the leader.
  */
 const POSITIONS_MAX = 1_000;
+/** Limits the rate at which unanswered subscriptions are looked at, because there may be thousands. */
+const UNANSWERED_PER_MS = 100;
 /** Delay before fetching batches again for which the disk had no room. */
 export const DISK_FULL_RETRY_MS = 5_000;
 
@@ -89,6 +91,8 @@ export interface LeaderLinkDeps extends LocalHealthDeps {
   readonly starts: LogStarts;
   readonly latency: ClientLatency;
   readonly space: Fullness;
+  /** If the partition's log is queued to be opened, opens it next. */
+  readonly prioritize: (topicId: string, partition: number) => void;
   readonly followerReads: FollowerReads | undefined;
 }
 
@@ -116,6 +120,8 @@ export class LeaderLink {
   readonly #deps: LeaderLinkDeps;
   readonly #followed = new Map<Partition, Followed>();
   readonly #byHandle = new Map<number, Followed>();
+  /** The subscriptions that may have to be repeated, because they are refused or not answered yet. */
+  readonly #unanswered = new Set<Followed>();
   readonly #arrival = new ArrivalWatch();
   #brokerEpoch: BrokerEpoch;
   #channel: Channel | undefined;
@@ -203,6 +209,7 @@ export class LeaderLink {
     const followed = this.#followed.get(partition);
     if (followed === undefined) return undefined;
     this.#followed.delete(partition);
+    this.#unanswered.delete(followed);
     this.#toAcknowledge.delete(followed);
     this.#byHandle.delete(followed.handle);
     this.#dropHeld(followed);
@@ -221,9 +228,25 @@ export class LeaderLink {
       replica.phase === 'preparing' &&
       partition.log.syncedEndOffset === partition.logEndOffset
     ) {
+      if (partition.log.needsCheck && !isMutated('quiet-log-subscribes'))
+        return this.#checkFiles(followed);
       const position = { lastEpoch: partition.lastEpoch, endOffset: partition.logEndOffset };
       this.#perform(followed, replica.prepared(position, this.#deps.clock.monotonicMs()));
     }
+  }
+
+  /** Checks the files of a quiet log before the follower tells where it ends (invariant L7). */
+  #checkFiles(followed: Followed): void {
+    const { partition, role } = followed;
+    partition.log.make().then(
+      () => this.synced(partition),
+      (error: unknown) => {
+        if (!(error instanceof LogError)) throw error;
+        if (role.replica.phase !== 'preparing') return;
+        this.#refused(followed, error, 'cannot check the log');
+        this.#retryLater(followed);
+      },
+    );
   }
 
   /**
@@ -236,7 +259,7 @@ export class LeaderLink {
     if (followed?.role.replica.phase !== 'following') return;
     this.#dropHeld(followed);
     this.#refused(followed, error, 'cannot sync what the leader sent');
-    this.#retryAt(followed.role.replica.deadlineMs);
+    this.#retryLater(followed);
   }
 
   #acknowledge(followed: Followed): void {
@@ -256,13 +279,20 @@ export class LeaderLink {
     if (this.#stream === undefined) return;
     const nowMs = this.#deps.clock.monotonicMs();
     let nextMs = Infinity;
-    for (const followed of this.#followed.values()) {
+    for (const followed of this.#unanswered) {
       const { replica } = followed.role;
       if (nowMs >= replica.deadlineMs) this.#perform(followed, replica.deadline(nowMs));
+      if (replica.deadlineMs === Infinity) this.#unanswered.delete(followed);
       nextMs = Math.min(nextMs, replica.deadlineMs);
     }
-    if (nextMs < Infinity) this.#retryAt(nextMs);
+    const pauseMs = this.#unanswered.size / UNANSWERED_PER_MS;
+    if (nextMs < Infinity) this.#retryAt(Math.max(nextMs, nowMs + pauseMs));
   };
+
+  #retryLater(followed: Followed): void {
+    this.#unanswered.add(followed);
+    this.#retryAt(followed.role.replica.deadlineMs);
+  }
 
   #retryAt(timeMs: number): void {
     if (this.#retry !== undefined && this.#retryMs <= timeMs) return;
@@ -339,6 +369,7 @@ export class LeaderLink {
     this.#unsubscribe = [];
     this.#credit = 0;
     for (const followed of this.#followed.values()) {
+      followed.partition.wake();
       followed.handle = 0;
       followed.held = undefined;
       followed.role.replica.detach(this.#deps.clock.monotonicMs());
@@ -380,6 +411,7 @@ export class LeaderLink {
       this.#deps.metrics.moveBytesIn.add(bytesOf(message.parts));
       this.#deps.latency.copying(message.pace, this.#lastMessageMs);
     }
+    for (const { topicId, partition } of message.awaited) this.#deps.prioritize(topicId, partition);
     let bytes = 0;
     let heldBytes = 0;
     for (const part of message.parts) {
@@ -425,7 +457,7 @@ export class LeaderLink {
         this.#dropHeld(followed);
         if (!(error instanceof LogError)) throw error;
         this.#refused(followed, error, 'cannot prepare the log');
-        this.#retryAt(followed.role.replica.deadlineMs);
+        this.#retryLater(followed);
       },
     );
     return true;
@@ -478,7 +510,7 @@ export class LeaderLink {
     }
     if (effect.kind === 'append') this.#append(followed, part);
     else this.#perform(followed, effect, part.producers);
-    if (role.replica.phase === 'refused') this.#retryAt(role.replica.deadlineMs);
+    if (role.replica.phase === 'refused') this.#retryLater(followed);
   }
 
   #append(followed: Followed, part: LeaderPart): void {
@@ -631,7 +663,7 @@ export class LeaderLink {
       ...this.#startsOf(partition, role),
     });
     this.#deps.turn.atEnd(this.#flush);
-    this.#retryAt(role.replica.deadlineMs);
+    this.#retryLater(followed);
   }
 
   #startsOf(partition: Partition, role: FollowerRole): ReturnType<FollowerReads['report']> {

@@ -10,8 +10,9 @@ import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
  */
 export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
   log.acceptsNow(part.batches.length) &&
-  part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
-  part.markersRemovedBelow <= log.compaction.markersRemovedBelow;
+  (part.gapsBelow === 0 ||
+    (part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
+      part.markersRemovedBelow <= log.compaction.markersRemovedBelow));
 
 /** Whether the leader may have removed the marker of a transaction that is open in this log. */
 export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
@@ -26,13 +27,13 @@ export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean 
   log.logEndOffset < part.gapsBelow && log.logEndOffset > log.localLogStartOffset;
 
 /**
- * Prepares the log to append these parts of the leader's messages: creates its files, and allows
- * the leader's compaction gaps. `parts` may grow while this runs.
+ * Prepares the log to append these parts of the leader's messages: creates or checks its files, and
+ * allows the leader's compaction gaps. `parts` may grow while this runs.
  */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
   await log.make('urgent');
   for (const { gapsBelow, markersRemovedBelow } of parts) {
-    await log.allowGapsBelow(gapsBelow as Offset, markersRemovedBelow as Offset);
+    if (gapsBelow > 0) await log.allowGapsBelow(gapsBelow as Offset, markersRemovedBelow as Offset);
   }
 }
 

@@ -99,6 +99,11 @@ export class ReplicationServer {
     return this.#sessions.get(follower)?.readableFrom(partition);
   }
 
+  /** Asks the in-sync followers that have not subscribed to a partition to open its log next. */
+  askFor(partition: Partition): void {
+    for (const id of partition.leader?.replica.isr ?? []) this.#sessions.get(id)?.askFor(partition);
+  }
+
   fullnessOf(follower: BrokerId): Fullness | undefined {
     return this.#sessions.get(follower);
   }
@@ -286,6 +291,7 @@ export class ReplicationServer {
     syncedEnd: number,
   ): void {
     const { brokerId } = session;
+    partition.wake();
     const before = role.replica.followerEnd(brokerId);
     if (before === undefined || (before === 0 && syncedEnd > 0)) {
       this.#tookUpMs.set(brokerId, this.#deps.clock.monotonicMs());
@@ -415,6 +421,7 @@ export class ReplicationServer {
   #unsubscribe(session: ReplicationSession, topicId: string, number: number): void {
     const partition = this.#deps.table.find(topicId, number);
     if (partition === undefined) return;
+    partition.wake();
     session.unsubscribe(partition)?.replica.followerLeft(session.brokerId);
     this.#deps.reviewIsr(partition);
   }

@@ -38,8 +38,9 @@ export const CATCH_UP_BYTES: number = 1024 * 1024;
 const CREDIT_MAX = 256 * 1024 * 1024;
 /** The most concurrent log reads for the partitions that are behind on one follower's stream. */
 const READS_AT_ONCE = 2;
-/** The most log reads that one follower's stream starts in one event-loop turn. */
-const READS_PER_TURN = 4;
+/** The most log reads that one follower's stream starts in one event-loop turn, and their most bytes. */
+const READS_PER_TURN = 200;
+const READ_BYTES_PER_TURN = 4 * CATCH_UP_BYTES;
 /**
  * A new high watermark is normally sent to the follower along with the next batch. If no batch
  * comes, it is sent alone after at least this delay. The delay grows with the number of recent high
@@ -134,6 +135,8 @@ export class ReplicationSession {
   readonly #deps: SessionDeps;
   readonly #subscriptions = new Map<number, Subscription>();
   readonly #byPartition = new Map<Partition, Subscription>();
+  /** The partitions that clients wait for, and that the follower is about to be asked for. */
+  readonly #awaited = new Set<Partition>();
   #credit = 0;
   #blocked = false;
   #closed = false;
@@ -253,6 +256,21 @@ export class ReplicationSession {
     this.#put(leaderPart({ handle, leaderEpoch, diverging: from }), 0);
   }
 
+  askFor(partition: Partition): void {
+    if (this.#byPartition.has(partition) || this.#blocked) return;
+    this.#awaited.add(partition);
+    this.#deps.turn.atEnd(this.#sendAwaited);
+  }
+
+  readonly #sendAwaited = (): void => {
+    const awaited = [...this.#awaited].map(({ topicId, number }) => ({
+      topicId,
+      partition: number,
+    }));
+    this.#awaited.clear();
+    if (!this.#closed && !this.#deps.stream.send(leaderMessage({ awaited }))) this.#blocked = true;
+  };
+
   addCredit(bytes: number): void {
     this.#credit = Math.min(this.#credit + bytes, CREDIT_MAX);
     if (this.#behind.length > 0) this.#deps.turn.atEnd(this.#readOn);
@@ -313,7 +331,10 @@ export class ReplicationSession {
         diverging: undefined,
         producers: NOTHING,
         gapsBelow,
-        markersRemovedBelow: Math.min(gapsBelow, partition.log.compaction.markersRemovedBelow),
+        markersRemovedBelow:
+          gapsBelow === NO_GAPS
+            ? NO_GAPS
+            : Math.min(gapsBelow, partition.log.compaction.markersRemovedBelow),
         hasLess: false,
         isUnconfirmed: !isVerified,
         logEndOffset: isFirst ? partition.logEndOffset : undefined,
@@ -333,7 +354,7 @@ export class ReplicationSession {
 
   readonly #flush = (): void => {
     if (this.#parts.length === 0 || this.#closed) return;
-    const message = { hello: undefined, parts: this.#parts, pace: this.#pace };
+    const message = { hello: undefined, parts: this.#parts, pace: this.#pace, awaited: [] };
     this.#deps.metrics.replicationBytesOut.add(this.#partBytes);
     this.#parts = [];
     this.#partBytes = 0;
@@ -345,7 +366,9 @@ export class ReplicationSession {
   // --------------------------------------------------------------------------- catching up
 
   readonly #readOn = (): void => {
+    const creditBefore = this.#credit;
     for (let pieces = 0; pieces < READS_PER_TURN && this.#mayRead(); pieces++) {
+      if (creditBefore - this.#credit >= READ_BYTES_PER_TURN) break;
       const subscription = this.#behind.shift();
       if (subscription !== undefined && !subscription.hasEnded) this.#readPiece(subscription);
     }

@@ -27,7 +27,7 @@ async function reporting(world: PartitionWorld, partitions: number) {
     image,
     localId: ONE,
     brokerEpoch: () => epoch,
-    replicas: () => manager.replicas(),
+    replicas: manager.replicas,
     copies: () => [],
     send: async (request) => {
       await Promise.resolve();

@@ -63,10 +63,12 @@ test('a new replica that is not filled yet is no reason for an alert', () =>
     await away(world, 4);
     world.move('orders', [1, 2, 4]);
     await world.world.sleep(1000);
-    expect(metric(world, 1, 'relevo_under_replicated_partitions')).toBe(0);
+    const name = 'relevo_under_replicated_partitions';
+    const underReplicated = () => world.process(1).metrics.measured(name).get(name);
+    expect(underReplicated()).toBe(0);
     await away(world, 2);
     await world.world.sleep(1000);
-    expect(metric(world, 1, 'relevo_under_replicated_partitions')).toBe(1);
+    expect(underReplicated()).toBe(1);
   }));
 
 test('a new replica of an idle partition gets in sync, also if it learns of the move before the leader', () =>

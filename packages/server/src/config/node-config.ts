@@ -160,6 +160,7 @@ const fields = {
   'log.retention.ms': integer(-1, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
   'log.retention.bytes': integer(-1, Number.MAX_SAFE_INTEGER).default(-1),
   'log.retention.check.interval.ms': milliseconds(100).default(30_000),
+  'replica.quiet.ms': milliseconds(500).default(10_000),
   'log.scrub.interval.ms': integer(0, Number.MAX_SAFE_INTEGER).default(24 * 3600 * 1000),
   'log.scrub.io.max.bytes.per.second': integer(64 * KIB, Number.MAX_SAFE_INTEGER).default(8 * MIB),
   'log.cleaner.backoff.ms': milliseconds(10).default(15_000),
@@ -375,6 +376,8 @@ export interface NodeConfig
   readonly 'log.retention.bytes': number;
   /** How often the broker looks for segments to delete. Default: 30,000. */
   readonly 'log.retention.check.interval.ms': number;
+  /** How long a replica must be without work before it falls quiet. It then costs no CPU, and soon no open file. Default: 10,000. */
+  readonly 'replica.quiet.ms': number;
   /**
    * How often each log is read from start to end, to find damage while other replicas still have
    * intact copies. 0: never. Default: 24 h.

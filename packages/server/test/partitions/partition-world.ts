@@ -352,6 +352,7 @@ export class PartitionWorld {
             fetchBytesPerSecond: 1,
           },
           retentionCheckMs: 1000,
+          quietMs: 500,
           producerIdExpirationMs: 86_400_000,
           strayDelayMs: 60_000,
           scrub: this.#options.scrub ?? { intervalMs: 0, bytesPerSecond: 2 ** 20 },

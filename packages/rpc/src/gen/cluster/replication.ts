@@ -529,6 +529,10 @@ export interface LeaderMessage {
    * The message has backlog of a move's new replica, which is sent at this many bytes per second; 0: it has none.
    */
   readonly pace: number;
+  /**
+   * Clients wait until the follower subscribes to these partitions, so it opens their logs next. Older brokers ignore it.
+   */
+  readonly awaited: readonly PartitionKey[];
 }
 
 /** Creates a LeaderMessage. Missing fields get proto3's default. */
@@ -536,6 +540,7 @@ export const leaderMessage = (init: Partial<LeaderMessage> = {}): LeaderMessage 
   hello: init.hello,
   parts: init.parts ?? [],
   pace: init.pace ?? 0,
+  awaited: init.awaited ?? [],
 });
 
 export const LeaderMessageCodec: MessageCodec<LeaderMessage> = messageCodec(
@@ -551,6 +556,8 @@ function sizeLeaderMessage(message: LeaderMessage, encoder: Encoder): number {
   for (const item of message.parts)
     size += 1 + encoder.close(encoder.open(), sizeLeaderPart(item, encoder));
   if (message.pace !== 0) size += 1 + int64Size(message.pace);
+  for (const item of message.awaited)
+    size += 1 + encoder.close(encoder.open(), sizePartitionKey(item, encoder));
   return size;
 }
 
@@ -569,12 +576,18 @@ function writeLeaderMessage(message: LeaderMessage, encoder: Encoder): void {
     encoder.byte(24);
     encoder.int64(message.pace);
   }
+  for (const item of message.awaited) {
+    encoder.byte(34);
+    encoder.nested();
+    writePartitionKey(item, encoder);
+  }
 }
 
 function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
   let hello: LeaderHello | undefined = undefined;
   const parts: LeaderPart[] = [];
   let pace: number = 0;
+  const awaited: PartitionKey[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -587,12 +600,15 @@ function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
       case 24:
         pace = decoder.int64();
         break;
+      case 34:
+        awaited.push(readPartitionKey(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { hello, parts, pace };
+  return { hello, parts, pace, awaited };
 }
 
 export interface LeaderHello {

@@ -1,4 +1,4 @@
-import { DeadlineQueue } from '#compiled/deadline-queue';
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 

@@ -1,0 +1,152 @@
+/**
+ * Closes the files of a quiet log, and checks them before the log is relied on again (invariant L7).
+ *
+ *     open ──`quiesce`──> closing ──all is durable in the log's own files──> closed
+ *       ↑────── an append ───┘                                                 │
+ *       └────────────────────────────── `check` ───────────────────────────────┘
+ *
+ * The log's state stays in memory, so the check knows more than a start does: the exact size and end
+ * of every segment. Reads need no check, because they verify each batch that they return.
+ */
+import { isMutated } from '@relevo/base/mutations';
+import { DiskError } from '@relevo/base/ports';
+import type { DiskFile } from '@relevo/base/ports';
+import type { Priority } from '@relevo/base/semaphore';
+import { LOG_SUFFIX } from '../files/file-names.ts';
+import { LogError, isDiskError } from '../files/log-error.ts';
+import { runInSlices, runNow } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import { scanSteps } from '../segment/batch-scan.ts';
+import { tryAgain } from '../segment/log-health.ts';
+import { ReadFault } from '../segment/read-plan.ts';
+import type { Segment } from '../segment/segment.ts';
+import type { LogParts } from './log-parts.ts';
+import type { SegmentWriter } from './segment-writer.ts';
+
+const NO_PACE = { yieldIfDue: (): undefined => undefined };
+
+/** The members of `PartitionLog` that the check uses. */
+interface QuietFilesOwner {
+  readonly repair: { note(segment: Segment): void };
+}
+
+export class QuietFiles {
+  readonly #log: LogParts;
+  readonly #writer: SegmentWriter;
+  readonly #owner: QuietFilesOwner;
+  #state: 'open' | 'closing' | 'closed' = 'open';
+  #checking: Promise<void> | undefined;
+
+  constructor(log: LogParts, writer: SegmentWriter, owner: QuietFilesOwner) {
+    this.#writer = writer;
+    this.#log = log;
+    this.#owner = owner;
+    log.syncWatcher = this;
+  }
+
+  get needsCheck(): boolean {
+    return this.#state === 'closed';
+  }
+
+  /** Closes the files, now or after the sync that makes them independent of the journal. */
+  quiesce(): void {
+    if (this.#state === 'open') this.#state = 'closing';
+    // Snapshots and indexes usually wait for the sync of the next append.
+    if (this.#log.durability.hasWork) this.#log.syncLater();
+    else this.synced();
+  }
+
+  synced(): void {
+    const { durability, files, health, segments } = this.#log;
+    if (this.#state === 'open' || this.#checking !== undefined) return;
+    if (health.state !== 'online' || !files.isMade || !durability.isSettled) return;
+    this.#state = 'closed';
+    segments.quiesce();
+  }
+
+  /** Checks closed files off the event loop, a few logs at a time. Rejects like `wakeNow`. */
+  check(priority: Priority): Promise<void> {
+    if (!this.needsCheck) return Promise.resolve();
+    const run = (): Promise<void> => runInSlices(this.#checkSteps(), NO_PACE);
+    this.#checking ??= (this.#log.deps.newLogSlots?.runEagerly(run, priority) ?? run()).finally(
+      () => (this.#checking = undefined),
+    );
+    return this.#checking;
+  }
+
+  /**
+   * Call it before an append. Checks closed files, blocking. Throws a LogError if the log goes
+   * offline, or if the process has no file descriptor left.
+   */
+  wakeNow(): void {
+    if (this.needsCheck) runNow(this.#checkSteps());
+    this.#state = 'open';
+  }
+
+  *#checkSteps(): Steps<void> {
+    const log = this.#log;
+    const { health, segments, directory } = log;
+    const unchecked = isMutated('quiet-files-trusted') ? [] : [...segments.all];
+    for (const segment of unchecked) {
+      health.assertOnline();
+      if (!this.needsCheck) return;
+      const { generation } = log;
+      const fault = yield* this.#faultIn(segment);
+      if (fault === undefined || segment.isRemoved) continue;
+      // A segment that was truncated during the read only looks damaged.
+      if (generation !== log.generation) unchecked.push(segment);
+      else if (log.deps.disk.exists(directory)) this.#damaged(segment, fault);
+      else health.fail('it was lost', new LogError('corrupt', 'its directory is missing'), 'read');
+    }
+    health.assertOnline();
+    if (!this.needsCheck) return;
+    log.repairMetadata();
+    health.reading(() => segments.active.wake());
+    this.#state = 'open';
+  }
+
+  /** Reads the end of a segment by its name. As at a start, only the last one has its CRCs checked. */
+  *#faultIn(segment: Segment): Steps<Error | undefined> {
+    const { disk, crc32c } = this.#log.deps;
+    const { baseOffset, nextOffset, sizeBytes: to, lastIndexedPosition: from, isActive } = segment;
+    let file: DiskFile | undefined;
+    try {
+      file = disk.open(segment.path(LOG_SUFFIX), 'readOnly');
+      const size = file.size();
+      if (size < to)
+        return new ReadFault(`segment ${baseOffset} has ${size} of ${to} bytes`, false);
+      let end = baseOffset;
+      const { error } = yield* scanSteps(
+        { file, from, to, ...(isActive && { crc32c }) },
+        (header) => {
+          end = header.nextOffset;
+        },
+      );
+      if (error !== undefined || end === nextOffset) return error;
+      return new ReadFault(`segment ${baseOffset} ends at offset ${end}, not ${nextOffset}`, false);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      if (error.lacksDescriptors) throw tryAgain(error);
+      return error;
+    } finally {
+      file?.close();
+    }
+  }
+
+  /** Hands the segment to the repair, as a read does. New records go to a new file meanwhile. */
+  #damaged(segment: Segment, fault: Error): void {
+    const { health, durability, startOffset } = this.#log;
+    health.assertOnline();
+    if (segment.sizeBytes === 0 && isDiskError(fault, 'NOT_FOUND')) {
+      health.reading(() => segment.create());
+      durability.namesChanged();
+      return;
+    }
+    if (segment.nextOffset > startOffset) {
+      this.#owner.repair.note(segment);
+      health.damaged('the log is damaged', fault);
+      health.assertOnline();
+    }
+    if (segment.isActive && segment.sizeBytes > 0) this.#writer.roll();
+  }
+}

@@ -1,0 +1,118 @@
+/**
+ * Lets replicas without work fall quiet, and wakes them when background work comes due. Periodic
+ * loops visit only the replicas that are awake. README.md says why that is safe.
+ *
+ *     awake ──at rest for `replica.quiet.ms`, and nothing is due──> quiet
+ *       ↑───── an append, a message, a change of the metadata, ──────┘
+ *              damage, or its deadline
+ */
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
+import { isMutated } from '@relevo/base/mutations';
+import type { Clock } from '@relevo/base/ports';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionTable } from './partition-table.ts';
+import type { Partition } from './partition.ts';
+
+/** Some deadlines come from timestamps, so all are computed again if the wall clock jumps this far. */
+const CLOCK_JUMP_MS = 1000;
+/** The most replicas that one review tries to quiesce, because each may close files. */
+const ATTEMPTS_PER_REVIEW = 2000;
+
+/** A periodic loop over the replicas that are awake. */
+export interface BackgroundWork {
+  /**
+   * How long the loop has nothing to do for a replica that does not change; 0 or less if it has
+   * work now. An answer that is too short costs one visit. One that is too long delays the work.
+   */
+  dueInMs(partition: Partition): number;
+}
+
+interface QuiescenceDeps {
+  readonly clock: Clock;
+  readonly table: PartitionTable;
+}
+
+export class Quiescence {
+  readonly #deps: QuiescenceDeps;
+  readonly #quietMs: number;
+  readonly #work: readonly BackgroundWork[];
+  readonly #deadlines = new DeadlineQueue<Partition>();
+  #image: ClusterImage = EMPTY_IMAGE;
+  /** The wall clock minus the monotonic clock, when all deadlines were last computed. */
+  #clockOffsetMs: number;
+
+  constructor(deps: QuiescenceDeps, quietMs: number, work: readonly BackgroundWork[]) {
+    this.#deps = deps;
+    this.#quietMs = quietMs;
+    this.#work = work;
+    this.#clockOffsetMs = deps.clock.wallMs() - deps.clock.monotonicMs();
+  }
+
+  /** Wakes the replicas whose deadlines have come, and quiesces idle ones. Call it periodically. */
+  review(nowMs: number): void {
+    const { clock, table } = this.#deps;
+    const offsetMs = clock.wallMs() - clock.monotonicMs();
+    if (Math.abs(offsetMs - this.#clockOffsetMs) > CLOCK_JUMP_MS) {
+      this.#clockOffsetMs = offsetMs;
+      this.#wakeAll();
+    }
+    for (let due; (due = this.#deadlines.take(nowMs));) due.wake();
+    let attempts = 0;
+    for (const partition of table.awake()) {
+      partition.idleSinceMs ??= Math.ceil(nowMs);
+      if (nowMs - partition.idleSinceMs < this.#quietMs) continue;
+      if (attempts++ < ATTEMPTS_PER_REVIEW) this.#tryToQuiesce(partition, nowMs);
+    }
+  }
+
+  /**
+   * Wakes the replicas whose deadlines may depend on what has changed in the metadata. The
+   * reconciler does so for changes of topics and partitions.
+   */
+  imageChanged(image: ClusterImage): void {
+    const before = this.#image;
+    this.#image = image;
+    if (
+      image.features !== before.features ||
+      image.brokerSettings !== before.brokerSettings ||
+      image.archive !== before.archive
+    )
+      return this.#wakeAll();
+    if (image.pointers === before.pointers) return;
+    for (const [topicId, pointers] of image.pointers) {
+      const old = before.pointers.get(topicId);
+      if (pointers === old) continue;
+      for (const [number, pointer] of pointers)
+        if (pointer !== old?.get(number)) this.#deps.table.find(topicId, number)?.wake();
+    }
+  }
+
+  #tryToQuiesce(partition: Partition, nowMs: number): void {
+    partition.idleSinceMs = undefined;
+    if (!partition.isAtRest) return;
+    let dueInMs = Infinity;
+    for (const work of this.#work) {
+      dueInMs = Math.min(dueInMs, dueInMsOf(work, partition));
+      if (dueInMs <= 0) return;
+    }
+    if (dueInMs < Infinity && !isMutated('quiet-without-deadline'))
+      this.#deadlines.set(partition, Math.floor(nowMs + dueInMs));
+    partition.quiesce();
+  }
+
+  #wakeAll(): void {
+    for (const partition of this.#deps.table.values()) partition.wake();
+  }
+}
+
+/** A log that cannot be read stays awake, and the loop that meets the error reports it. */
+function dueInMsOf(work: BackgroundWork, partition: Partition): number {
+  try {
+    return work.dueInMs(partition);
+  } catch (error) {
+    if (error instanceof LogError) return 0;
+    throw error;
+  }
+}
