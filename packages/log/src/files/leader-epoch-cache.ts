@@ -75,7 +75,9 @@ export class LeaderEpochCache {
     assert(epoch > latest, 'leader epochs never decrease', { epoch, latest });
     // Removes an epoch without records that started at the same offset.
     this.truncateTo(startOffset);
-    this.#entries.push({ epoch, startOffset });
+    // Most logs have one epoch, and `push` would reserve room for 16 more.
+    if (this.#entries.length === 0) this.#entries = [{ epoch, startOffset }];
+    else this.#entries.push({ epoch, startOffset });
     this.#version++;
   }
 

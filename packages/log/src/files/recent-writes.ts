@@ -37,7 +37,8 @@ export class RecentWrites {
     const last = this.#marks.at(-1);
     if (last === undefined || this.#count.bytes - last.atBytes >= MARK_BYTES) {
       this.#forgetOld();
-      this.#marks.push({ offset, atBytes: this.#count.bytes });
+      // Unlike `push`, `concat` reserves no spare room, which adds up over thousands of logs.
+      this.#marks = this.#marks.concat({ offset, atBytes: this.#count.bytes });
     }
     this.#count.bytes += bytes;
   }

@@ -21,9 +21,8 @@ import type { ProducerState } from '../producers/producer-state.ts';
 import { RecentWrites, WriteCount } from '../files/recent-writes.ts';
 import { RecoveryPoint } from '../recovery/recovery-point.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
-import type { SegmentCache } from '../segment/segment-cache.ts';
 import { SegmentList } from '../segment/segment-list.ts';
-import { Segment } from '../segment/segment.ts';
+import type { Segment } from '../segment/segment.ts';
 import { SyncedSegment } from '../files/synced-segment.ts';
 import { replaceFileNow } from '../files/checkpoint-file.ts';
 import { EPOCH_FILE, METADATA_FILE } from '../files/file-names.ts';
@@ -59,15 +58,9 @@ export class LogParts {
   #gapsFile: GapsFile | undefined;
   #epochFile: EpochFile | undefined;
 
-  constructor(
-    options: PartitionLogOptions,
-    deps: PartitionLogDeps,
-    cache: SegmentCache,
-    recovered: RecoveredLog,
-  ) {
+  constructor(options: PartitionLogOptions, deps: PartitionLogDeps, recovered: RecoveredLog) {
     const { disk } = deps;
     const { directory, config, topic, topicId } = options;
-    const { indexIntervalBytes } = config;
     const { gaps } = recovered;
     this.directory = directory;
     this.gaps = gaps;
@@ -94,13 +87,7 @@ export class LogParts {
       writeTail: () => this.writeTail(),
     });
     const { health, durability } = this;
-    this.segments = new SegmentList(recovered.segments, {
-      disk,
-      directory,
-      durability,
-      newSegment: (baseOffset) =>
-        new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache, gaps }),
-    });
+    this.segments = new SegmentList(recovered.segments, { disk, directory, durability });
     if (!recovered.hasNoFiles && !recovered.isDurable) durability.created();
     this.files = new LogFiles({
       directory,

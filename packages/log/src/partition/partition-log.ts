@@ -108,7 +108,7 @@ export class PartitionLog {
       const recovered = yield* recoverLog(options, { ...deps, cache });
       if (deps.journal !== undefined)
         yield* settleJournal(deps.journal.account, recovered.segments);
-      return new PartitionLog(options, new LogParts(options, deps, cache, recovered));
+      return new PartitionLog(options, new LogParts(options, deps, recovered));
     } catch (error) {
       if (isDiskError(error, 'FULL')) deps.space?.exhausted(0);
       throw error instanceof DiskError ? cannotOpen(options.directory, error) : error;

@@ -25,12 +25,11 @@ export class SegmentWriter {
   readonly contiguous: ContiguousRecords = new ContiguousRecords();
   readonly #log: LogParts;
   readonly #checkpoints: LogCheckpoints;
-  readonly #tailOwner: TailOwner | undefined;
+  #tailOwner: TailOwner | undefined;
 
   constructor(log: LogParts, checkpoints: LogCheckpoints) {
     this.#log = log;
     this.#checkpoints = checkpoints;
-    this.#tailOwner = tailOwnerOf(log);
   }
 
   /**
@@ -53,7 +52,7 @@ export class SegmentWriter {
     const segment = log.segments.active;
     const usesJournal = log.journalChoice.add(bytes.length, headers.length) && this.#mayJournal();
     try {
-      segment.write(bytes, nowMs, usesJournal ? this.#tailOwner : undefined);
+      segment.write(bytes, nowMs, usesJournal ? (this.#tailOwner ??= tailOwnerOf(log)) : undefined);
     } catch (error) {
       throw this.#writeFailed(segment, bytes.length, error);
     }

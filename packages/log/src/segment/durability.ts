@@ -38,11 +38,17 @@ export interface DurabilityDeps {
   readonly newLogSlots?: Semaphore | undefined;
 }
 
+/** Pending changes are few, and most logs have none. So their sets are arrays, which share this one. */
+const NONE: readonly never[] = [];
+
+const including = <Item>(items: readonly Item[], item: Item): readonly Item[] =>
+  items.includes(item) ? items : [...items, item];
+
 export class Durability {
   readonly #disk: Disk;
   readonly #directory: string;
-  readonly #segments: Set<Segment> = new Set();
-  readonly #files: Set<string> = new Set();
+  #segments: readonly Segment[] = NONE;
+  #files: readonly string[] = NONE;
   /**
    * Segments that were renamed for deletion. Their files are deleted when the rename is durable.
    */
@@ -56,9 +62,9 @@ export class Durability {
   /** Everything below this offset will be durable when the current `run` ends. */
   #runEnd: Offset;
   /** Segments that were truncated since the last `run` began. */
-  readonly #truncated: Set<Segment> = new Set();
+  #truncated: readonly Segment[] = NONE;
   /** Segments whose truncation the current `run` is making durable. */
-  readonly #truncatedInRun: Set<Segment> = new Set();
+  #truncatedInRun: readonly Segment[] = NONE;
   /**
    * The segment with appends that only the journal makes durable. It moves to `#flushing` while a
    * `run` syncs the segment's own file.
@@ -98,7 +104,7 @@ export class Durability {
   /** Whether the next `run` must sync the log's own files, and not only the journal. */
   get hasWork(): boolean {
     return (
-      this.#segments.size > 0 || this.#files.size > 0 || this.#namesChanged || this.#mustRelease
+      this.#segments.length > 0 || this.#files.length > 0 || this.#namesChanged || this.#mustRelease
     );
   }
 
@@ -113,7 +119,7 @@ export class Durability {
    * then: a power cut could undo the truncation and mix old sectors with newly appended ones.
    */
   isTruncationPending(segment: Segment): boolean {
-    return this.#truncated.has(segment) || this.#truncatedInRun.has(segment);
+    return this.#truncated.includes(segment) || this.#truncatedInRun.includes(segment);
   }
 
   /** Whether an entry in the journal is enough to make the next append durable. */
@@ -130,7 +136,7 @@ export class Durability {
     const journal = usesJournal ? this.#deps.journal : undefined;
     if (journal?.copy(segment.baseOffset, segment.sizeBytes - bytes.length, bytes) === true)
       this.#journaled = segment;
-    else this.#segments.add(segment);
+    else this.#segments = including(this.#segments, segment);
   }
 
   /**
@@ -138,7 +144,7 @@ export class Durability {
    * After that, the log needs none of its current journal entries.
    */
   flushJournaled(): void {
-    if (this.#journaled !== undefined) this.#segments.add(this.#journaled);
+    if (this.#journaled !== undefined) this.#segments = including(this.#segments, this.#journaled);
   }
 
   /**
@@ -172,7 +178,7 @@ export class Durability {
 
   /** Records that a file in the log's directory was replaced, so that the next `run` syncs it. */
   replaced(path: string): void {
-    this.#files.add(path);
+    this.#files = including(this.#files, path);
     this.#namesChanged = true;
   }
 
@@ -209,14 +215,14 @@ export class Durability {
   }
 
   removed(segment: Segment): void {
-    this.#segments.delete(segment);
+    this.#segments = this.#segments.filter((each) => each !== segment);
     this.#removed.push(segment);
     this.#namesChanged = true;
   }
 
   truncated(segment: Segment, end: Offset): void {
-    this.#segments.add(segment);
-    this.#truncated.add(segment);
+    this.#segments = including(this.#segments, segment);
+    this.#truncated = including(this.#truncated, segment);
     this.lower(end);
   }
 
@@ -238,7 +244,7 @@ export class Durability {
     this.#firstSegmentIsDurable = true;
     this.#end = start;
     this.#runEnd = start;
-    this.#truncated.clear();
+    this.#truncated = NONE;
   }
 
   /**
@@ -286,8 +292,8 @@ export class Durability {
     const { newLogSlots, journal } = this.#deps;
     if (!isMutated('tail-unwritten-at-sync')) this.#deps.writeTail?.();
     const mustRelease = this.#mustRelease;
-    for (const segment of this.#truncated) this.#truncatedInRun.add(segment);
-    this.#truncated.clear();
+    this.#truncatedInRun = this.#truncated.reduce(including, this.#truncatedInRun);
+    this.#truncated = NONE;
     if (isMutated('journal-released-early') && this.#journaled) await journal?.release();
     await (this.#isNew && newLogSlots !== undefined
       ? newLogSlots.runEagerly(() => this.#work(), 'urgent')
@@ -298,7 +304,7 @@ export class Durability {
       });
       this.#mustRelease = false;
     }
-    this.#truncatedInRun.clear();
+    this.#truncatedInRun = NONE;
   }
 
   async #work(): Promise<void> {
@@ -307,7 +313,7 @@ export class Durability {
     this.flushJournaled();
     this.#flushing = this.#journaled;
     this.#journaled = undefined;
-    const segments = [...this.#segments];
+    const segments = this.#segments;
     const removed = this.#removed;
     const work: Promise<void>[] = [];
     for (const segment of segments) work.push(syncSegment(segment));
@@ -316,8 +322,8 @@ export class Durability {
     if (this.#parentChanged) {
       work.push(this.#deps.syncParent?.() ?? this.#syncNames(parentOf(this.#directory)));
     }
-    this.#segments.clear();
-    this.#files.clear();
+    this.#segments = NONE;
+    this.#files = NONE;
     this.#removed = [];
     this.#namesChanged = false;
     this.#parentChanged = false;
@@ -331,7 +337,7 @@ export class Durability {
       this.#deps.named?.();
     }
     for (const segment of segments) {
-      if (!this.#segments.has(segment) && segment !== this.#journaled) segment.unpin();
+      if (!this.#segments.includes(segment) && segment !== this.#journaled) segment.unpin();
     }
     for (const segment of removed) segment.purge();
   }

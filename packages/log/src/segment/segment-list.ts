@@ -15,7 +15,6 @@ export interface SegmentListDeps {
   readonly disk: Disk;
   readonly directory: string;
   readonly durability: Durability;
-  newSegment(baseOffset: Offset): Segment;
 }
 
 export class SegmentList {
@@ -83,7 +82,7 @@ export class SegmentList {
       'a new segment is only started after one with records',
     );
     this.#deps.durability.makeFirstSegmentDurable();
-    const segment = this.#deps.newSegment(sealed.nextOffset);
+    const segment = sealed.sibling(sealed.nextOffset);
     segment.create();
     this.#segments.push(segment);
     this.#deps.durability.namesChanged();
@@ -91,7 +90,7 @@ export class SegmentList {
 
   /** A segment that will replace the one with this base offset. */
   compacted(baseOffset: Offset): Segment {
-    return this.#deps.newSegment(baseOffset);
+    return this.active.sibling(baseOffset);
   }
 
   /**
@@ -158,9 +157,9 @@ export class SegmentList {
   /** Replaces all segments with one empty segment. Durable on return. */
   restartAt(offset: Offset): void {
     const { durability } = this.#deps;
+    const segment = this.active.sibling(offset);
     const dropped = this.#segments.splice(0).toReversed();
-    for (const segment of dropped) segment.markDeleted();
-    const segment = this.#deps.newSegment(offset);
+    for (const old of dropped) old.markDeleted();
     segment.create();
     this.#segments.push(segment);
     durability.restart(offset);

@@ -644,6 +644,18 @@ export class Segment {
     });
   }
 
+  /** Returns another segment of the same log. Its file is not opened or created. */
+  sibling(baseOffset: Offset): Segment {
+    return new Segment({
+      baseOffset,
+      disk: this.#disk,
+      directory: this.#directory,
+      indexIntervalBytes: this.#indexIntervalBytes,
+      cache: this.#cache,
+      gaps: this.gaps,
+    });
+  }
+
   emptyIndexes(): SegmentIndexes {
     return new SegmentIndexes(this.baseOffset, this.#indexIntervalBytes);
   }
