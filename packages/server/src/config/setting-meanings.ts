@@ -82,6 +82,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'log.retention.bytes':
     'The oldest records of a partition are deleted above this size. -1: no limit.',
   'log.retention.check.interval.ms': 'How often the broker looks for segments to delete.',
+  'replica.quiet.ms':
+    'How long a replica must be without work before it falls quiet. It then costs no CPU, and soon no open file.',
   'log.scrub.interval.ms':
     'How often each log is read from start to end, to find damage while other replicas still have intact copies. 0: never.',
   'log.scrub.io.max.bytes.per.second':
