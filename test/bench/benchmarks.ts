@@ -7,6 +7,7 @@
 export const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }>>([
   ['throughput', () => import('./throughput.ts')],
   ['scale', () => import('./scale.ts')],
+  ['wide', () => import('./wide/wide.ts')],
   ['compaction', () => import('./compaction.ts')],
   ['recovery', () => import('./recovery.ts')],
   ['peers', () => import('./peers.ts')],

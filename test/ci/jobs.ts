@@ -240,6 +240,7 @@ const FULL: readonly Job[] = [
   benchmarks('features', [180, 0.9], 'groups delays schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),
   benchmarks('streams', [75, 0.8], 'streams streams-state streams-merge', ['java']),
   benchmarks('failover', [60, 1.5], 'failover'),
+  benchmarks('wide', [35, 0.8], 'wide', ['python']),
   benchmarks('kafka', [90, 1], 'peers mirror', ['java']),
 
   program('tour', [300, 0.5], 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
