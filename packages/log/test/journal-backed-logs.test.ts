@@ -331,6 +331,7 @@ describe('missing or damaged journal data', () => {
 test('after a restart on a full disk, a journal-backed log waits for space and then has its records', async () => {
   const life = await journalBacked();
   die(life);
+  life.disk.fail({ operation: 'write', path: /young-logs/, code: 'FULL' });
   const next = begin(life.disk);
   life.disk.fail({ operation: 'write', path: /orders-0/, code: 'FULL' });
   expect(kindOf(() => open(next, 0))).toBe('diskFull');
