@@ -212,6 +212,7 @@ export type Mutation =
   | 'http-stale-take-commits'
   | 'journal-failure-ignored'
   | 'journal-not-replayed'
+  | 'journal-rewrite-unsynced'
   | 'journal-released-early'
   | 'journal-unsynced'
   | 'journal-before-release'
@@ -518,6 +519,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'http-stale-take-commits': 'a take is committed although its group has moved on',
   'journal-failure-ignored': 'records count as durable although the sync of the journal has failed',
   'journal-not-replayed': 'a start does not complete the segments from the journal',
+  'journal-rewrite-unsynced': 'a start uses journal-backed logs before their new copies are synced',
   'journal-released-early': 'the entries of a log are released before the segment is synced',
   'journal-unsynced': 'a small append counts as durable before the journal is synced',
   'journal-before-release':

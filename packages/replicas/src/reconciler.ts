@@ -449,8 +449,8 @@ export class Reconciler {
    */
   #setForeignAside(partition: Partition): void {
     const { directory, image } = this.#deps;
-    const foreignId = directory.found(partition.name)?.topicId;
-    if (foreignId === undefined || foreignId === partition.topicId) return;
+    const foreignId = directory.foreignId(partition.name, partition.topicId);
+    if (foreignId === undefined) return;
     // The directory names a different topic id. If it is known to have held this partition's
     // records, it is no other topic's: its `partition.metadata` is damaged. Leave it in place, so
     // that opening the log reports the damage.

@@ -1,8 +1,7 @@
-/** Raises the recovery points of all open logs, and writes the files of the data directory that hold them. */
+/** Raises the recovery points of open logs, and writes the files of the data directory that hold them. */
 import type { LogCheckpoint } from '../segment/log-types.ts';
 import { LogError } from '../files/log-error.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import type { PartitionLog } from '../partition/partition-log.ts';
 import type { Pace } from '../files/steps.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
@@ -35,9 +34,9 @@ export class DirectoryCheckpoints {
   async #checkpoint(highWatermarks: PartitionOffsets, pace: Pace | undefined): Promise<void> {
     const { logs, offsets } = this.#parts;
     const noted: LogCheckpoint[] = [];
-    const note = async ([name, log]: readonly [string, PartitionLog]): Promise<void> => {
-      const highWatermark = highWatermarks.get(name);
-      if (highWatermark === undefined || log.state !== 'online') return;
+    const given = [...highWatermarks].map(([name, at]) => [name, logs.get(name), at] as const);
+    const note = async ([name, log, highWatermark]: (typeof given)[number]): Promise<void> => {
+      if (log?.state !== 'online') return;
       try {
         await log.advanceRecoveryPoint(highWatermark);
       } catch (error) {
@@ -45,7 +44,7 @@ export class DirectoryCheckpoints {
       }
       if (logs.get(name) === log) noted.push(offsets.note(name, log, highWatermark));
     };
-    await inBatches([...logs], note, pace);
+    await inBatches(given, note, pace);
     await this.writeFiles();
     for (const { written } of noted) written();
   }

@@ -17,13 +17,10 @@ export class DirectoryOffsets {
   readonly highWatermarks: OffsetCheckpoint;
   readonly logStarts: OffsetCheckpoint;
 
-  /**
-   * Reads the three offset checkpoints. `names`: the logs that the data directory has or had. The
-   * offsets of any other log are dropped.
-   */
-  constructor(disk: Disk, root: string, names: ReadonlySet<string>, logger: Logger) {
+  /** Reads the three offset checkpoints. */
+  constructor(disk: Disk, root: string, logger: Logger) {
     const stored = (file: string): OffsetCheckpoint =>
-      new OffsetCheckpoint(disk, `${root}/${file}`, names, logger);
+      new OffsetCheckpoint(disk, `${root}/${file}`, logger);
     this.recoveryPoints = stored(RECOVERY_POINTS_FILE);
     this.highWatermarks = stored(HIGH_WATERMARKS_FILE);
     this.logStarts = stored(LOG_STARTS_FILE);
@@ -42,6 +39,19 @@ export class DirectoryOffsets {
     const reported = highWatermark ?? this.highWatermarks.get(name) ?? ZERO;
     this.highWatermarks.set(name, Math.min(reported, noted.recoveryPoint) as Offset);
     return noted;
+  }
+
+  /** Discards the offsets of all logs but those that the data directory has or had. */
+  keepOnly(isKnown: (name: string) => boolean): void {
+    for (const file of [this.recoveryPoints, this.highWatermarks, this.logStarts])
+      for (const name of file.names()) if (!isKnown(name)) file.discard(name);
+  }
+
+  /** Removes a log from the three checkpoints with their next write, which many logs can share. */
+  discard(name: string): void {
+    this.recoveryPoints.discard(name);
+    this.highWatermarks.discard(name);
+    this.logStarts.discard(name);
   }
 
   /**

@@ -4,17 +4,21 @@
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { Disk, Logger } from '@relevo/base/ports';
+import type { DirectoryEntry, Disk, Logger } from '@relevo/base/ports';
 import { migrateLayout } from './data-layout.ts';
-import { knownLogs } from './durable-logs.ts';
+import { readSummary } from './durable-logs.ts';
+import type { DirectorySummary } from './durable-logs.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
   QUORUM_DIRECTORY,
   TEMPORARY_SUFFIX,
+  parsePartitionName,
 } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { journalNumber } from '../journal/journal-reader.ts';
+import type { JournalReader } from '../journal/journal-reader.ts';
+import { readFailedLogs } from './failed-logs.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import {
   NEW_LAYOUT,
@@ -64,7 +68,8 @@ export function takeOwnership(
     return found;
   }
   const isUsed =
-    disk.exists(`${root}/${QUORUM_DIRECTORY}`) || listPartitions(root, disk).length > 0;
+    disk.exists(`${root}/${QUORUM_DIRECTORY}`) ||
+    listPartitions(readSummary(disk, root), () => true).length > 0;
   if (isUsed) {
     const message = `${root} contains data but no meta.properties: restore that file, or use another data directory`;
     throw new LogError('foreign', message);
@@ -79,32 +84,63 @@ export function takeOwnership(
 
 /**
  * Removes directories and journal files whose deletion or creation was interrupted. If that fails,
- * the next start tries again.
+ * the next start tries again. Returns what is left in the data directory.
  */
-export function sweep(root: string, disk: Disk, logger: Logger): void {
-  for (const { name, directory } of disk.list(root)) {
+export function sweep(root: string, disk: Disk, logger: Logger): DirectoryEntry[] {
+  return disk.list(root).filter(({ name, directory }) => {
     const isOver = name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX);
     const isDraft = journalNumber(name.slice(0, -TEMPORARY_SUFFIX.length)) !== undefined;
-    if (!isOver || !(directory || isDraft)) continue;
+    if (!isOver || !(directory || isDraft)) return true;
     try {
       if (directory) disk.removeTree(`${root}/${name}`);
       else disk.remove(`${root}/${name}`);
+      return false;
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       logger.warn('could not remove a deleted log; the next start tries again', {
         path: error.path,
         why: error.message,
       });
+      return true;
     }
-  }
+  });
 }
 
-/** Lists the partition directories. */
-export function listPartitions(root: string, disk: Disk): PartitionDirectory[] {
+/** Finds the logs that have a directory, and those that are only in the journal. */
+export function findPartitions(
+  summary: DirectorySummary,
+  journal: JournalReader,
+): PartitionDirectory[] {
+  // A log that may get a line in `failed-logs` now must get it with the topic id in its own files.
+  const mayMarkAny = journal.isDamaged || readFailedLogs(summary.disk, summary.root) === undefined;
+  const found = listPartitions(summary, (name) => mayMarkAny || journal.logs.has(name));
+  for (const log of journal.logs.values()) {
+    const { name, topic, partition, topicId } = log;
+    if (log.isJournalBacked)
+      found.push({ name, directory: summary.names.of(log), topic, partition, topicId });
+  }
+  return found;
+}
+
+/**
+ * Lists the partition directories. For a log with a recovery point, the topic id comes from
+ * `durable-logs` and the directory is not read, unless `mustRead` asks for that.
+ */
+function listPartitions(
+  { disk, root, listing, durableLogs, recoveryPoints }: DirectorySummary,
+  mustRead: (name: string) => boolean,
+): PartitionDirectory[] {
   const found: PartitionDirectory[] = [];
-  const known = knownLogs(disk, root);
-  for (const { name, directory } of disk.list(root)) {
-    const partition = directory ? identifyPartition(disk, root, name, known) : undefined;
+  const known = [...durableLogs.names(), ...recoveryPoints.names()];
+  for (const { name, directory } of listing) {
+    if (!directory) continue;
+    const topicId = durableLogs.topicIdOf(name);
+    const isListed = topicId !== undefined && (recoveryPoints.get(name) ?? 0) > 0;
+    const parsed = isListed && !mustRead(name) ? parsePartitionName(name) : undefined;
+    const partition =
+      parsed === undefined
+        ? identifyPartition(disk, root, name, known)
+        : { name, directory: name, topic: parsed.topic, partition: parsed.partition, topicId };
     if (partition === undefined) continue;
     const isLog = partition.topicId !== undefined || holdsSegments(disk, `${root}/${name}`);
     if (isLog) found.push(partition);

@@ -19,8 +19,8 @@ import { partitionName, uuid } from '@relevo/base/ids';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DiskError } from '@relevo/base/ports';
-import type { Disk, DiskFile } from '@relevo/base/ports';
+import { DiskError, SILENT_LOGGER } from '@relevo/base/ports';
+import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import {
   decodeCheckpoint,
@@ -39,7 +39,7 @@ import {
   parsePartitionName,
 } from '../files/file-names.ts';
 import { GroupCommit } from '../files/group-commit.ts';
-import { readOffsets } from './offset-checkpoint.ts';
+import { OffsetCheckpoint, readOffsets } from './offset-checkpoint.ts';
 import {
   deletedDirectory,
   digestDirectory,
@@ -72,8 +72,6 @@ export interface LostLog {
 
 interface Note {
   readonly topicId: Uuid | undefined;
-  /** This log's line in the file `durable-logs`: `topic partition topic-id`. */
-  readonly line: string;
   /**
    * The sequence number of the change that added this log to `durable-logs`. It tells whether the
    * entry has been synced yet.
@@ -117,7 +115,7 @@ export class DurableLogs {
     // checkpoint. Count it as an unsaved change, so that the next write stores it.
     if (!found.isWritten && found.notes.size > 0) this.#changes = 1;
     for (const [name, topicId] of found.notes) {
-      this.#notes.set(name, { topicId, line: lineOf(name, topicId), change: this.#changes });
+      this.#notes.set(name, { topicId, change: this.#changes });
     }
   }
 
@@ -135,6 +133,15 @@ export class DurableLogs {
     return this.#isWritten;
   }
 
+  names(): Iterable<string> {
+    return this.#notes.keys();
+  }
+
+  /** The topic id with which a log of this name is listed, if it is. */
+  topicIdOf(name: string): Uuid | undefined {
+    return this.#notes.get(name)?.topicId;
+  }
+
   /** Whether a log of this name, with any topic id, has had durable records. */
   isNoted(name: string): boolean {
     return this.#notes.has(name);
@@ -150,7 +157,7 @@ export class DurableLogs {
       return known.change <= this.#durableChanges ? Promise.resolve() : this.#commit.request();
     }
     const line = lineOf(name, topicId);
-    this.#notes.set(name, { topicId, line, change: ++this.#changes });
+    this.#notes.set(name, { topicId, change: ++this.#changes });
     if (line !== '') this.#unwritten.push(line);
     return this.#commit.request();
   }
@@ -191,8 +198,9 @@ export class DurableLogs {
 
   async #replace(): Promise<void> {
     this.#mustReplace = true;
-    const lines: string[] = [];
-    for (const { line } of this.#notes.values()) if (line !== '') lines.push(line);
+    const lines = [...this.#notes]
+      .map(([name, { topicId }]) => lineOf(name, topicId))
+      .filter((line) => line !== '');
     this.#unwritten = [];
     await replaceFileDurably(this.#disk, this.#path, encodeCheckpoint(lines));
     const file = this.#changesFile ?? this.#disk.open(this.#path + CHANGES_SUFFIX, 'create');
@@ -227,29 +235,47 @@ function lineOf(name: string, topicId: Uuid | undefined): string {
   return `${parsed.topic} ${parsed.partition} ${topicId ?? UNKNOWN_ID}`;
 }
 
-/**
- * Returns the logs that are missing from the data directory `root`. Read-only. `journalBackedIdOf`
- * returns the topic id of a log that is only in the journal, and so needs no directory.
- */
-export function lostLogs(
-  disk: Disk,
-  root: string,
-  journalBackedIdOf?: (name: string) => Uuid | undefined,
+/** What a data directory says about its logs without a look into their directories. */
+export interface DirectorySummary {
+  readonly disk: Disk;
+  readonly root: string;
+  readonly listing: readonly DirectoryEntry[];
+  readonly names: DirectoryNames;
+  readonly durableLogs: DurableLogs;
+  readonly recoveryPoints: Pick<OffsetCheckpoint, 'get' | 'names'>;
+}
+
+export function readSummary(disk: Disk, root: string): DirectorySummary {
+  const listing = disk.list(root);
+  return {
+    disk,
+    root,
+    listing,
+    names: new DirectoryNames(disk, root, listing),
+    durableLogs: new DurableLogs(disk, root),
+    recoveryPoints: new OffsetCheckpoint(disk, `${root}/${RECOVERY_POINTS_FILE}`, SILENT_LOGGER),
+  };
+}
+
+/** Returns the logs whose directories in `root` are missing or empty. Read-only. */
+export const lostLogs = (disk: Disk, root: string): LostLog[] =>
+  lostLogsOf(readSummary(disk, root), () => false);
+
+/** Like `lostLogs`, but skips the logs that the caller has found already. */
+export function lostLogsOf(
+  { disk, root, listing, names, durableLogs, recoveryPoints }: DirectorySummary,
+  isFound: (name: string, topicId: Uuid | undefined) => boolean,
 ): LostLog[] {
-  const directories = disk.list(root).filter(({ directory }) => directory);
-  const recoveryPoints = readRecoveryPoints(disk, root);
-  const names = new DirectoryNames(disk, root);
-  const deleted = directories.filter(({ name }) => name.endsWith(DELETED_SUFFIX));
+  const directories = new Set(listing.filter(({ directory }) => directory).map(({ name }) => name));
+  const deleted = [...directories].filter((name) => name.endsWith(DELETED_SUFFIX));
   const lost: LostLog[] = [];
-  for (const [name, topicId] of readNotes(disk, root).notes) {
-    const parsed = parsePartitionName(name);
-    const journalBackedId = journalBackedIdOf?.(name);
-    if (journalBackedId !== undefined && journalBackedId === (topicId ?? journalBackedId)) continue;
+  for (const name of durableLogs.names()) {
+    const topicId = durableLogs.topicIdOf(name);
+    const parsed = isFound(name, topicId) ? undefined : parsePartitionName(name);
     if (parsed === undefined) continue;
-    if (deleted.some((each) => isDeletedOf(each.name, parsed))) continue;
+    if (deleted.some((each) => isDeletedOf(each, parsed))) continue;
     const directory = names.of(parsed);
-    const isThere = directories.some((each) => each.name === directory);
-    if (isThere && !isEmpty(disk, `${root}/${directory}`)) continue;
+    if (directories.has(directory) && !isEmpty(disk, `${root}/${directory}`)) continue;
     lost.push({ name, directory, ...parsed, topicId, recoveryPoint: recoveryPoints.get(name) });
   }
   return lost.sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -259,10 +285,6 @@ const isDeletedOf = (deleted: string, { topic, partition }: TopicPartition): boo
   [partitionDirectory(topic, partition), digestDirectory(topic, partition)].some((directory) =>
     deleted.startsWith(deletedDirectory(directory, undefined).slice(0, -DELETED_SUFFIX.length)),
   );
-
-/** The names of all logs that are listed in the files of the data directory. */
-export const knownLogs = (disk: Disk, root: string): ReadonlySet<string> =>
-  new Set([...readNotes(disk, root).notes.keys(), ...readRecoveryPoints(disk, root).keys()]);
 
 /** Whether the directory contains no log. False if it cannot be read. */
 function isEmpty(disk: Disk, directory: string): boolean {

@@ -17,6 +17,12 @@ import type { DirectoryParts } from './directory-parts.ts';
 const PER_STEP = 5;
 const AT_ONCE = 100;
 /**
+ * The rate while more than `MANY_LOGS` wait and nothing is written. The journal does not fill then,
+ * and the full rate would be most of an idle broker's work.
+ */
+const PER_IDLE_STEP = 0.25;
+const MANY_LOGS = 1_000;
+/**
  * How many checkpoint steps (one per second) a new log is stored only in the shared journal before
  * it may get its own files. If creating them fails, the next attempt follows after `RETRY_WAIT`
  * steps.
@@ -74,14 +80,14 @@ export class JournalCheckpoints {
   }
 
   /**
-   * Replays the journal entries of up to `max` logs that nobody has opened, blocking. A log whose
-   * replay fails comes last in later calls.
+   * Replays the journal entries of up to `max` logs that are due and that nobody has opened,
+   * blocking. A log whose replay fails comes last in later calls.
    */
-  replayUnopened(max: number): void {
+  replayUnopened(max: number, isDue: (log: FoundLog) => boolean): void {
     const { journal, opening, names } = this.#parts;
     let replayed = 0;
     const rank = (log: FoundLog): number => (this.#unreplayable.has(log) ? 1 : 0);
-    for (const log of [...journal.found.values()].sort((a, b) => rank(a) - rank(b))) {
+    for (const log of [...journal.found.values()].filter(isDue).sort((a, b) => rank(a) - rank(b))) {
       if (log.isDamaged || opening.has(log.name) || names.isProvisional(log)) continue;
       if (replayed++ === max) return;
       try {
@@ -102,23 +108,36 @@ export class JournalCheckpoints {
    * `LogDirectory.flushSome`.
    */
   step(isSpaceLow: boolean): void {
-    const { journal, logs } = this.#parts;
+    const { journal } = this.#parts;
     if (this.#isClosed) return;
     this.#steps++;
-    this.#materializeSome();
+    const watched = [...journal.watched];
+    this.#materializeSome(watched.some(({ idleSteps }) => idleSteps === 0));
     const { overdueBelow } = journal.files;
-    if (overdueBelow > 0 || this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP);
-    const due = journal.live().filter((account) => {
-      const isIdle = ++account.idleSteps >= IDLE_WAIT;
-      const hasFiles = logs.get(account.log.name)?.isInJournal === false;
-      return account.neededFrom < overdueBelow || (hasFiles && (isIdle || isSpaceLow));
-    });
-    if (!this.#isFlushing) void this.#flush(due, overdueBelow > 0 || isSpaceLow);
+    const isOverdue = ({ neededFrom }: JournalAccount): boolean => neededFrom < overdueBelow;
+    if (this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP, () => true);
+    else if (overdueBelow > 0)
+      this.replayUnopened(PER_STEP, (log) => isOverdue(journal.accountOf(log)));
+    const idle = watched.filter((account) => this.#visit(account, isSpaceLow));
+    if (this.#isFlushing) return;
+    const overdue = overdueBelow > 0 ? journal.live().filter(isOverdue) : [];
+    void this.#flush([...new Set([...overdue, ...idle])], overdueBelow > 0 || isSpaceLow);
+  }
+
+  /** Counts a step for the account, and returns whether its log should sync its own files now. */
+  #visit(account: JournalAccount, isSpaceLow: boolean): boolean {
+    const log = this.#parts.logs.get(account.log.name);
+    if (!account.isLive || log?.isInJournal === true) {
+      account.unwatch();
+      return false;
+    }
+    return (++account.idleSteps >= IDLE_WAIT || isSpaceLow) && log !== undefined;
   }
 
   async #flush(due: readonly JournalAccount[], isUrgent: boolean): Promise<void> {
     const { logs } = this.#parts;
     const flush = async (account: JournalAccount): Promise<void> => {
+      if (this.#isClosed) return;
       await logs.get(account.log.name)?.flush();
       const isIdle = account.idleSteps >= IDLE_WAIT && account.neededFrom === Infinity;
       if (!isIdle || this.#isClosed) return;
@@ -158,8 +177,9 @@ export class JournalCheckpoints {
     return logs.get(name)?.state !== 'online';
   }
 
-  #materializeSome(): void {
-    this.#allowance = Math.min(AT_ONCE, this.#allowance + PER_STEP);
+  #materializeSome(isWritten: boolean): void {
+    const rate = isWritten || this.#journalBacked.size <= MANY_LOGS ? PER_STEP : PER_IDLE_STEP;
+    this.#allowance = Math.min(AT_ONCE, this.#allowance + rate);
     for (const [name, from] of this.#journalBacked) {
       if (this.#allowance < 1) return;
       if (from > this.#steps) continue;

@@ -28,11 +28,11 @@ import { takeCleanMark, writeCleanMark } from './clean-mark.ts';
 import type { CleanMark, LogEnd } from './clean-mark.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { DirectoryOffsets } from './directory-offsets.ts';
-import { makeDurably, sweep, takeOwnership, listPartitions } from './directory-start.ts';
+import { makeDurably, sweep, takeOwnership, findPartitions } from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
-import { DurableLogs, lostLogs } from './durable-logs.ts';
+import { DurableLogs, lostLogsOf } from './durable-logs.ts';
 import type { LostLog } from './durable-logs.ts';
-import { parsePartitionName } from '../files/file-names.ts';
+import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { FailedLogs, notTrusted } from './failed-logs.ts';
 import { FreeSpace } from '../files/free-space.ts';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -41,11 +41,13 @@ import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
 import { Journal } from '../journal/journal.ts';
 import { endOffsetOf, readJournal } from '../journal/journal-reader.ts';
+import type { JournalAccount } from '../journal/journal-account.ts';
+import type { ClosingFiles, PartitionLogDeps } from '../segment/log-types.ts';
 import { JOURNAL_LAYOUT, writeMetaProperties } from './meta-properties.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import { statedTopic } from '../files/partition-directory.ts';
+import { metadataIn, statedTopic } from '../files/partition-directory.ts';
 import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
 import { WriteCount } from '../files/recent-writes.ts';
@@ -63,6 +65,12 @@ import type { DirectoryParts } from './directory-parts.ts';
  */
 const NEW_LOGS_AT_A_TIME = 6;
 
+/** Up to this many logs are all closed with their indexes, however long that takes. */
+const FEW_LOGS = 256;
+/** With more logs, a stop writes indexes only for this long, and leaves the rest to recovery. */
+const CLOSING_FILES_MS = 10_000;
+
+const FIRST_SEGMENT = offsetFileName(0, LOG_SUFFIX);
 const ZERO = 0 as Offset;
 
 export interface LogDirectoryOptions extends DirectoryOwner {
@@ -112,7 +120,10 @@ export class LogDirectory {
    * `cleanEnds` of `close`.
    */
   readonly hasCleanEnd: CleanMark;
-  /** The partitions found at start-up, opened or not. */
+  /**
+   * The partitions found at start-up, opened or not. Most topic ids come from `durable-logs`, and
+   * are compared with the log's files when it is opened.
+   */
   readonly partitions: readonly PartitionDirectory[];
   /** Logs that had records but no directory at start-up; see `openLog`. */
   readonly lost: readonly LostLog[];
@@ -143,6 +154,9 @@ export class LogDirectory {
   #properties: FoundProperties;
   #closing = false;
   readonly #unclean: Set<string> = new Set();
+  readonly #syncParent = (): Promise<void> => this.#namesSync.request();
+  readonly #onJournalBacked = (name: string): void =>
+    this.#journalCheckpoints.journalBackedLogBegan(name);
 
   /**
    * Throws a LogError: `locked`, `foreign` if the directory belongs to another cluster or broker,
@@ -182,30 +196,33 @@ export class LogDirectory {
     const mark = takeCleanMark(root, disk);
     this.wasCleanShutdown = mark !== undefined;
     this.hasCleanEnd = mark ?? (() => false);
-    sweep(root, disk, deps.logger);
-    this.names = new DirectoryNames(disk, root);
+    const listing = sweep(root, disk, deps.logger);
+    this.names = new DirectoryNames(disk, root, listing);
     const journalDeps = { ...deps, root, names: this.names };
-    const stored = readJournal(root, journalDeps);
+    const stored = readJournal(root, journalDeps, listing);
     this.#journal = new Journal(stored, journalDeps, options.journalBackedBytesMax);
     this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger, this.#journal.tails);
     if (this.#properties.layout === JOURNAL_LAYOUT) this.#journal.files.allowAppends();
-    this.partitions = [
-      ...listPartitions(root, disk),
-      ...journalBackedPartitions(this.#journal, this.names),
-    ];
-    this.#durableLogs = new DurableLogs(disk, root);
-    this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
-    for (const { topicId, ...log } of this.partitions) {
-      if (topicId === undefined) continue;
-      if (this.#failedLogs.isAccepted(log.name, topicId)) stored.acceptLoss(log.name);
-      else if (stored.mayLack({ ...log, topicId })) this.#failedLogs.note(log.name, topicId, 'cut');
-    }
-    this.lost = lostLogs(disk, root, (name) => this.#journal.journalBackedId(name));
-    // Keep the checkpointed offsets of lost logs too: an operator may restore them.
-    const found = [...this.partitions, ...this.lost];
+    const durableLogs = (this.#durableLogs = new DurableLogs(disk, root));
+    const { recoveryPoints } = (this.#offsets = new DirectoryOffsets(disk, root, deps.logger));
+    const summary = { disk, root, listing, names: this.names, durableLogs, recoveryPoints };
+    this.partitions = findPartitions(summary, stored);
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
-    const names = new Set(found.map(({ name }) => name));
-    this.#offsets = new DirectoryOffsets(disk, root, names, deps.logger);
+    this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
+    for (const { name, topic, partition, topicId } of this.partitions) {
+      if (topicId === undefined) continue;
+      if (this.#failedLogs.isAccepted(name, topicId)) stored.acceptLoss(name);
+      else if (stored.mayLack({ name, topic, partition, topicId }))
+        this.#failedLogs.note(name, topicId, 'cut');
+    }
+    this.lost = lostLogsOf(summary, (name, topicId) => {
+      const foundId = this.#found.get(name)?.topicId;
+      return foundId !== undefined && foundId === (topicId ?? foundId);
+    });
+    // Keep the checkpointed offsets of lost logs too: an operator may restore them.
+    const lost = new Set(this.lost.map(({ name }) => name));
+    this.#offsets.keepOnly((name) => this.#found.has(name) || lost.has(name));
+    this.#rewriteJournalBacked();
     const parts: DirectoryParts = {
       root,
       disk,
@@ -222,6 +239,21 @@ export class LogDirectory {
     this.#journalCheckpoints = new JournalCheckpoints(parts);
     this.#removal = new LogRemoval(parts, this.#journalCheckpoints);
     this.#checkpoints = new DirectoryCheckpoints(parts);
+  }
+
+  #rewriteJournalBacked(): void {
+    if (this.space.isLow || this.#journal.found.size === 0) return;
+    try {
+      // The copies do not show which logs a torn journal file may have shortened.
+      this.#failedLogs.writeNow();
+      this.#journal.rewriteJournalBacked();
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#deps.logger.warn(
+        'could not keep the new logs in the journal; each gets its own files',
+        { why: error.message },
+      );
+    }
   }
 
   /**
@@ -272,6 +304,15 @@ export class LogDirectory {
     return this.#found.get(name);
   }
 
+  /** The topic id of the log that was found under this name at start-up, unless it is `topicId`. */
+  foreignId(name: string, topicId: Uuid): Uuid | undefined {
+    if ((this.#found.get(name)?.topicId ?? topicId) === topicId) return undefined;
+    // A damaged `durable-logs` may name an earlier topic, so only the log itself can tell.
+    const storedId =
+      this.#journal.journalBackedId(name) ?? metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
+    return storedId === topicId ? undefined : storedId;
+  }
+
   /**
    * Whether a log that is not open yet seems to have been written to shortly before the last run
    * ended. It is only a hint for the order of opening: it reads no file, and so misses a log whose
@@ -286,14 +327,13 @@ export class LogDirectory {
   }
 
   *#openSteps(name: string, options: OpenLogOptions): Steps<PartitionLog> {
-    const { topic, partition, onOffline, continuesAfterDamage, ...rest } = options;
+    const { topic, partition, topicId, config, nowMs } = options;
     if (parsePartitionName(name) === undefined) {
       const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
       throw new LogError('foreign', message);
     }
     const directoryName = this.names.claim({ topic, partition });
     const directory = `${this.root}/${directoryName}`;
-    const { topicId } = options;
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
     const isJournalBacked = this.#journal.journalBackedId(name) === topicId;
@@ -306,23 +346,17 @@ export class LogDirectory {
       this.#failedLogs.removeLater(name);
     }
     this.#unclean.add(name);
-    yield* this.#journalCheckpoints.replay(name);
     const account = this.#journal.accountOf({ name, topic, partition, topicId });
-    const { journalBackedMemory, tails } = this.#journal;
-    const onJournalBacked = (): void => this.#journalCheckpoints.journalBackedLogBegan(name);
-    const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
-    const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
-    const beforeTruncation = (): Step => {
-      this.#failedLogs.note(name, topicId, 'cut');
-      return this.#failedLogs.writeStep();
-    };
-    const beginsAt = (start: Offset): Promise<void> => {
-      this.#offsets.logStarts.set(name, start);
-      return this.#offsets.logStarts.write();
-    };
-    const log = yield* PartitionLog.openSteps(
+    const journalBacked = acceptsLoss
+      ? undefined
+      : this.#journal.rewrittenFile(account, `${directory}/${FIRST_SEGMENT}`);
+    if (journalBacked === undefined) yield* this.#journalCheckpoints.replay(name);
+    const steps = PartitionLog.openSteps(
       {
-        ...rest,
+        topicId,
+        config,
+        nowMs,
+        journalBacked,
         directory,
         topic: statedTopic(directoryName, topic),
         makeLater: true,
@@ -336,31 +370,25 @@ export class LogDirectory {
         localLogStartOffset: this.#offsets.logStarts.get(name),
         startProof: this.#offsets.logStarts.proof(name),
       },
-      {
-        cache: this.#cache,
-        ...this.#deps,
-        writes: this.#writes,
-        space: this.space,
-        newLogSlots: this.#newLogSlots,
-        journal: { account, onJournalBacked, journalBackedMemory, tails },
-        syncParent: () => this.#namesSync.request(),
-        holdsRecords,
-        beginsAt,
-        // Omit `beforeTruncation` if the operator has accepted data loss. The hook would overwrite
-        // the line in `failed-logs` that records this consent, which must stay until the log is
-        // open.
-        ...(!acceptsLoss && { beforeTruncation }),
-        writeFailed,
-        ...(onOffline && { onOffline }),
-        ...(continuesAfterDamage && { continuesAfterDamage }),
-      },
+      this.#depsOf(account, options, acceptsLoss),
     );
+    let log: PartitionLog;
+    try {
+      log = yield* steps;
+    } catch (error) {
+      journalBacked?.close();
+      throw error;
+    }
+    if (journalBacked !== undefined) {
+      this.#journal.opened(name);
+      this.#onJournalBacked(name);
+    }
     this.#unclean.delete(name);
     this.#logs.set(name, log);
     if (log.logEndOffset > log.localLogStartOffset) {
       // Add the log to `durable-logs`. That is only needed after an upgrade from an older version.
       // If it fails, the next append retries it.
-      holdsRecords().catch((error: unknown) => {
+      this.#durableLogs.note(name, topicId).catch((error: unknown) => {
         const facts = { log: name, why: messageOf(error) };
         this.#deps.logger.warn(
           'could not add a log to the file durable-logs; the next append retries',
@@ -369,6 +397,45 @@ export class LogDirectory {
       });
     }
     return log;
+  }
+
+  /** What one log uses of the data directory. Each log keeps this object, so it should be small. */
+  #depsOf(
+    account: JournalAccount,
+    { onOffline, continuesAfterDamage }: OpenLogOptions,
+    acceptsLoss: boolean,
+  ): PartitionLogDeps {
+    const { name, topicId } = account.log;
+    const { disk, crc32c, logger, clock, codecs } = this.#deps;
+    const { journalBackedMemory, tails } = this.#journal;
+    const beforeTruncation = (): Step => {
+      this.#failedLogs.note(name, topicId, 'cut');
+      return this.#failedLogs.writeStep();
+    };
+    return {
+      disk,
+      crc32c,
+      logger,
+      clock,
+      cache: this.#cache,
+      writes: this.#writes,
+      space: this.space,
+      newLogSlots: this.#newLogSlots,
+      journal: { account, onJournalBacked: this.#onJournalBacked, journalBackedMemory, tails },
+      syncParent: this.#syncParent,
+      holdsRecords: () => this.#durableLogs.note(name, topicId),
+      beginsAt: (start) => {
+        this.#offsets.logStarts.set(name, start);
+        return this.#offsets.logStarts.write();
+      },
+      writeFailed: () => this.#failedLogs.note(name, topicId, 'failed'),
+      // Omit `beforeTruncation` if the operator has accepted data loss. The hook would overwrite the
+      // line in `failed-logs` that records this consent, which must stay until the log is open.
+      ...(!acceptsLoss && { beforeTruncation }),
+      ...(codecs && { codecs }),
+      ...(onOffline && { onOffline }),
+      ...(continuesAfterDamage && { continuesAfterDamage }),
+    };
   }
 
   /**
@@ -544,9 +611,12 @@ export class LogDirectory {
     return this.#failedLogs.isChanged;
   }
 
-  /** Partition directories whose logs are not open, and directories that were set aside. */
-  leftovers(): Leftover[] {
-    return this.#removal.leftovers();
+  /**
+   * Partition directories whose logs are not open, and directories that were set aside. To save
+   * reads, logs that are known to belong to a wanted topic are left out.
+   */
+  leftovers(isWanted: (topicId: Uuid) => boolean = () => false): Leftover[] {
+    return this.#removal.leftovers(isWanted);
   }
 
   /**
@@ -596,10 +666,7 @@ export class LogDirectory {
     await this.#checkpoints.idle();
     this.#journalCheckpoints.close();
     const logs = [...this.#logs];
-    const closedCleanly: boolean[] = [];
-    await inBatches(logs, async ([, log]) => {
-      closedCleanly.push(await log.close());
-    });
+    const isClean = await this.#closeLogs();
     this.#logs.clear();
     const noted = logs.map(([name, log]) =>
       this.#offsets.note(name, log, highWatermarks.get(name)),
@@ -608,16 +675,29 @@ export class LogDirectory {
     for (const { written } of noted) written();
     await this.#durableLogs.close();
     await this.#journal.close();
-    // After an unclean shutdown, a log that was never opened still needs recovery. In that case
-    // this shutdown must not be marked as clean.
-    const opened = new Set(logs.map(([name]) => name));
-    const isDone = ({ name, directory }: PartitionDirectory): boolean =>
-      opened.has(name) || !this.#deps.disk.exists(`${this.root}/${directory}`);
-    const allDone = this.wasCleanShutdown || this.partitions.every(isDone);
-    if (allDone && closedCleanly.every(Boolean) && this.#unclean.size === 0) {
+    if (isClean && this.#unclean.size === 0)
       await writeCleanMark(this.root, this.#deps.disk, cleanEnds);
-    }
     this.#lock.release();
+  }
+
+  /** Closes the open logs. Returns false if the next start must recover any log. */
+  async #closeLogs(): Promise<boolean> {
+    const { disk, clock } = this.#deps;
+    const logs = [...this.#logs.values()];
+    const untilMs = clock.monotonicMs() + CLOSING_FILES_MS;
+    // After an unclean shutdown, a log that was never opened still needs recovery.
+    const isDone = ({ name, directory }: PartitionDirectory): boolean =>
+      this.#logs.has(name) || !disk.exists(`${this.root}/${directory}`);
+    let isClean = this.wasCleanShutdown || this.partitions.every(isDone);
+    await inBatches(logs, async (log) => {
+      let writes: ClosingFiles = 'all';
+      if (logs.length > FEW_LOGS) {
+        isClean &&= this.#unclean.size === 0 && clock.monotonicMs() < untilMs;
+        writes = isClean ? 'needed' : 'none';
+      }
+      if (!(await log.close(writes))) isClean = false;
+    });
+    return isClean;
   }
 }
 
@@ -626,11 +706,3 @@ function openError(name: string, error: unknown): unknown {
   const message = `cannot open the log of ${name}: ${error.message}`;
   return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
 }
-
-const journalBackedPartitions = (journal: Journal, names: DirectoryNames): PartitionDirectory[] =>
-  [...journal.found.values()]
-    .filter(({ isJournalBacked }) => isJournalBacked)
-    .map(({ name, topic, partition, topicId }) => {
-      const directory = names.of({ topic, partition });
-      return { name, directory, topic, partition, topicId };
-    });

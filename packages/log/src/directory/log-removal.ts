@@ -58,16 +58,14 @@ export class LogRemoval {
     const { logs, unclean, durableLogs, failedLogs, journal, disk, pathOf, offsets } = this.#parts;
     if (logs.has(name)) throw new RangeError(`the log of ${name} is open`);
     unclean.delete(name);
-    const removed = Promise.all([
+    const isGone = !disk.exists(pathOf(name));
+    if (isGone) offsets.discard(name);
+    await Promise.all([
       durableLogs.remove(name),
       failedLogs.remove(name),
       journal.drop(name),
+      isGone ? offsets.write() : undefined,
     ]);
-    try {
-      if (!disk.exists(pathOf(name))) offsets.forget(name);
-    } finally {
-      await removed;
-    }
   }
 
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
@@ -86,12 +84,14 @@ export class LogRemoval {
     return { from, to };
   }
 
-  leftovers(): Leftover[] {
-    const { disk, root, logs } = this.#parts;
-    this.#checkpoints.replayUnopened(REPLAYED_PER_LISTING);
+  leftovers(isWanted: (topicId: Uuid) => boolean): Leftover[] {
+    const { disk, root, logs, durableLogs } = this.#parts;
+    this.#checkpoints.replayUnopened(REPLAYED_PER_LISTING, ({ topicId }) => !isWanted(topicId));
     const found: Leftover[] = [];
     for (const { name: directory, directory: isDirectory } of disk.list(root)) {
-      if (!isDirectory) continue;
+      if (!isDirectory || logs.has(directory)) continue;
+      const listedId = durableLogs.topicIdOf(directory);
+      if (listedId !== undefined && isWanted(listedId)) continue;
       if (directory.endsWith(SET_ASIDE_SUFFIX)) {
         const topicId = setAsideTopicId(disk, root, directory);
         found.push({ directory, topicId, name: undefined, isIncomplete: false });
@@ -187,10 +187,11 @@ export class LogRemoval {
    * if a new log already uses the name.
    */
   #release(name: string, directory: string): void {
-    const { logs, opening, disk, root, names } = this.#parts;
+    const { logs, opening, disk, root, names, offsets, durableLogs } = this.#parts;
     const isUsed = logs.has(name) || opening.has(name);
     if (!isUsed && !disk.exists(`${root}/${directory}`)) {
       names.release(directory);
+      if (!durableLogs.isNoted(name)) offsets.discard(name);
     }
   }
 

@@ -20,46 +20,39 @@ import { GroupCommit } from '../files/group-commit.ts';
 /** One offset per partition, by partition name. */
 export type PartitionOffsets = ReadonlyMap<string, Offset>;
 
+const LINE = /^(\S+) (\d+) (\d+)( unproven)?$/;
+const UNPROVEN = ' unproven';
+
 export class OffsetCheckpoint {
   readonly #disk: Disk;
   readonly #path: string;
-  readonly #offsets: Map<string, Offset>;
-  /** Partitions that may be in the file. */
-  readonly #written: Set<string>;
-  /**
-   * The offsets that are durably in the checkpoint file: a log that contradicts its offset is
-   * damaged. Offsets written by older versions of Relevo lack that guarantee, and are left out.
-   */
-  #proofs: ReadonlyMap<string, Offset>;
-  /**
-   * Partitions whose checkpointed offset was written by an older version of Relevo. Those versions
-   * changed the log before the checkpoint, so a mismatch does not show that the log is damaged.
-   */
-  readonly #unproven: Set<string>;
+  /** The line of each partition. It is kept as text, so that a write only has to join the lines. */
+  #lines: Map<string, string>;
+  #isSorted = true;
+  /** For each partition whose line is not durable yet, the line that is, if any. */
+  readonly #durableLines: Map<string, string | undefined> = new Map();
+  /** Partitions that have no line any more, but may still be in the file. */
+  readonly #discarded: Set<string> = new Set();
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #changed = false;
   /** Counts calls of `forget`, to detect one during a write. */
   #forgotten = 0;
 
-  /**
-   * Reads the checkpoint at `path`. Ignores a damaged file. Keeps only the partitions in `names`.
-   */
-  constructor(disk: Disk, path: string, names: ReadonlySet<string>, logger: Logger) {
+  /** Reads the checkpoint at `path`. Ignores a damaged file. */
+  constructor(disk: Disk, path: string, logger: Logger) {
     this.#disk = disk;
     this.#path = path;
-    const { offsets, unproven } = readOffsets(disk, path);
-    if (offsets === undefined) {
+    const lines = readLines(disk, path);
+    if (lines === undefined) {
       const effect = 'recovery uses the other checkpoints and may read more of the logs';
       logger.warn(`ignored a damaged checkpoint: ${effect}`, { path });
     }
-    this.#written = new Set(offsets?.keys());
-    this.#offsets = new Map([...(offsets ?? [])].filter(([name]) => names.has(name)));
-    this.#unproven = new Set(unproven);
-    this.#proofs = this.#proven();
+    this.#lines = lines ?? new Map();
   }
 
   get(name: string): Offset | undefined {
-    return this.#offsets.get(name);
+    const line = this.#lines.get(name);
+    return line === undefined ? undefined : offsetIn(line);
   }
 
   /**
@@ -68,28 +61,43 @@ export class OffsetCheckpoint {
    * versions changed the log before the checkpoint.
    */
   proof(name: string): Offset | undefined {
-    return this.#proofs.get(name);
+    const line = (this.#durableLines.has(name) ? this.#durableLines : this.#lines).get(name);
+    return line === undefined || line.endsWith(UNPROVEN) ? undefined : offsetIn(line);
   }
 
-  entries(): PartitionOffsets {
-    return new Map(this.#offsets);
+  names(): Iterable<string> {
+    return this.#lines.keys();
   }
 
   set(name: string, offset: Offset): void {
-    if (this.#unproven.delete(name)) this.#changed = true;
-    if (this.#offsets.get(name) === offset) return;
-    this.#offsets.set(name, offset);
+    const before = this.#lines.get(name);
+    if (before?.endsWith(` ${offset}`) === true) return;
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined) return;
+    if (!this.#durableLines.has(name)) this.#durableLines.set(name, before);
+    if (before === undefined) this.#isSorted = false;
+    // Unlike a template, `join` makes a flat string, which is smaller and quicker to copy.
+    this.#lines.set(name, [parsed.topic, parsed.partition, offset].join(' '));
+    this.#discarded.delete(name);
+    this.#changed = true;
+  }
+
+  /** Removes the partition's offset. It leaves the file with the next write. */
+  discard(name: string): void {
+    if (!this.#lines.delete(name)) return;
+    this.#durableLines.delete(name);
+    this.#discarded.add(name);
     this.#changed = true;
   }
 
   /** Removes the partition's offset from the checkpoint. Durable on return. */
   forget(name: string): void {
-    this.#offsets.delete(name);
-    if (!this.#written.has(name)) return;
+    this.discard(name);
+    if (!this.#discarded.has(name)) return;
     this.#forgotten++;
-    replaceFileNow(this.#disk, this.#path, encode(this.#offsets, this.#unproven));
-    this.#proofs = this.#proven();
-    this.#written.delete(name);
+    replaceFileNow(this.#disk, this.#path, this.#encode());
+    this.#durableLines.clear();
+    this.#discarded.clear();
   }
 
   /** Writes changes, if any. Durable when this resolves. */
@@ -99,8 +107,10 @@ export class OffsetCheckpoint {
 
   /** Reads the file. If it is damaged or lost, returns its path, and the next `write` replaces it. */
   check(): string | undefined {
-    const { offsets } = readOffsets(this.#disk, this.#path);
-    if (offsets !== undefined && (offsets.size > 0 || this.#proofs.size === 0)) return undefined;
+    const lines = readLines(this.#disk, this.#path);
+    const hasProofs = (): boolean =>
+      [...this.names()].some((name) => this.proof(name) !== undefined);
+    if (lines !== undefined && (lines.size > 0 || !hasProofs())) return undefined;
     this.#changed = true;
     return this.#path;
   }
@@ -110,14 +120,24 @@ export class OffsetCheckpoint {
     return this.#commit.idle();
   }
 
+  #encode(): Uint8Array {
+    if (!this.#isSorted)
+      this.#lines = new Map([...this.#lines].sort((a, b) => (a[1] < b[1] ? -1 : 1)));
+    this.#isSorted = true;
+    return encodeCheckpoint([...this.#lines.values()]);
+  }
+
   async #write(): Promise<void> {
     if (!this.#changed) return;
     const forgotten = this.#forgotten;
     const isCurrent = (): boolean => this.#forgotten === forgotten;
     this.#changed = false;
-    for (const name of this.#offsets.keys()) this.#written.add(name);
-    const proofs = this.#proven();
-    const bytes = encode(this.#offsets, this.#unproven);
+    const changed = [...this.#durableLines.keys()].map((name) => ({
+      name,
+      line: this.#lines.get(name),
+    }));
+    const discarded = [...this.#discarded];
+    const bytes = this.#encode();
     try {
       await replaceFileDurably(this.#disk, this.#path, bytes, isCurrent);
     } catch (error) {
@@ -129,11 +149,11 @@ export class OffsetCheckpoint {
       await this.#write();
       return;
     }
-    this.#proofs = proofs;
-  }
-
-  #proven(): Map<string, Offset> {
-    return new Map([...this.#offsets].filter(([name]) => !this.#unproven.has(name)));
+    for (const name of discarded) this.#discarded.delete(name);
+    for (const { name, line } of changed) {
+      if (this.#lines.get(name) === line) this.#durableLines.delete(name);
+      else if (this.#durableLines.has(name)) this.#durableLines.set(name, line);
+    }
   }
 }
 
@@ -148,35 +168,31 @@ export interface StoredOffsets {
 }
 
 export function readOffsets(disk: Disk, path: string): StoredOffsets {
-  const bytes = readHint(disk, path);
-  if (bytes === undefined) {
-    const offsets = disk.exists(path) ? undefined : new Map<string, Offset>();
-    return { offsets, unproven: new Set() };
-  }
-  const lines = decodeCheckpoint(bytes);
-  const isOurs = isOurCheckpoint(bytes);
+  const lines = readLines(disk, path);
   const offsets = new Map<string, Offset>();
   const unproven = new Set<string>();
-  for (const line of lines ?? []) {
-    const match = /^(\S+) (\d+) (\d+)( unproven)?$/.exec(line);
-    const name = match === null ? undefined : partitionName(match[1] ?? '', Number(match[2]));
-    const offset = Number(match?.[3]);
-    if (name === undefined || !Number.isSafeInteger(offset)) {
-      return { offsets: undefined, unproven: new Set() };
-    }
-    offsets.set(name, offset as Offset);
-    if (!isOurs || match?.[4] !== undefined) unproven.add(name);
+  for (const [name, line] of lines ?? []) {
+    offsets.set(name, offsetIn(line));
+    if (line.endsWith(UNPROVEN)) unproven.add(name);
   }
-  return { offsets: lines === undefined ? undefined : offsets, unproven };
+  return { offsets: lines && offsets, unproven };
 }
 
-function encode(offsets: PartitionOffsets, unproven: ReadonlySet<string>): Uint8Array {
-  const lines: string[] = [];
-  for (const [name, offset] of offsets) {
-    const parsed = parsePartitionName(name);
-    if (parsed === undefined) continue;
-    const mark = unproven.has(name) ? ' unproven' : '';
-    lines.push(`${parsed.topic} ${parsed.partition} ${offset}${mark}`);
+/** The file's lines by partition name. Undefined if it is damaged or cannot be read. */
+function readLines(disk: Disk, path: string): Map<string, string> | undefined {
+  const byName = new Map<string, string>();
+  const bytes = readHint(disk, path);
+  if (bytes === undefined) return disk.exists(path) ? undefined : byName;
+  const lines = decodeCheckpoint(bytes);
+  const isOurs = isOurCheckpoint(bytes);
+  for (const line of lines ?? []) {
+    const match = LINE.exec(line);
+    if (match === null || !Number.isSafeInteger(Number(match[3]))) return undefined;
+    const name = partitionName(match[1] ?? '', Number(match[2]));
+    byName.set(name, isOurs || match[4] !== undefined ? line : line + UNPROVEN);
   }
-  return encodeCheckpoint(lines.sort());
+  return lines && byName;
 }
+
+const offsetIn = (line: string): Offset =>
+  Number.parseInt(line.slice(line.indexOf(' ', line.indexOf(' ') + 1)), 10) as Offset;

@@ -8,9 +8,14 @@
  * it has `orders-0`. Names are compared with the listing of the data directory instead.
  */
 import { isMutated } from '@relevo/base/mutations';
-import type { Disk } from '@relevo/base/ports';
+import type { DirectoryEntry, Disk } from '@relevo/base/ports';
 import { META_PROPERTIES_FILE } from './file-names.ts';
-import { digestDirectory, isDeviceName, partitionDirectory } from './partition-directory.ts';
+import {
+  digestDirectory,
+  hasDigest,
+  isDeviceName,
+  partitionDirectory,
+} from './partition-directory.ts';
 
 export interface TopicPartition {
   readonly topic: string;
@@ -21,13 +26,15 @@ export class DirectoryNames {
   /**
    * The directory names that exist or are reserved by `claim`, grouped by their lower-case form.
    */
-  readonly #taken: Map<string, Set<string>> = new Map();
+  readonly #taken: Map<string, readonly string[]> = new Map();
   readonly #ignoresCase: boolean;
+  /** Whether any name may have a digest. Computing one for each log would slow a start down. */
+  #hasDigests = false;
   #isUsualNeeded: () => boolean = () => false;
 
-  /** `root`: the data directory. */
-  constructor(disk: Disk, root: string) {
-    for (const { name } of disk.list(root)) this.#take(name);
+  /** `root`: the data directory. `listing`: its content. */
+  constructor(disk: Disk, root: string, listing: readonly DirectoryEntry[] = disk.list(root)) {
+    for (const { name } of listing) this.#take(name);
     this.#ignoresCase = disk.exists(`${root}/${META_PROPERTIES_FILE.toUpperCase()}`);
   }
 
@@ -38,6 +45,7 @@ export class DirectoryNames {
   of({ topic, partition }: TopicPartition): string {
     const usual = partitionDirectory(topic, partition);
     if (this.#has(usual) || isMutated('directory-names-collide')) return usual;
+    if (!this.#hasDigests && this.#isPortable(usual)) return usual;
     const other = digestDirectory(topic, partition);
     if (this.#has(other)) return other;
     return this.#isPortable(usual) || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
@@ -68,9 +76,10 @@ export class DirectoryNames {
    * it.
    */
   release(directory: string): void {
-    const spellings = this.#taken.get(directory.toLowerCase());
-    spellings?.delete(directory);
-    if (spellings?.size === 0) this.#taken.delete(directory.toLowerCase());
+    const key = directory.toLowerCase();
+    const others = this.#taken.get(key)?.filter((each) => each !== directory) ?? [];
+    if (others.length === 0) this.#taken.delete(key);
+    else this.#taken.set(key, others);
   }
 
   /**
@@ -87,11 +96,13 @@ export class DirectoryNames {
   }
 
   #has(directory: string): boolean {
-    return this.#taken.get(directory.toLowerCase())?.has(directory) === true;
+    return this.#taken.get(directory.toLowerCase())?.includes(directory) === true;
   }
 
   #take(directory: string): void {
+    if (this.#has(directory)) return;
     const key = directory.toLowerCase();
-    this.#taken.set(key, (this.#taken.get(key) ?? new Set<string>()).add(directory));
+    this.#taken.set(key, (this.#taken.get(key) ?? []).concat(directory));
+    this.#hasDigests ||= hasDigest(directory);
   }
 }

@@ -55,6 +55,9 @@ export function digestDirectory(topic: string, partition: number): string {
   return `${beginning}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
 
+/** Whether the name has the form that `digestDirectory` gives. */
+export const hasDigest = (directory: string): boolean => LONG_NAME.test(directory);
+
 const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
 
 /** Whether Windows takes the name for a device: `nul.1-0` is the device `nul` with an extension. */

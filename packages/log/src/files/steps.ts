@@ -57,7 +57,7 @@ export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Pro
 export const PAUSE: Step = { isShort: true, now: () => undefined, later: () => Promise.resolve() };
 
 /** Reads up to this size are cheaper blocking than on a thread. */
-const SHORT_READ_BYTES = 16_384;
+export const SHORT_READ_BYTES = 16_384;
 
 /** Reads a whole file that can be rebuilt. Undefined if it is missing or unreadable. */
 export function* readHintSteps(disk: Disk, path: string): Steps<Uint8Array | undefined> {

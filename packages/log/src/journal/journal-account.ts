@@ -13,6 +13,14 @@ import type { JournalFile } from './journal-file.ts';
 import type { JournalFiles } from './journal-files.ts';
 import type { AppendEnd, FoundLog } from './journal-reader.ts';
 
+/** The accounts of all logs of a journal. */
+export interface Accounts {
+  /** The accounts with entries that a restart would replay, by partition name. */
+  readonly byName: Map<string, JournalAccount>;
+  /** The accounts that `JournalCheckpoints` visits each second, to see whether they fall idle. */
+  readonly watched: Set<JournalAccount>;
+}
+
 export class JournalAccount {
   readonly log: LogKey;
   /** For how many steps of `JournalCheckpoints` (one per second) the log has added no entry. */
@@ -23,8 +31,7 @@ export class JournalAccount {
    */
   leftOver: Entry | undefined;
   readonly #files: JournalFiles;
-  /** The accounts of all logs with entries that a restart would replay, by partition name. */
-  readonly #accounts: Map<string, JournalAccount>;
+  readonly #accounts: Accounts;
   #key: EncodedKey | undefined;
   /**
    * The number of the oldest journal file with records that are not durable in the log's own files
@@ -42,7 +49,7 @@ export class JournalAccount {
    */
   #unsynced: { readonly file: JournalFile; end: number }[] = [];
 
-  constructor(log: LogKey, files: JournalFiles, accounts: Map<string, JournalAccount>) {
+  constructor(log: LogKey, files: JournalFiles, accounts: Accounts) {
     this.log = log;
     this.#files = files;
     this.#accounts = accounts;
@@ -77,7 +84,33 @@ export class JournalAccount {
     this.#neededFrom = neededFrom;
     this.#lastFile = lastFile;
     this.#lastAppend = lastAppend;
-    this.#accounts.set(this.log.name, this);
+    this.#register();
+    this.watch();
+  }
+
+  /** Has the log's entries released once it is idle. Call it when the log gets its own files. */
+  watch(): void {
+    this.#accounts.watched.add(this);
+  }
+
+  /** Takes the account out of the periodic visits until its next entry. */
+  unwatch(): void {
+    this.#accounts.watched.delete(this);
+    this.#key = undefined;
+  }
+
+  /**
+   * Writes a whole journal-backed log again, and returns the journal file that has the copy. Sync
+   * that file, and then call `rewritten`. Throws a DiskError.
+   */
+  rewrite(records: Uint8Array): JournalFile {
+    return this.#add({ kind: 'journalBacked', position: 0, records }, false);
+  }
+
+  rewritten(): void {
+    this.flushBegins();
+    this.#neededFrom = this.#lastFile;
+    this.unwatch();
   }
 
   /**
@@ -178,9 +211,17 @@ export class JournalAccount {
     return file;
   }
 
-  #add(entry: Entry): void {
+  #register(): void {
+    const { byName } = this.#accounts;
+    const before = byName.get(this.log.name);
+    if (before !== this) before?.unwatch();
+    byName.set(this.log.name, this);
+  }
+
+  #add(entry: Entry, writesNow: boolean = entry.kind === 'journalBacked'): JournalFile {
     const file = this.#files.active();
-    if (this.#lastFile !== file.number) this.#accounts.set(this.log.name, this);
+    if (this.#lastFile !== file.number) this.#register();
+    this.watch();
     // Record that this journal file has an entry of the log before writing it, because even a
     // failed write may leave the entry in the file.
     this.#lastFile = file.number;
@@ -189,12 +230,13 @@ export class JournalAccount {
     this.#lastAppend =
       segment === undefined ? undefined : { segment, end: position + records.length };
     file.append((this.#key ??= encodeKey(this.log)), entry);
-    if (entry.kind === 'journalBacked') file.write();
+    if (writesNow) file.write();
     this.idleSteps = 0;
     this.#neededFrom = Math.min(this.#neededFrom, file.number);
     this.#neededAfterFlush = Math.min(this.#neededAfterFlush, file.number);
     const last = this.#unsynced.at(-1);
     if (last?.file === file) last.end = file.sizeBytes;
     else this.#unsynced.push({ file, end: file.sizeBytes });
+    return file;
   }
 }

@@ -23,6 +23,8 @@ export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
  * for its own files to be created.
  */
 const LOG_BYTES_MAX = 2 ** 20;
+/** The factor by which a buffer grows. It is small, because most of these logs stay small. */
+const GROWTH = 1.25;
 const NOTHING = new Uint8Array(0);
 
 /**
@@ -45,10 +47,14 @@ export class JournalBackedMemory {
    * that many bytes.
    */
   acceptsNow(bytes: number, file: JournalBackedFile | undefined): boolean {
-    if (!this.#files.hasRoom) return false;
-    const used = this.usedBytes + bytes;
-    if (file === undefined) return bytes <= FIRST_BYTES_MAX && used <= this.#bytesMax;
-    return file.size() + bytes <= LOG_BYTES_MAX && used <= 2 * this.#bytesMax;
+    if (!this.hasRoomFor(bytes)) return false;
+    if (file !== undefined) return file.size() + bytes <= LOG_BYTES_MAX;
+    return bytes <= FIRST_BYTES_MAX && this.usedBytes + bytes <= this.#bytesMax;
+  }
+
+  /** Whether the logs that are journal-backed already may take `bytes` more in all. */
+  hasRoomFor(bytes: number): boolean {
+    return this.#files.hasRoom && this.usedBytes + bytes <= 2 * this.#bytesMax;
   }
 }
 
@@ -56,16 +62,24 @@ export class JournalBackedFile implements DiskFile {
   readonly path: string;
   readonly #account: JournalAccount;
   readonly #memory: JournalBackedMemory;
-  #bytes: Uint8Array = NOTHING;
+  #bytes: Uint8Array;
   #size = 0;
   /** Counts truncations, to detect one while the file is copied. */
   #cuts = 0;
   #real: DiskFile | undefined;
 
-  constructor(path: string, account: JournalAccount, memory: JournalBackedMemory) {
+  /** `content`: the bytes that the journal has already. The file takes them over. */
+  constructor(
+    path: string,
+    account: JournalAccount,
+    memory: JournalBackedMemory,
+    content: Uint8Array = NOTHING,
+  ) {
     this.path = path;
     this.#account = account;
     this.#memory = memory;
+    this.#bytes = content;
+    this.#resize(content.length);
   }
 
   get hasOwnFile(): boolean {
@@ -86,6 +100,7 @@ export class JournalBackedFile implements DiskFile {
    */
   moveTo(real: DiskFile): void {
     this.#real = real;
+    this.#account.watch();
     this.#bytes = NOTHING;
     this.#resize(0);
   }
@@ -102,7 +117,7 @@ export class JournalBackedFile implements DiskFile {
     this.#account.write(this.#bytes.subarray(0, position), bytes);
     const end = position + bytes.length;
     if (end > this.#bytes.length) {
-      const grown = new Uint8Array(this.#size === 0 ? end : Math.max(end, 2 * this.#bytes.length));
+      const grown = new Uint8Array(Math.max(end, Math.ceil(GROWTH * this.#bytes.length)));
       grown.set(this.#bytes.subarray(0, this.#size));
       this.#bytes = grown;
     }

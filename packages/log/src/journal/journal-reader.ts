@@ -4,7 +4,7 @@
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
-import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
+import type { Crc32c, DirectoryEntry, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BATCH_OVERHEAD, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { readFile } from '../files/checkpoint-file.ts';
 import type { DirectoryNames } from '../files/directory-names.ts';
@@ -38,6 +38,8 @@ export interface FoundLog extends LogKey {
   entries: Entry[];
   /** Whether the log has no directory, so that its journal entries are its whole content. */
   isJournalBacked: boolean;
+  /** Whether this start has made a synced copy of the journal-backed log, its only entry. */
+  isRewritten: boolean;
   /**
    * Whether the log has lost records to damage in the journal: entries are missing for another
    * reason than a power cut, and the log's segment files do not have those records either.
@@ -63,11 +65,15 @@ export interface ReaderDeps {
   readonly logger?: Logger;
 }
 
-/** Reads the journal of the data directory `root`. Changes nothing. */
-export function readJournal(root: string, deps: ReaderDeps): JournalReader {
+/** Reads the journal of the data directory `root`, whose content is `listing`. Changes nothing. */
+export function readJournal(
+  root: string,
+  deps: ReaderDeps,
+  listing: readonly DirectoryEntry[] = deps.disk.list(root),
+): JournalReader {
   const { disk, crc32c, names, logger } = deps;
   const reader = new JournalReader(crc32c, logger);
-  const files = disk.list(root).flatMap(({ name, directory }) => {
+  const files = listing.flatMap(({ name, directory }) => {
     const number = directory ? undefined : journalNumber(name);
     return number === undefined ? [] : [{ number, path: `${root}/${name}` }];
   });
@@ -80,11 +86,12 @@ export function readJournal(root: string, deps: ReaderDeps): JournalReader {
       reader.read(number, path, undefined);
     }
   }
+  const present = new Set(listing.map(({ name }) => name));
   for (const log of reader.logs.values()) {
     const directory = (): string => `${root}/${names.of(log)}`;
     // A new log exists only in the journal until it gets a directory. That directory gets its final
     // name only once it has all records, so if it exists, the log's journal entries are obsolete.
-    if (log.isJournalBacked && disk.exists(directory())) release(log);
+    if (log.isJournalBacked && present.has(names.of(log))) release(log);
     log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
   }
   return reader;
@@ -161,6 +168,11 @@ export class JournalReader {
     return this.#mayBeHit(key);
   }
 
+  /** Whether entries are missing for another reason than a power cut. */
+  get isDamaged(): boolean {
+    return this.#damaged.size > 0;
+  }
+
   acceptLoss(name: string): void {
     const log = this.logs.get(name);
     if (log?.isJournalBacked === false) log.isDamaged = false;
@@ -186,14 +198,16 @@ export class JournalReader {
       // log as damaged. If the damage identifies its log, the list of expected logs in
       // `durable-logs` reveals the loss instead.
       const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
-      const numbers = {
+      const { name, topic, partition, topicId } = key;
+      log = {
+        name,
+        topic,
+        partition,
+        topicId,
         neededFrom: Math.min(file, log?.neededFrom ?? file),
         lastFile: file,
         lastAppend: undefined,
-      };
-      log = {
-        ...key,
-        ...numbers,
+        isRewritten: false,
         entries: [],
         gaps: [],
         isJournalBacked,

@@ -3,17 +3,20 @@
  * durable. README.md explains its rules. This class knows which logs have entries.
  */
 import type { Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { LogError } from '../files/log-error.ts';
 import type { Steps } from '../files/steps.ts';
 import type { LogKey } from './entries.ts';
 import { JournalAccount } from './journal-account.ts';
+import type { Accounts } from './journal-account.ts';
+import type { JournalFile } from './journal-file.ts';
 import { JournalFiles } from './journal-files.ts';
 import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
-import { completeSegments, replay } from './replay.ts';
+import { completeSegments, recordsOf, replay } from './replay.ts';
 import { Tails } from './tails.ts';
-import { JournalBackedMemory } from './journal-backed-file.ts';
+import { JournalBackedFile, JournalBackedMemory } from './journal-backed-file.ts';
 
 /**
  * The maximum size of a journal file. It is also the default limit for the total size of
@@ -33,7 +36,7 @@ export class Journal {
   readonly journalBackedMemory: JournalBackedMemory;
   readonly tails: Tails;
   readonly #deps: JournalDeps;
-  readonly #accounts: Map<string, JournalAccount> = new Map();
+  readonly #accounts: Accounts = { byName: new Map(), watched: new Set() };
   readonly #found: Map<string, FoundLog> = new Map();
 
   /**
@@ -45,7 +48,7 @@ export class Journal {
     this.files = new JournalFiles(stored.files, {
       ...deps,
       fileBytes: Math.min(bytesMax, JOURNAL_BYTES),
-      neededFrom: () => this.live().reduce((min, each) => Math.min(min, each.neededFrom), Infinity),
+      neededFrom: () => this.#neededFrom(),
     });
     this.journalBackedMemory = new JournalBackedMemory(bytesMax, this.files);
     this.tails = new Tails(Math.min(bytesMax, TAILS_BYTES_MAX));
@@ -71,7 +74,7 @@ export class Journal {
   }
 
   accountOf(key: LogKey): JournalAccount {
-    const known = this.#accounts.get(key.name);
+    const known = this.#accounts.byName.get(key.name);
     if (known?.log.topicId === key.topicId) return known;
     return new JournalAccount(key, this.files, this.#accounts);
   }
@@ -80,8 +83,66 @@ export class Journal {
    * Returns the `JournalAccount` of each log that has journal entries which a restart would replay.
    */
   live(): JournalAccount[] {
-    for (const [name, { isLive }] of this.#accounts) if (!isLive) this.#accounts.delete(name);
-    return [...this.#accounts.values()];
+    const { byName } = this.#accounts;
+    for (const [name, { isLive }] of byName) if (!isLive) byName.delete(name);
+    return [...byName.values()];
+  }
+
+  get watched(): ReadonlySet<JournalAccount> {
+    return this.#accounts.watched;
+  }
+
+  /** The number of the oldest file that a log needs. The search ends when none can be deleted. */
+  #neededFrom(): number {
+    const { byName } = this.#accounts;
+    let oldest = Infinity;
+    for (const [name, { isLive, neededFrom }] of byName) {
+      if (isLive) oldest = Math.min(oldest, neededFrom);
+      else byName.delete(name);
+      if (oldest <= this.files.oldestNumber) break;
+    }
+    return oldest;
+  }
+
+  /**
+   * Copies the journal-backed logs that were found at start-up into a new journal file, durably and
+   * blocking, so that they can be opened without files of their own. After a DiskError, they still
+   * have their old entries.
+   */
+  rewriteJournalBacked(): void {
+    const copies = new Map<FoundLog, Uint8Array>();
+    const files = new Set<JournalFile>();
+    let bytes = 0;
+    for (const log of this.#found.values()) {
+      if (!log.isJournalBacked || log.isDamaged) continue;
+      const records = recordsOf(log.entries);
+      if (records.length === 0) continue;
+      bytes += records.length;
+      if (!this.journalBackedMemory.hasRoomFor(bytes)) break;
+      files.add(this.accountOf(log).rewrite(records));
+      copies.set(log, records);
+    }
+    if (!isMutated('journal-rewrite-unsynced'))
+      for (const file of files) file.syncNowTo(file.sizeBytes);
+    for (const [log, records] of copies) {
+      this.accountOf(log).rewritten();
+      log.entries = [{ kind: 'journalBacked', position: 0, records }];
+      log.isRewritten = true;
+    }
+  }
+
+  /**
+   * The segment of a log that `rewriteJournalBacked` has copied. Undefined for any other log, which
+   * needs `replay`. Call `opened` once the log is open, or close the file.
+   */
+  rewrittenFile(account: JournalAccount, path: string): JournalBackedFile | undefined {
+    const log = this.#found.get(account.log.name);
+    if (log?.isRewritten !== true || log.topicId !== account.log.topicId) return undefined;
+    return new JournalBackedFile(path, account, this.journalBackedMemory, log.entries[0]?.records);
+  }
+
+  opened(name: string): void {
+    this.#found.delete(name);
   }
 
   /**
@@ -89,7 +150,7 @@ export class Journal {
    * a LogError if the log is damaged.
    */
   *replay(name: string): Steps<void> {
-    const account = this.#accounts.get(name);
+    const account = this.#accounts.byName.get(name);
     if (account?.leftOver !== undefined) {
       yield* completeSegments({ ...account.log, entries: [account.leftOver] }, this.#deps);
       account.leftOver = undefined;
@@ -104,8 +165,11 @@ export class Journal {
           'again from there',
       );
     }
+    // Even a failed replay may leave a directory, and then a restart ignores the log's entries.
+    log.isRewritten = false;
+    account?.watch();
     yield* replay(log, this.#deps);
-    if (this.#found.delete(name)) this.#accounts.get(name)?.releaseLater();
+    if (this.#found.delete(name)) this.#accounts.byName.get(name)?.releaseLater();
   }
 
   /**
@@ -114,7 +178,7 @@ export class Journal {
    * from being replicated again.
    */
   *salvage(name: string): Steps<void> {
-    const account = this.#accounts.get(name);
+    const account = this.#accounts.byName.get(name);
     if (account === undefined) return;
     const { log, leftOver } = account;
     const entries = leftOver === undefined ? (this.#found.get(name)?.entries ?? []) : [leftOver];
@@ -133,7 +197,7 @@ export class Journal {
    * Without `topicId`, it applies to a log of this name with any topic id.
    */
   async drop(name: string, topicId?: Uuid): Promise<void> {
-    const account = this.#accounts.get(name);
+    const account = this.#accounts.byName.get(name);
     if (account === undefined || (topicId ?? account.log.topicId) !== account.log.topicId) return;
     this.#found.delete(name);
     account.leftOver = undefined;

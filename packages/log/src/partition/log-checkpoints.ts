@@ -5,8 +5,9 @@
  * raised only after these files are durable.
  */
 import type { Offset } from '@relevo/base/ids';
+import { OFFSET_INDEX_SUFFIX } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
-import type { LogCheckpoint } from '../segment/log-types.ts';
+import type { ClosingFiles, LogCheckpoint } from '../segment/log-types.ts';
 import { safeSnapshotOffset } from '../recovery/recovery.ts';
 import { runNow } from '../files/steps.ts';
 import type { LogParts } from './log-parts.ts';
@@ -19,6 +20,8 @@ const ZERO = 0 as Offset;
  */
 const START_BYTES = 8 * 2 ** 20;
 const START_SHARE = 1 / 8;
+/** Reading a segment of up to this size at each start is cheaper than writing its indexes. */
+const SMALL_SEGMENT_BYTES = 64 * 2 ** 10;
 
 export class LogCheckpoints {
   readonly #log: LogParts;
@@ -85,11 +88,12 @@ export class LogCheckpoints {
     this.prune();
   }
 
-  /** Writes everything that the next start trusts after a clean shutdown. Throws a LogError. */
-  async writeAll(): Promise<void> {
+  /** Syncs the records, and writes what the next start trusts after a clean shutdown. Throws a LogError. */
+  async writeAll(writes: ClosingFiles): Promise<void> {
     const { segments, health, durability, commit, epochFile } = this.#log;
     const segment = segments.active;
-    if (segment.indexesChanged) {
+    const isLeftToRecovery = writes === 'none' || (writes === 'needed' && this.#isScannedAnyway());
+    if (segment.indexesChanged && !isLeftToRecovery) {
       try {
         segment.writeIndexes();
         segments.indexesWritten(segment);
@@ -101,7 +105,19 @@ export class LogCheckpoints {
     durability.flushJournaled();
     if (durability.hasWork) await commit.request();
     await commit.idle();
-    await epochFile.write();
+    // The recovery point rises to the end, so recovery needs the epochs of the earlier segments.
+    const rises = this.#log.recoveryPoint.offset < this.#log.endOffset;
+    if (!isLeftToRecovery || (rises && segments.all.length > 1)) await epochFile.write();
+  }
+
+  /**
+   * Whether the active segment is small and has no index file. Even a start after a clean shutdown
+   * then recovers the log, and does not trust an outdated epoch file.
+   */
+  #isScannedAnyway(): boolean {
+    const { active } = this.#log.segments;
+    if (active.sizeBytes === 0 || active.sizeBytes > SMALL_SEGMENT_BYTES) return false;
+    return !this.#log.deps.disk.exists(active.path(OFFSET_INDEX_SUFFIX));
   }
 
   /**

@@ -98,6 +98,7 @@ export class LogParts {
       durability,
       segments: this.segments,
       isMade: !recovered.hasNoFiles,
+      journalBacked: options.journalBacked,
     });
     const writes = deps.writes ?? new WriteCount();
     this.recent = new RecentWrites(writes);

@@ -34,6 +34,7 @@ import { appended } from '../segment/log-types.ts';
 import type {
   AppendResult,
   Appended,
+  ClosingFiles,
   LogCheckpoint,
   PartitionLogDeps,
   PartitionLogOptions,
@@ -581,9 +582,9 @@ export class PartitionLog {
 
   /**
    * Syncs everything and closes the files. True if the log was closed cleanly. If that is so for
-   * all logs, the next start needs no recovery.
+   * all logs, and `writes` was never `none`, the shutdown is clean.
    */
-  async close(): Promise<boolean> {
+  async close(writes: ClosingFiles = 'all'): Promise<boolean> {
     const { segments, health, durability, commit, recoveryPoint, files } = this.#parts;
     if (health.state !== 'online') {
       await commit.idle();
@@ -599,7 +600,7 @@ export class PartitionLog {
         await commit.idle();
       } else {
         if (!files.isMade) return true;
-        await this.#checkpoints.writeAll();
+        await this.#checkpoints.writeAll(writes);
       }
       recoveryPoint.raise(this.logEndOffset);
       return true;

@@ -12,7 +12,7 @@
  */
 import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
-import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import type { Clock, Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { ScanEnd } from '../segment/batch-scan.ts';
 import { parentOf, readHint } from '../files/checkpoint-file.ts';
@@ -67,6 +67,8 @@ export interface RecoveryDeps {
    * Called before recovery truncates invalid data, to record that durably; see `PartitionLogDeps`.
    */
   readonly beforeTruncation?: () => Step;
+  /** Syncs the data directory, in one call for many logs. */
+  readonly syncParent?: () => Promise<void>;
 }
 
 export interface RecoveredLog {
@@ -145,8 +147,9 @@ class Recovery {
   }
 
   *run(): Steps<RecoveredLog> {
-    const { directory, topicId, cleanShutdown, heldRecords } = this.#options;
+    const { directory, topicId, cleanShutdown, heldRecords, journalBacked } = this.#options;
     const { disk } = this.#deps;
+    if (journalBacked !== undefined) return yield* this.#openJournalBacked(journalBacked);
     if (!disk.exists(directory)) {
       if (this.#held) throw this.#lost('the directory is missing');
       return this.#options.makeLater === true ? this.#createLater() : this.#create();
@@ -235,6 +238,22 @@ class Recovery {
     const segment = this.#segment(localLogStartOffset ?? ZERO);
     segment.begin();
     return { ...this.#result([segment], false, localLogStartOffset ?? ZERO), hasNoFiles: true };
+  }
+
+  /**
+   * Opens a log whose only segment is in the journal. The journal has only whole appends, so an
+   * invalid batch is never a torn write.
+   */
+  *#openJournalBacked(file: DiskFile): Steps<RecoveredLog> {
+    const segment = this.#segment(ZERO);
+    segment.beginIn(file);
+    const end = yield* segment.scanRest(this.#deps.crc32c, this.#replaying(segment, undefined));
+    if (end.position < file.size()) {
+      const what = end.error?.message ?? 'the batch does not continue the log';
+      throw corrupt(`${file.path} in the journal, at offset ${segment.nextOffset}`, what);
+    }
+    this.#assertEnd(segment.nextOffset);
+    return { ...this.#result([segment], true, this.#known.recoveryPoint), hasNoFiles: true };
   }
 
   #create(): RecoveredLog {
@@ -337,17 +356,17 @@ class Recovery {
     const segments = bases.map((base) => this.#segment(base));
     const active = adoptSealed(segments, segments.length - 1);
     yield* this.#checkSealed(segments.slice(0, -1));
-    const whole = yield* active.adoptClosed();
+    const hasIndex = this.#names.has(offsetFileName(active.baseOffset, OFFSET_INDEX_SUFFIX));
+    const whole = (hasIndex || active.file().size() === 0) && (yield* active.adoptClosed());
     const end = active.nextOffset;
     if (!whole || end !== (recoveryPoint ?? end)) {
       const facts = { directory, logEndOffset: end, recoveryPoint };
-      // Missing indexes are no reason to warn: a new log has none right after it was copied from
-      // the shared journal to its own files.
-      const hasIndex = this.#names.has(offsetFileName(active.baseOffset, OFFSET_INDEX_SUFFIX));
-      this.#deps.logger[whole || hasIndex ? 'warn' : 'info'](
-        'log does not match its clean-shutdown checkpoint; scanning it',
-        facts,
-      );
+      // Missing indexes are no reason to warn: a small log may be closed without them.
+      if (whole || hasIndex)
+        this.#deps.logger.warn(
+          'log does not match its clean-shutdown checkpoint; scanning it',
+          facts,
+        );
       for (const segment of segments) segment.close();
       return undefined;
     }
@@ -364,7 +383,7 @@ class Recovery {
   *#scan(bases: readonly Offset[]): Steps<RecoveredLog> {
     const { directory } = this.#options;
     const { logger } = this.#deps;
-    const { recoveryPoint, syncedEnd } = this.#known;
+    const { recoveryPoint } = this.#known;
     const segments = bases.map((base) => this.#segment(base));
     const firstScanned = firstToScan(bases, recoveryPoint);
     const below = segments.slice(0, firstScanned);
@@ -388,11 +407,7 @@ class Recovery {
         kept.length > firstScanned && previous?.nextOffset !== segment.baseOffset;
       if (isTornBefore) continue;
       const next = segments[kept.length + 1];
-      const take: AcceptBatch = (header, marker) => {
-        if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
-        this.#producers.replay(header, storedIn(segment.baseOffset, marker), this.#replay);
-        return true;
-      };
+      const take = this.#replaying(segment, next);
       const { crc32c } = this.#deps;
       const end = yield* segment === first && resumed
         ? segment.scanRest(crc32c, take)
@@ -403,10 +418,7 @@ class Recovery {
       keptBytes += segment.sizeBytes;
     }
     const end = kept.at(-1)?.nextOffset ?? ZERO;
-    if (end < syncedEnd && !isMutated('damage-is-torn-tail')) {
-      const message = `it ends at offset ${end}, but all records below ${syncedEnd} were synced`;
-      throw corrupt(directory, message);
-    }
+    this.#assertEnd(end);
     if (keptBytes < foundBytes) {
       const facts = { directory, fromBytes: foundBytes, toBytes: keptBytes, logEndOffset: end };
       if (this.#deps.beforeTruncation !== undefined) yield this.#deps.beforeTruncation();
@@ -414,13 +426,26 @@ class Recovery {
     }
     yield* this.#makeDurable(segments, kept, firstScanned, recoveryPoint);
     this.#dropMarks(end);
-    logger.info('recovered', {
-      directory,
-      logEndOffset: end,
-      recoveryPoint,
-      segments: kept.length,
-    });
+    if (end > recoveryPoint)
+      logger.debug('recovered', { directory, logEndOffset: end, recoveryPoint });
     return this.#result(kept, end > ZERO, recoveryPoint);
+  }
+
+  /** Returns a visitor that adds the batches of `segment` to the epochs and the producer state. */
+  #replaying(segment: Segment, next: Segment | undefined): AcceptBatch {
+    return (header, marker) => {
+      if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
+      this.#producers.replay(header, storedIn(segment.baseOffset, marker), this.#replay);
+      return true;
+    };
+  }
+
+  /** Throws if a log that ends at `end` lacks synced records. */
+  #assertEnd(end: Offset): void {
+    const { syncedEnd } = this.#known;
+    if (end >= syncedEnd || isMutated('damage-is-torn-tail')) return;
+    const message = `it ends at offset ${end}, but all records below ${syncedEnd} were synced`;
+    throw corrupt(this.#options.directory, message);
   }
 
   /**
@@ -546,10 +571,13 @@ class Recovery {
     if (changed) {
       // With recovery point 0 the log may never have been synced, so sync its `partition.metadata`
       // file too.
-      const { disk } = this.#deps;
+      const { disk, syncParent } = this.#deps;
       if (recoveryPoint === ZERO) yield syncFileStep(disk, `${directory}/${METADATA_FILE}`);
       yield syncDirectoryStep(disk, directory);
-      yield syncDirectoryStep(disk, parentOf(directory));
+      yield {
+        ...syncDirectoryStep(disk, parentOf(directory)),
+        ...(syncParent && { later: syncParent }),
+      };
     } else if (this.#hasDropped || this.#snapshots.hasDropped) {
       yield syncDirectoryStep(this.#deps.disk, directory);
     }

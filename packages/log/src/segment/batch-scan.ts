@@ -10,7 +10,7 @@ import { verifyCrc } from '@relevo/record/validate';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
 import { markerOf, mayBeMarker } from './markers.ts';
 import type { Marker } from './markers.ts';
-import { PAUSE, runNow } from '../files/steps.ts';
+import { PAUSE, SHORT_READ_BYTES, runNow } from '../files/steps.ts';
 import type { Step, Steps } from '../files/steps.ts';
 
 const WINDOW_BYTES = 65_536;
@@ -64,7 +64,7 @@ export class FileWindow {
       return undefined;
     const size = Math.min(Math.max(wanted, readAhead), this.end - position);
     return {
-      isShort: size <= HEADER_WINDOW_BYTES,
+      isShort: size <= HEADER_WINDOW_BYTES || this.end <= SHORT_READ_BYTES,
       now: () => this.#load(position, size),
       later: async () => {
         this.#buffer = await this.file.read(position, size);

@@ -55,6 +55,8 @@ export interface LogFilesDeps {
   readonly health: LogHealth;
   readonly durability: Durability;
   readonly isMade: boolean;
+  /** The log's segment, if it was opened from the journal. */
+  readonly journalBacked: JournalBackedFile | undefined;
 }
 
 export interface RemovalSteps {
@@ -90,6 +92,7 @@ export class LogFiles {
   constructor(host: LogFilesDeps) {
     this.#host = host;
     this.#isMade = host.isMade;
+    this.#journalBacked = host.journalBacked;
   }
 
   get isMade(): boolean {
@@ -130,7 +133,7 @@ export class LogFiles {
     );
     this.#journalBacked = new JournalBackedFile(path, account, journalBackedMemory);
     active.beginIn(this.#journalBacked);
-    onJournalBacked();
+    onJournalBacked(account.log.name);
   }
 
   /** Creates the log's files asynchronously; see `PartitionLog.make`. */

@@ -11,7 +11,7 @@ import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { Tails } from '../journal/tails.ts';
-import type { JournalBackedMemory } from '../journal/journal-backed-file.ts';
+import type { JournalBackedFile, JournalBackedMemory } from '../journal/journal-backed-file.ts';
 
 export interface RecoveryOptions {
   readonly directory: string;
@@ -51,6 +51,8 @@ export interface RecoveryOptions {
    * If the log does not exist, create its files only at `make` or the first append. Default: false.
    */
   readonly makeLater?: boolean | undefined;
+  /** The only segment of a log that has no directory, because it is durable in the journal. */
+  readonly journalBacked?: JournalBackedFile | undefined;
 }
 
 export interface PartitionLogOptions extends RecoveryOptions {
@@ -122,8 +124,14 @@ export interface LogJournal {
    * Called when a new log gets its first records and stores them only in the shared journal,
    * because it has no files of its own yet.
    */
-  readonly onJournalBacked: () => void;
+  readonly onJournalBacked: (name: string) => void;
 }
+
+/**
+ * What closing a log writes besides its records: `all` that spares the next start a recovery, only
+ * what is `needed` for the shutdown to count as clean, or `none` of it.
+ */
+export type ClosingFiles = 'all' | 'needed' | 'none';
 
 export interface Appended {
   readonly kind: 'appended';

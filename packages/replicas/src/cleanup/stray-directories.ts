@@ -109,7 +109,8 @@ export class StrayDirectories {
     try {
       const isRemovable = (each: Leftover): boolean =>
         each.isIncomplete || this.isOfDeletedTopic(each.topicId);
-      const strays = directory.leftovers().filter(isRemovable);
+      const { storedTopics } = this.#deps.image();
+      const strays = directory.leftovers((id) => storedTopics.has(id)).filter(isRemovable);
       this.#note(strays, nowMs);
       for (const stray of strays) {
         if (this.#closed) return;
