@@ -147,6 +147,15 @@ test('an idle broker with many journal-backed logs creates their files slowly', 
   expect(made).toHaveLength(102);
 });
 
+test.each(['removed', 'cut'])('many quiet logs survive a journal file that is %s', async (how) => {
+  const life = await quiet(1_001, 'journal');
+  if (how === 'cut') life.disk.shorten('/data/young-logs.1', 100);
+  else life.disk.port().remove('/data/young-logs.1');
+  life.directory.flushSome();
+  await turn();
+  expect(await valuesOf(open(restart(life), 1_000))).toBe('a');
+});
+
 test('a stop does not touch many small, unchanged logs, and is clean', async () => {
   const life = restart(await quiet(300, 'files'));
   openAll(life, 300);

@@ -113,6 +113,9 @@ export class JournalCheckpoints {
     this.#steps++;
     const watched = [...journal.watched];
     this.#materializeSome(watched.some(({ idleSteps }) => idleSteps === 0));
+    // So many logs may depend on the journal for hours, and they have no files of their own to check.
+    const mayWaitLong = this.#journalBacked.size > MANY_LOGS && journal.files.overdueBelow === 0;
+    if (mayWaitLong && !this.#isFlushing) journal.files.check();
     const { overdueBelow } = journal.files;
     const isOverdue = ({ neededFrom }: JournalAccount): boolean => neededFrom < overdueBelow;
     if (this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP, () => true);

@@ -47,6 +47,9 @@ export class JournalFile {
   get sizeBytes(): number {
     return this.#writtenBytes + this.#entries.length;
   }
+  get writtenBytes(): number {
+    return this.#writtenBytes;
+  }
   get failure(): DiskError | undefined {
     return this.#failure;
   }

@@ -5,7 +5,7 @@
  */
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
-import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
+import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { GroupCommit } from '../files/group-commit.ts';
 import { JournalFile } from './journal-file.ts';
 import type { StoredFile } from './journal-reader.ts';
@@ -103,6 +103,31 @@ export class JournalFiles {
   retire(): number {
     this.#seal();
     return (this.#retiredBelow = this.#activeNumber);
+  }
+
+  /**
+   * Retires all files if one is missing or shorter than it was, so that the logs save their records
+   * from memory. Do not call it during a `trim`.
+   */
+  check(): void {
+    const lost = [...this.#sealed, this.#active].find((file) => file && this.#isShort(file));
+    if (lost === undefined) return;
+    const message = 'a file of the journal is missing or cut; its logs now write their own files';
+    this.#deps.logger.error(message, { path: lost.path });
+    this.retire();
+  }
+
+  #isShort(stored: StoredFile): boolean {
+    let file: DiskFile | undefined;
+    try {
+      file = this.#deps.disk.open(stored.path, 'readOnly');
+      return file.size() < (stored instanceof JournalFile ? stored.writtenBytes : stored.sizeBytes);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      return !error.lacksDescriptors;
+    } finally {
+      file?.close();
+    }
   }
 
   /** The file for the next entry. Throws a DiskError. */
