@@ -51,12 +51,13 @@ import type {
 import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import type { BrokerCondition, Conditions, PartitionChange } from './elections.ts';
 import { checkFeatures } from './feature-commands.ts';
-import type { BrokerImage, ClusterImage, PartitionImage, StoredTopic } from './image.ts';
+import type { BrokerImage, ClusterImage, PartitionImage } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
 import type { BrokerStateRecord } from './parts/brokers.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { withoutReplica } from './partition-commands.ts';
 import { topicSettings } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
 
 export function decideRegistration(
   image: ClusterImage,
@@ -325,14 +326,14 @@ function returned(
 ): PartitionChangeRecord[] {
   const { brokerId, otherDisk, isCrash } = how;
   const conditions = conditionsOf(image, new Map([[brokerId, 'gone']]));
-  return changeWhere(image, defaults, conditions, (partition, topic) => {
+  return changeWhere(image, defaults, conditions, (partition, { flushMode }) => {
     const { replicas, isr } = partition;
     if (!replicas.includes(brokerId)) return undefined;
     if (otherDisk) {
       const offline = partition.offline.filter((other) => other !== brokerId);
       return { isr: isr.filter((member) => member !== brokerId), lost: [brokerId], offline };
     }
-    const syncs = topicSettings(topic.config, defaults.topic).flushMode !== 'os';
+    const syncs = flushMode !== 'os';
     const keepsAll = (syncs || !isCrash) && !isMutated('registration-leaves-isr');
     // Do not clear `offline` here, because the restarted broker may have forgotten that its replica
     // is damaged. The replica stays offline until the broker reports it as usable.
@@ -351,24 +352,25 @@ function changeWhere(
   conditions: Conditions,
   wanted: (
     partition: PartitionImage,
-    topic: StoredTopic,
+    settings: TopicSettings,
   ) => Pick<PartitionChange, 'isr' | 'lost' | 'offline'> | undefined,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
   for (const topic of image.storedTopics.values()) {
     const rules = rulesOf(image, topic.config, defaults.topic);
+    const settings = topicSettings(topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];
       if (known === undefined || isNeverLed(known)) continue;
-      const want = wanted(known, topic);
+      const want = wanted(known, settings);
       if (want === undefined) continue;
       const change = changePartition({
         topicId: topic.id,
         partition,
         image: known,
-        ...want,
         conditions,
         rules,
+        ...want,
       });
       if (change !== undefined) changes.push(change);
     }

@@ -65,12 +65,13 @@ export function decideClaim(
 }
 
 function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
-  const [oldest] = claims.values();
+  const [oldest = ''] = claims.keys();
   // Only the latest `CLAIMS_KEPT` claims (optimistic locks of admin changes) are kept. If the list
   // is full, a dropped claim may conflict with this change. So assume a conflict at the sequence
   // number of the oldest remaining claim.
-  let last = claims.size < CLAIMS_KEPT ? 0 : (oldest?.sequence ?? 0);
-  for (const claim of claims.values())
+  let last = claims.size < CLAIMS_KEPT ? 0 : (claims.get(oldest)?.sequence ?? 0);
+  claims.forEach((claim) => {
     if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;
+  });
   return last;
 }

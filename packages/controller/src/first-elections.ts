@@ -25,6 +25,7 @@ export function decideElectFirst(
   const conditions = conditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   for (const topic of image.storedTopics.values()) {
+    if (!topic.partitions.some(isNeverLed)) continue;
     const rules = rulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];

@@ -102,7 +102,6 @@ export class HandBackSchedule {
     state: PartitionImage,
     nowMs: number,
   ): void {
-    const key = `${topicId} ${partition}`;
     const { leader, replicas, isr, offline } = state;
     // The preferred replica stays a candidate even while its log is offline, so that the delay
     // before its election does not restart.
@@ -111,8 +110,11 @@ export class HandBackSchedule {
     const isCandidate =
       leader !== NO_BROKER &&
       leader !== replicas[0] &&
+      replicas.find(mayLead) !== leader &&
       handBackTarget(state, mayLead, rackPolicyOf(image, topicSettings(config, this.#defaults))) !==
         undefined;
+    if (!isCandidate && this.#candidates.size === 0) return;
+    const key = `${topicId} ${partition}`;
     if (!isCandidate) this.#candidates.delete(key);
     else if (!this.#candidates.has(key)) {
       this.#candidates.set(key, { topicId, partition, sinceMs: nowMs });

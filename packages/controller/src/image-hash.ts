@@ -8,6 +8,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { ClusterImage } from './image.ts';
+import { LayeredMap } from './layered-map.ts';
 
 /** A hash of everything in the image, including its index and term, as 16 hex digits. */
 export const imageHash = (image: ClusterImage): string =>
@@ -27,7 +28,8 @@ function hashOf(value: unknown): number {
 }
 
 function hashOfObject(value: object): number {
-  if (value instanceof Map || value instanceof Set) return unordered(value.entries());
+  if (value instanceof Map || value instanceof LayeredMap || value instanceof Set)
+    return unordered(value.entries());
   if (Symbol.iterator in value) return ordered(value as Iterable<unknown>);
   // Private fields cannot be hashed, so an instance of a class must be iterable.
   assert(value.constructor === Object, 'a class in the image is iterable');

@@ -187,21 +187,11 @@ function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>):
     lacksRack: Number(rack === '' && (racks?.minRacks ?? 1) > 1),
     topicLeaders: 0,
     topicReplicas: 0,
-    leaders: 0,
-    replicas: 0,
+    leaders: image.replicaCounts.get(id)?.leaders ?? 0,
+    replicas: image.replicaCounts.get(id)?.replicas ?? 0,
     successors: new Map(),
   }));
   const byId = new Map(loads.map((load) => [load.id, load]));
-  for (const topic of image.storedTopics.values()) {
-    for (const partition of topic.partitions) {
-      targetOf(partition).forEach((id, position) => {
-        const load = byId.get(id);
-        if (load === undefined) return;
-        load.replicas++;
-        if (position === 0) load.leaders++;
-      });
-    }
-  }
   for (const partition of request.existing) {
     targetOf(partition).forEach((id, position) => {
       const load = byId.get(id);

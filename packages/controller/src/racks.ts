@@ -32,7 +32,9 @@ export const rackPolicyOf = (
 });
 
 const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>
-  leaderPreferredRacks.split(',').flatMap((rack) => rack.trim() || []);
+  leaderPreferredRacks === ''
+    ? []
+    : leaderPreferredRacks.split(',').flatMap((rack) => rack.trim() || []);
 
 /**
  * The position of the broker's rack in `leader.preferred.racks`; a lower rank makes a better

@@ -12,6 +12,8 @@ import { assert } from '@relevo/base/assert';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from './image.ts';
 import type { BrokerImage, ClusterImage, StoredTopic } from './image.ts';
+import { LayeredMap } from './layered-map.ts';
+import type { WritableMap } from './layered-map.ts';
 import { TopicsDraft, missingIn } from './parts/topics.ts';
 import type { PartitionDelta, TopicChanges } from './parts/topics.ts';
 import { definitionOf } from './records.ts';
@@ -136,8 +138,8 @@ export const fullDelta = (image: ClusterImage): MetadataDelta => difference(EMPT
 function copyOnce(): MetadataDraft['writable'] {
   const copies = new Set<unknown>();
   return <Key, Value>(map: ReadonlyMap<Key, Value>) => {
-    if (copies.has(map)) return map as Map<Key, Value>;
-    const copy = new Map(map);
+    if (copies.has(map)) return map as WritableMap<Key, Value>;
+    const copy = LayeredMap.copyOf(map);
     copies.add(copy);
     return copy;
   };

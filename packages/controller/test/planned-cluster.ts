@@ -51,9 +51,19 @@ export class PlannedCluster {
       existing: [],
       seed,
     };
+    const leaders = this.count('leaders');
+    const replicaCounts = new Map(
+      this.count('replicas').map((count, at) => [
+        id(at),
+        { replicas: count, leaders: leaders[at] ?? 0 },
+      ]),
+    );
     const placed =
       typeof replicas === 'number'
-        ? placeReplicas(this.image, { ...request, replicationFactor: replicas })
+        ? placeReplicas(
+            { ...this.image, replicaCounts },
+            { ...request, replicationFactor: replicas },
+          )
         : sizes.map((_, partition) => ids(...replicas(partition)));
     const partitions = placed.map((one) => ({ ...neverLed(one), ...more }));
     const topic = {

@@ -44,8 +44,7 @@ export const CLAIM_RECORDS: RecordDefinitions<ChangeClaim, Draft<ClaimsState>> =
       const claims = writable(state.claims);
       claims.delete(claim.subject);
       claims.set(claim.subject, claim);
-      const [oldest = ''] = claims.keys();
-      if (claims.size > CLAIMS_KEPT) claims.delete(oldest);
+      if (claims.size > CLAIMS_KEPT) claims.delete(claims.keys().next().value ?? '');
       state.claims = claims;
       state.lastClaim = claim.sequence;
     },

@@ -3,6 +3,7 @@
  * one part: its fields in the image, and the records that change them. `../records.ts` lists the parts.
  * Replay, snapshots and the encoding work from these definitions.
  */
+import type { WritableMap } from '../layered-map.ts';
 
 /**
  * Defines each field that one part of the cluster metadata (brokers, topics, and so on) adds to the
@@ -43,7 +44,7 @@ export interface Draft<State> {
    */
   readonly state: { -readonly [Field in keyof State]: State[Field] };
   /** A copy of the map that may be modified. A map is copied only once per draft. */
-  readonly writable: <Key, Value>(map: ReadonlyMap<Key, Value>) => Map<Key, Value>;
+  readonly writable: <Key, Value>(map: ReadonlyMap<Key, Value>) => WritableMap<Key, Value>;
 }
 
 /** All fields of a record, with plain numbers and strings instead of branded ids. */

@@ -17,6 +17,7 @@ import type { Draft, RecordDefinitions } from './part.ts';
 
 const PARTITIONS_MAX = 1_000_000;
 const EPOCH_MAX = 2 ** 31 - 1;
+const NOBODY: readonly BrokerId[] = [];
 
 export interface PartitionImage extends Assignment {
   /**
@@ -121,6 +122,8 @@ export interface EditedPartitions {
   readonly touched: Set<number>;
 }
 
+type Leadership = Omit<PartitionImage, keyof Assignment>;
+
 interface PartitionsDraft extends Draft<BrokersState> {
   readonly topics: { edit(id: Uuid): EditedPartitions };
 }
@@ -148,14 +151,14 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       validateMembers(record.offline, 0) ??
       (record.leaderEpoch < 0 || record.partitionEpoch < 0 ? 'an epoch is negative' : undefined),
     replay(record, { state, topics }) {
-      const { kind: _, topicId, partition, ...image } = record;
+      const { topicId, partition } = record;
       const topic = topics.edit(topicId);
       assert(partition === topic.partitions.length, 'partitions are numbered without gaps', {
         topic: topic.name,
         partition,
         count: topic.partitions.length,
       });
-      setPartition(state, topic, partition, image);
+      setPartition(state, topic, partition, record, record);
     },
   },
 
@@ -180,8 +183,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       });
       for (const replicas of assignment) {
         const partition = topic.partitions.length;
-        const image = { ...neverLed(replicas), ...assignmentOf({ replicas, placedByHand }) };
-        setPartition(state, topic, partition, image);
+        setPartition(state, topic, partition, neverLed(replicas), { replicas, placedByHand });
       }
     },
   },
@@ -213,7 +215,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       assert(before !== undefined, 'a changed partition exists', { topic: topic.name, partition });
       const step = leader === undefined ? 0 : (record.epochStep ?? 1);
       const leaderEpoch = (before.leaderEpoch + step) as LeaderEpoch;
-      const after: PartitionImage = {
+      const after: Leadership = {
         isr: record.isr ?? before.isr,
         elr: record.elr ?? before.elr,
         offline: record.offline ?? before.offline,
@@ -221,7 +223,6 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
         leaderEpoch,
         partitionEpoch: (before.partitionEpoch + 1) as PartitionEpoch,
         uncleanEpoch: record.unclean ? leaderEpoch : before.uncleanEpoch,
-        ...assignmentOf(record.assignment ?? before),
       };
       assert(
         !record.unclean || (leader !== undefined && after.isr.length === 1),
@@ -233,7 +234,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
         'epochs fit into 32 bits',
         { topic: topic.name, partition },
       );
-      setPartition(state, topic, partition, after);
+      setPartition(state, topic, partition, after, record.assignment ?? before);
     },
   },
 };
@@ -270,9 +271,11 @@ function setPartition(
   { brokers }: BrokersState,
   topic: EditedPartitions,
   partition: number,
-  after: PartitionImage,
+  after: Leadership,
+  assignment: Assignment,
 ): void {
-  const { leader, isr, elr, offline, replicas } = after;
+  const { leader, isr, elr, offline } = after;
+  const { replicas, move, placedByHand } = assignment;
   const holds =
     replicas.length > 0 &&
     isr.every((member) => replicas.includes(member)) &&
@@ -281,14 +284,28 @@ function setPartition(
     (leader === NO_BROKER || (isr.includes(leader) && brokers.get(leader)?.fenced === false)) &&
     after.leaderEpoch > NO_LEADER_EPOCH;
   assert(holds, 'the leader is live and in sync, and in-sync replicas are replicas', {
-    partition: `${topic.name}-${partition}`,
+    topic: topic.name,
+    partition,
     leader,
     isr,
     elr,
     offline,
     replicas,
   });
-  topic.partitions[partition] = after;
+  // A healthy partition has only one list of its own, which halves the memory of the image.
+  const isWhole = isr.length === replicas.length && isr.every((id, at) => id === replicas[at]);
+  const image: PartitionImage = {
+    replicas,
+    isr: isWhole ? replicas : isr,
+    elr: elr.length === 0 ? NOBODY : elr,
+    offline: offline.length === 0 ? NOBODY : offline,
+    leader,
+    leaderEpoch: after.leaderEpoch,
+    partitionEpoch: after.partitionEpoch,
+    uncleanEpoch: after.uncleanEpoch,
+  };
+  topic.partitions[partition] =
+    move || placedByHand ? Object.assign(image, assignmentOf(assignment)) : image;
   topic.touched.add(partition);
 }
 

@@ -4,6 +4,7 @@ import { ACTIONS, RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
+import type { WritableMap } from '../layered-map.ts';
 import type { UserDeletion } from './deleted-users.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
@@ -169,10 +170,10 @@ export const parseRight = ({ action, type, name }: PlainFields<Right>): Right =>
 });
 
 function put<Entry extends SecurityRecord>(
-  map: Map<string, Entry>,
+  map: WritableMap<string, Entry>,
   key: string,
   record: Entry,
-): Map<string, Entry> {
+): WritableMap<string, Entry> {
   if (record.removed) map.delete(key);
   else map.set(key, record);
   return map;

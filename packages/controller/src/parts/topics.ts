@@ -5,7 +5,7 @@
  *                        ↑ └───────────────────│──────topicRemoval──────↑
  *                        └──topicRestoration───┘
  *
- * A hidden topic is deleted for clients, but its replicas still elect leaders, replicate and move.
+ * A hidden topic is deleted for clients, but its replicas still elect leaders and replicate.
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -14,6 +14,9 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import type { Timeline } from '@relevo/base/timeline';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
+import { LayeredMap } from '../layered-map.ts';
+import { recounted } from '../replica-counts.ts';
+import type { ReplicaCounts } from '../replica-counts.ts';
 import { isHiddenTopic, isLiveTopic, lastNameOf } from '../topic-image.ts';
 import type { HiddenTopic, LiveTopic, Rewind, StoredTopic } from '../topic-image.ts';
 import { checkTopicName } from '../topic-names.ts';
@@ -38,6 +41,7 @@ export interface TopicsState {
    */
   readonly storedTopics: ReadonlyMap<Uuid, StoredTopic>;
   readonly topicsByStorageName: ReadonlyMap<string, StoredTopic>;
+  readonly replicaCounts: ReplicaCounts;
   /** Ids of deleted topics. They are never used again. */
   readonly deletedTopics: DeletedTopics;
 }
@@ -130,6 +134,7 @@ export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | Partition
   storedTopics: { empty: new Map(), snapshot: () => [] },
   topicsByStorageName: { empty: new Map(), snapshot: () => [] },
   topicsByName: { empty: new Map(), snapshot: () => [] },
+  replicaCounts: { empty: new Map(), snapshot: () => [] },
   deletedTopics: {
     empty: DeletedTopics.of([]),
     snapshot: ({ deletedTopics }) =>
@@ -290,15 +295,23 @@ export class TopicsDraft {
     if (known !== undefined) return known;
     const before = this.#removed.has(id) ? undefined : this.#base.storedTopics.get(id);
     assert(before !== undefined, 'the topic of a record exists', { topicId: id });
-    const { deletion, ...fields } = before;
-    const draft: TopicDraft = {
-      ...fields,
+    const { storageName, internal, config, restoredAfterEpochs, timeline, isFromRestore, rewinds } =
+      before;
+    const draft: Required<TopicDraft> = {
+      id,
       name: lastNameOf(before),
-      deletedMs: deletion?.deletedMs,
+      storageName,
+      internal,
       before,
+      config,
       configChanged: false,
       partitions: [...before.partitions],
       touched: new Set(),
+      deletedMs: before.deletion?.deletedMs,
+      restoredAfterEpochs,
+      timeline,
+      isFromRestore,
+      rewinds,
     };
     this.#drafts.set(id, draft);
     return draft;
@@ -381,11 +394,8 @@ export class TopicsDraft {
     const replaced = [...purgedTopics];
     const edited: StoredTopic[] = [];
     for (const draft of this.#drafts.values()) {
-      const { before, configChanged, touched, name, deletedMs, ...fields } = draft;
-      const topic =
-        deletedMs === undefined
-          ? { name, ...fields }
-          : { deletion: { name, deletedMs }, ...fields };
+      const { before, configChanged, touched } = draft;
+      const topic = topicOf(draft);
       edited.push(topic);
       if (before !== undefined) replaced.push(before);
       if (before !== undefined && configChanged) reconfiguredTopics.push(topic);
@@ -396,7 +406,8 @@ export class TopicsDraft {
       }
     }
     const deletedTopics = this.#base.deletedTopics.with(this.#deleted);
-    const state = { ...reindexed(this.#base, replaced, edited), deletedTopics };
+    const replicaCounts = recounted(this.#base.replicaCounts, partitions, purgedTopics);
+    const state = { ...reindexed(this.#base, replaced, edited), deletedTopics, replicaCounts };
     const createdTopics = missingIn(this.#base, edited);
     const removedTopics = missingIn(state, replaced);
     return {
@@ -404,6 +415,20 @@ export class TopicsDraft {
       changes: { createdTopics, removedTopics, purgedTopics, reconfiguredTopics, partitions },
     };
   }
+}
+
+/** Names each field, because a failover changes all topics, and `...rest` takes several times as long. */
+function topicOf(draft: TopicDraft): StoredTopic {
+  const { id, name, storageName, internal, config, partitions, deletedMs } = draft;
+  const { restoredAfterEpochs, timeline, isFromRestore, rewinds } = draft;
+  return Object.assign(
+    deletedMs === undefined
+      ? { id, storageName, internal, config, partitions, name }
+      : { id, storageName, internal, config, partitions, deletion: { name, deletedMs } },
+    restoredAfterEpochs && { restoredAfterEpochs },
+    timeline && { timeline, isFromRestore },
+    rewinds && { rewinds },
+  );
 }
 
 /**
@@ -423,7 +448,7 @@ function reindexed(
   base: TopicsState,
   dropped: readonly StoredTopic[],
   added: readonly StoredTopic[],
-): Omit<TopicsState, 'deletedTopics'> {
+): Omit<TopicsState, 'deletedTopics' | 'replicaCounts'> {
   const [liveDropped, liveAdded] = [dropped.filter(isLiveTopic), added.filter(isLiveTopic)];
   const topicsById = updated(base.topicsById, 'id', liveDropped, liveAdded);
   const topicsByName = updated(base.topicsByName, 'name', liveDropped, liveAdded);
@@ -458,7 +483,7 @@ function updated<Topic extends StoredTopic, Key extends keyof Topic>(
   added: readonly Topic[],
 ): ReadonlyMap<Topic[Key], Topic> {
   if (added.length === 0 && dropped.length === 0) return map;
-  const copy = new Map(map);
+  const copy = LayeredMap.copyOf(map, Math.max(added.length, dropped.length));
   // Add before deleting, so that a replaced topic keeps its place in the map's order.
   for (const topic of added) copy.set(topic[key], topic);
   for (const topic of dropped) if (copy.get(topic[key]) === topic) copy.delete(topic[key]);

@@ -164,8 +164,8 @@ export class EventLog {
   #leaders(event: string, changes: readonly PartitionDelta[]): void {
     if (changes.length === 0) return;
     if (changes.length > LINES_MAX) {
-      const from = tally(changes.map(({ before }) => before?.leader ?? NO_BROKER));
-      const to = tally(changes.map(({ after }) => after.leader));
+      const from = tally(changes, ({ before }) => [before?.leader ?? NO_BROKER]);
+      const to = tally(changes, ({ after }) => [after.leader]);
       this.#logger.info(event, { partitions: changes.length, from, to });
       return;
     }
@@ -183,7 +183,7 @@ export class EventLog {
   #isr(level: 'info' | 'warn', event: string, changes: readonly PartitionDelta[]): void {
     if (changes.length === 0) return;
     if (changes.length > LINES_MAX) {
-      const brokers = tally(changes.flatMap(differing));
+      const brokers = tally(changes, differing);
       this.#logger[level](event, { partitions: changes.length, brokers });
       return;
     }
@@ -228,9 +228,13 @@ function serves(image: ClusterImage, id: BrokerId): boolean {
 }
 
 /** `2: 850, 3: 850`: how often each broker occurs. */
-function tally(brokers: readonly BrokerId[]): string {
+function tally(
+  changes: readonly PartitionDelta[],
+  brokersOf: (change: PartitionDelta) => readonly BrokerId[],
+): string {
   const counts = new Map<BrokerId, number>();
-  for (const broker of brokers) counts.set(broker, (counts.get(broker) ?? 0) + 1);
+  for (const change of changes)
+    for (const broker of brokersOf(change)) counts.set(broker, (counts.get(broker) ?? 0) + 1);
   return [...counts]
     .sort(([a], [b]) => a - b)
     .map(([broker, count]) => `${broker}: ${count}`)

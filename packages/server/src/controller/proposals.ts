@@ -40,6 +40,8 @@ export const ENTRY_BYTES_MAX: number = 1024 * 1024;
  * next batch.
  */
 const IN_FLIGHT_MAX = 2;
+/** A decision that may span entries is encoded in parts of this many records. */
+const RECORDS_PER_PART = 500;
 
 export interface ProposalsDeps {
   readonly timers: Timers;
@@ -266,17 +268,11 @@ const outcomeUnknown = (reason: string): ApiError =>
  * valid.
  */
 function entriesOf(units: readonly Unit[]): Uint8Array[] {
-  const whole = encodeRecords(units.flatMap((unit) => [...unit.records]));
-  if (whole.length <= ENTRY_BYTES_MAX) return [whole];
   const entries: Uint8Array[][] = [];
   let room = 0;
   for (const { records, atomic } of units) {
-    // Encode an atomic decision as a whole, and any other record by record. The encoded bytes can
-    // simply be concatenated into log entries.
-    const parts = atomic
-      ? [encodeRecords(records)]
-      : records.map((record) => encodeRecords([record]));
-    for (const part of parts) {
+    // The encoded bytes can simply be concatenated into log entries.
+    for (const part of atomic ? [encodeRecords(records)] : partsOf(records, RECORDS_PER_PART)) {
       if (part.length > room || entries.length === 0) {
         entries.push([]);
         room = ENTRY_BYTES_MAX;
@@ -286,4 +282,14 @@ function entriesOf(units: readonly Unit[]): Uint8Array[] {
     }
   }
   return entries.map(concatBytes);
+}
+
+/** Encodes `count` records at a time, or one at a time where that many are too large for an entry. */
+function* partsOf(records: readonly MetadataRecord[], count: number): Iterable<Uint8Array> {
+  for (let from = 0; from < records.length; from += count) {
+    const some = records.slice(from, from + count);
+    const part = encodeRecords(some);
+    if (part.length <= ENTRY_BYTES_MAX || count === 1) yield part;
+    else yield* partsOf(some, 1);
+  }
 }

@@ -170,10 +170,10 @@ function ailing(image: ClusterImage): AilingPartition[] {
       const { leader, offline } = known;
       const isLed = leader !== NO_BROKER;
       if (isLed && offline.length === 0) continue;
-      const why = isLed ? '' : whyNoLeader(known);
-      const found = { topic: name, partition: number, leader, offline, why };
       const list = isLed ? others : leaderless;
-      if (list.length < AILING_MAX) list.push(found);
+      if (list.length === AILING_MAX) continue;
+      const why = isLed ? '' : whyNoLeader(known);
+      list.push({ topic: name, partition: number, leader, offline, why });
     }
   }
   return [...leaderless, ...others].slice(0, AILING_MAX);

@@ -127,11 +127,19 @@ function bodyOf(record: LogRecord): WireBody {
       };
     }
     case 'partitionChange': {
-      const { isr, elr, offline } = record;
-      const lists = { isr: listOf(isr), elr: listOf(elr), offline: listOf(offline) };
-      const { epochStep = 0 } = record;
-      const assignment = record.assignment && { ...UNMARKED, ...record.assignment };
-      return { case: 'partitionChange', value: { ...record, ...lists, epochStep, assignment } };
+      // A failover has one such record for each partition, and a spread would take most of its time.
+      const value = {
+        topicId: record.topicId,
+        partition: record.partition,
+        leader: record.leader,
+        isr: listOf(record.isr),
+        elr: listOf(record.elr),
+        offline: listOf(record.offline),
+        unclean: record.unclean,
+        epochStep: record.epochStep ?? 0,
+        assignment: record.assignment && { ...UNMARKED, ...record.assignment },
+      };
+      return { case: 'partitionChange', value };
     }
     default:
       return asMessage(record);

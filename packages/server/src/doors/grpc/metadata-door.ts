@@ -90,6 +90,6 @@ export const viewTopic = (
     partitions: numbers.map((partition) => {
       const known = partitions[partition];
       const move = known?.move && { adding: addingOf(known), removing: removingOf(known) };
-      return partitionMetadata({ ...known, ...move, partition });
+      return partitionMetadata({ partition, ...known, ...move });
     }),
   });
