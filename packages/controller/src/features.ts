@@ -45,7 +45,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 16: partial restore points, heartbeats, repairs and redacted copies in the object store; the
  *   deadline for erasure.
  * - 17: timelines of topics; frozen topics; the moments of mirrors, and rewinds of logs.
- * - 18: contexts of the schema registry, and unchecked schemas.
+ * - 18: contexts of the schema registry, and unchecked schemas; batches of admin changes.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -176,6 +176,9 @@ export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels 
 
 /** From this level on, leaders tell other brokers where the partitions of a hidden topic end. */
 export const HIDDEN_ENDS_LEVEL = 18;
+
+/** From this level on, the controller takes several admin changes in one call. */
+export const CHANGE_BATCHES_LEVEL = 18;
 
 /** From this level on, all brokers keep `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;

@@ -42,7 +42,7 @@ import type { SecurityRouteDeps } from './admin-security.ts';
 import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './admin-moves.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
-import { orderedChangeRoute } from './ordered-changes.ts';
+import { orderedChangeRoutes } from './ordered-changes.ts';
 import type { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
@@ -117,7 +117,7 @@ export class ControllerAdmin {
       ...moveRoutes(this.#deps),
       ...this.#deps.balancer.routes(),
     ];
-    return [...routes, orderedChangeRoute(routes, this.#deps.execute)];
+    return [...routes, ...orderedChangeRoutes(routes, this.#deps.execute)];
   }
 
   async #createTopic({

@@ -3,26 +3,29 @@
  * enforces invariant K9: a delayed change must not take effect after a later change of the same
  * resource.
  */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Route } from '@relevo/base/ports';
 import { overlaps } from '@relevo/controller/claims';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
   OrderedChange,
+  OrderedChangeOutcome,
   OrderedChangeResponse,
 } from '@relevo/rpc/gen/cluster/controller-admin';
+import { CHANGES_PER_BATCH_MAX, checkCount } from '../services/core/request-limits.ts';
+import { isNotController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 /**
- * Creates the RPC route that takes an optimistic lock (a "claim") on the resources that an admin
- * call changes, and runs the call if there is no conflict. `routes` has the admin calls that may be
+ * Creates the RPC routes that take an optimistic lock (a "claim") on the resources that an admin
+ * call changes, and run the call if there is no conflict. `routes` has the admin calls that may be
  * run this way.
  */
-export function orderedChangeRoute(
+export function orderedChangeRoutes(
   routes: readonly Route[],
   execute: ControllerService['execute'],
-): Route {
+): Route[] {
   const running = new Map<Promise<unknown>, OrderedChange>();
 
   async function carryOut(
@@ -38,7 +41,7 @@ export function orderedChangeRoute(
     return { ...claimed, response: inner.method.response.encode(response) };
   }
 
-  return route(methods.changeInOrder, (change, context) => {
+  function inOrder(change: OrderedChange, context: CallContext): Promise<OrderedChangeResponse> {
     // Wait for running admin calls that have locked the same resources. Such a call may still be
     // waiting for the planner or the quorum, and this later call must not overtake it.
     const earlier = [...running].flatMap(([done, { subjects, digest }]) =>
@@ -49,7 +52,27 @@ export function orderedChangeRoute(
     const answer = Promise.allSettled(earlier).then(() => carryOut(change, context));
     running.set(answer, change);
     return answer.finally(() => running.delete(answer));
-  });
+  }
+
+  return [
+    route(methods.changeInOrder, inOrder),
+    route(methods.changeManyInOrder, async ({ changes }, context) => {
+      checkCount('changes', changes.length, CHANGES_PER_BATCH_MAX);
+      return {
+        outcomes: await Promise.all(changes.map((one) => outcomeOf(inOrder(one, context)))),
+      };
+    }),
+  ];
+}
+
+async function outcomeOf(answer: Promise<OrderedChangeResponse>): Promise<OrderedChangeOutcome> {
+  try {
+    return { answer: await answer, error: 0, message: '' };
+  } catch (error) {
+    // The broker repeats the whole batch at the next controller.
+    if (!(error instanceof ApiError) || isNotController(error)) throw error;
+    return { answer: undefined, error: ERRORS[error.code].number, message: error.message };
+  }
 }
 
 function decoded({ method }: Route, bytes: Uint8Array): unknown {

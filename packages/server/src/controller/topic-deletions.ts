@@ -14,6 +14,8 @@ import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const REVIEW_EVERY_MS = 1000;
+/** This many purges share an entry of the metadata log, and a line in the log. */
+const PURGES_PER_BATCH = 100;
 
 export interface TopicDeletionsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
   readonly controller: Pick<ControllerService, 'execute' | 'isActive'>;
@@ -132,19 +134,30 @@ export class TopicDeletions {
       partitionsMax: settings.current['deleted.topic.partitions.max'],
     };
     const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
-    for (const [topic, cause] of this.#policy.due(image(), limits, now))
-      await this.#purge(topic, cause);
+    const due = [...this.#policy.due(image(), limits, now)];
+    for (const cause of new Set(due.map(([, why]) => why))) {
+      const topics = due.flatMap(([topic, why]) => (why === cause ? [topic] : []));
+      while (topics.length > 0) await this.#purge(topics.splice(0, PURGES_PER_BATCH), cause);
+    }
   }
 
-  async #purge({ id: topicId, deletion }: HiddenTopic, cause: PurgeCause): Promise<void> {
+  async #purge(topics: readonly HiddenTopic[], cause: PurgeCause): Promise<void> {
     const { controller, logger } = this.#deps;
-    await controller.execute({ kind: 'purgeTopic', topicId, deletedMs: deletion.deletedMs });
-    this.#purged[cause].add(1);
-    logger[cause === 'disk' ? 'warn' : 'info']('deleted topic purged', {
-      topic: deletion.name,
-      topicId,
-      cause,
-    });
+    const purges = topics.map(({ id: topicId, deletion: { deletedMs } }) =>
+      controller.execute({ kind: 'purgeTopic', topicId, deletedMs }),
+    );
+    const outcomes = await Promise.allSettled(purges);
+    const purged = topics.filter((_, at) => outcomes[at]?.status === 'fulfilled');
+    this.#purged[cause].add(purged.length);
+    if (purged.length > 0) {
+      logger[cause === 'disk' ? 'warn' : 'info']('deleted topic purged', {
+        topic: purged.map(({ deletion }) => deletion.name).join(),
+        topicId: purged.map(({ id }) => id).join(),
+        cause,
+      });
+    }
+    // After a failure, the remaining topics may no longer be due.
+    await Promise.all(purges);
   }
 
   #hiddenBytes(): number {

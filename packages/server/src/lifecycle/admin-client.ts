@@ -29,7 +29,12 @@ import type {
   ElectPreferredAnswer,
   MoveOutcome,
 } from '@relevo/controller/commands';
-import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import {
+  CHANGE_BATCHES_LEVEL,
+  CLAIMS_LEVEL,
+  METADATA_VERSION,
+  levelOf,
+} from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
@@ -57,6 +62,7 @@ import type {
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { encodeRecords } from '../metadata/record-codec.ts';
+import { ChangeBatches } from './change-batches.ts';
 import type { Arrival, ChangeOrder } from './change-order.ts';
 import { securityPaths, settingPaths } from './change-subjects.ts';
 import type { SearchedPrincipals } from './change-subjects.ts';
@@ -78,6 +84,10 @@ const DESCRIBE_LIMITS = { deadlineMs: 4000, tryMs: 1000 };
  * seconds, and a second attempt would begin it again. The SDK waits 15 s.
  */
 const PLAN_LIMITS = { deadlineMs: 14_000, tryMs: 14_000 };
+
+/** A larger new topic, or a larger request, takes the controller too long to be part of a batch. */
+const BATCHED_PARTITIONS_MAX = 100;
+const BATCHED_BYTES_MAX = 4096;
 
 export type TopicToCreate = Omit<CreateTopic, 'kind' | 'seed'>;
 
@@ -111,6 +121,8 @@ interface Claim {
    * conflict, and may apply in any order. By default that holds only for identical requests.
    */
   readonly intent?: string;
+  /** Whether the change is quick to decide, and may go in a batch with others of its client request. */
+  readonly isSmall?: boolean;
 }
 
 const NO_CLAIM: Claim = { about: [] };
@@ -118,13 +130,20 @@ const NO_CLAIM: Claim = { about: [] };
 export class ControllerAdminClient {
   readonly #client: ControllerClient;
   readonly #deps: AdminClientDeps;
+  readonly #batches: ChangeBatches;
   /**
    * Tells when the client's request arrived, and whether the client still waits. Undefined for the
    * broker's own calls, which take no claims (optimistic locks).
    */
   readonly #arrival: (() => Arrival) | undefined;
 
-  constructor(client: ControllerClient, deps: AdminClientDeps, arrival?: () => Arrival) {
+  constructor(
+    client: ControllerClient,
+    deps: AdminClientDeps,
+    arrival?: () => Arrival,
+    batches: ChangeBatches = new ChangeBatches(client),
+  ) {
+    this.#batches = batches;
     this.#client = client;
     this.#deps = deps;
     this.#arrival = arrival;
@@ -135,7 +154,7 @@ export class ControllerAdminClient {
    * a later request changes the same resource first, the delayed change fails.
    */
   for({ arrival }: { readonly arrival?: (() => Arrival) | undefined }): ControllerAdminClient {
-    return new ControllerAdminClient(this.#client, this.#deps, arrival);
+    return new ControllerAdminClient(this.#client, this.#deps, arrival, this.#batches);
   }
 
   async createTopic({
@@ -148,7 +167,11 @@ export class ControllerAdminClient {
       ...topic,
       assignment: assignment.map((replicas) => replicaAssignment({ replicas })),
     });
-    const claim = { about: topic.validateOnly ? [] : [['topics', topic.name]], intent: 'create' };
+    const claim = {
+      about: topic.validateOnly ? [] : [['topics', topic.name]],
+      intent: 'create',
+      isSmall: Math.max(topic.partitions, assignment.length) <= BATCHED_PARTITIONS_MAX,
+    };
     const answer = await this.#call(methods.createTopic, { request, topicId, internal }, claim);
     return { ...answer, topicId: uuid(answer.topicId) };
   }
@@ -160,7 +183,7 @@ export class ControllerAdminClient {
       part,
       name,
     ]);
-    const claim = { about, intent: 'delete' };
+    const claim = { about, intent: 'delete', isSmall: true };
     return uuid((await this.#call(methods.deleteTopic, request, claim)).topicId);
   }
 
@@ -353,7 +376,7 @@ export class ControllerAdminClient {
   async #send<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    { about, intent }: Claim,
+    { about, intent, isSmall = false }: Claim,
     limits: AttemptOptions = LIMITS,
   ): Promise<Response> {
     const { order, crc32c } = this.#deps;
@@ -365,12 +388,19 @@ export class ControllerAdminClient {
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
     const change = { path, request: bytes, subjects: subjectsOf(about), digest };
+    const isBatched =
+      isSmall &&
+      bytes.length <= BATCHED_BYTES_MAX &&
+      levelOf(this.#deps.image().features, METADATA_VERSION) >= CHANGE_BATCHES_LEVEL;
     // The controller numbers all admin changes, and refuses this one if a change of the same
     // resource has a number above `after`. The first attempt sends 0, and the next one the number
     // from the refusal. So even an old change costs a round trip, on purpose: meanwhile, this broker
     // notices if the client has cancelled its request right after sending it.
     for (let after = 0; ;) {
-      const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
+      const attempt = { ...change, after };
+      const answer = await (isBatched
+        ? this.#batches.send(arrival, { change: attempt, options })
+        : this.#client.call(methods.changeInOrder, attempt, options));
       if (answer.conflict === 0) {
         order.forwarded(arrival(), answer.sequence);
         return method.response.decode(answer.response);

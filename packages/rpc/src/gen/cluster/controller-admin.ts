@@ -262,6 +262,172 @@ function readOrderedChangeResponse(decoder: Decoder, end: number): OrderedChange
   return { conflict, sequence, response };
 }
 
+export interface OrderedChanges {
+  readonly changes: readonly OrderedChange[];
+}
+
+/** Creates a OrderedChanges. Missing fields get proto3's default. */
+export const orderedChanges = (init: Partial<OrderedChanges> = {}): OrderedChanges => ({
+  changes: init.changes ?? [],
+});
+
+export const OrderedChangesCodec: MessageCodec<OrderedChanges> = messageCodec(
+  sizeOrderedChanges,
+  writeOrderedChanges,
+  readOrderedChanges,
+);
+
+function sizeOrderedChanges(message: OrderedChanges, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.changes)
+    size += 1 + encoder.close(encoder.open(), sizeOrderedChange(item, encoder));
+  return size;
+}
+
+function writeOrderedChanges(message: OrderedChanges, encoder: Encoder): void {
+  for (const item of message.changes) {
+    encoder.byte(10);
+    encoder.nested();
+    writeOrderedChange(item, encoder);
+  }
+}
+
+function readOrderedChanges(decoder: Decoder, end: number): OrderedChanges {
+  const changes: OrderedChange[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        changes.push(readOrderedChange(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { changes };
+}
+
+export interface OrderedChangeOutcomes {
+  /** In the order of the changes. */
+  readonly outcomes: readonly OrderedChangeOutcome[];
+}
+
+/** Creates a OrderedChangeOutcomes. Missing fields get proto3's default. */
+export const orderedChangeOutcomes = (
+  init: Partial<OrderedChangeOutcomes> = {},
+): OrderedChangeOutcomes => ({
+  outcomes: init.outcomes ?? [],
+});
+
+export const OrderedChangeOutcomesCodec: MessageCodec<OrderedChangeOutcomes> = messageCodec(
+  sizeOrderedChangeOutcomes,
+  writeOrderedChangeOutcomes,
+  readOrderedChangeOutcomes,
+);
+
+function sizeOrderedChangeOutcomes(message: OrderedChangeOutcomes, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.outcomes)
+    size += 1 + encoder.close(encoder.open(), sizeOrderedChangeOutcome(item, encoder));
+  return size;
+}
+
+function writeOrderedChangeOutcomes(message: OrderedChangeOutcomes, encoder: Encoder): void {
+  for (const item of message.outcomes) {
+    encoder.byte(10);
+    encoder.nested();
+    writeOrderedChangeOutcome(item, encoder);
+  }
+}
+
+function readOrderedChangeOutcomes(decoder: Decoder, end: number): OrderedChangeOutcomes {
+  const outcomes: OrderedChangeOutcome[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        outcomes.push(readOrderedChangeOutcome(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { outcomes };
+}
+
+export interface OrderedChangeOutcome {
+  /** Absent if the change was refused. The other fields then say why. */
+  readonly answer: OrderedChangeResponse | undefined;
+  readonly error: number;
+  readonly message: string;
+}
+
+/** Creates a OrderedChangeOutcome. Missing fields get proto3's default. */
+export const orderedChangeOutcome = (
+  init: Partial<OrderedChangeOutcome> = {},
+): OrderedChangeOutcome => ({
+  answer: init.answer,
+  error: init.error ?? 0,
+  message: init.message ?? '',
+});
+
+export const OrderedChangeOutcomeCodec: MessageCodec<OrderedChangeOutcome> = messageCodec(
+  sizeOrderedChangeOutcome,
+  writeOrderedChangeOutcome,
+  readOrderedChangeOutcome,
+);
+
+function sizeOrderedChangeOutcome(message: OrderedChangeOutcome, encoder: Encoder): number {
+  let size = 0;
+  if (message.answer !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeOrderedChangeResponse(message.answer, encoder));
+  if (message.error !== 0) size += 1 + int32Size(message.error);
+  if (message.message !== '') size += 1 + encoder.stringSize(message.message);
+  return size;
+}
+
+function writeOrderedChangeOutcome(message: OrderedChangeOutcome, encoder: Encoder): void {
+  if (message.answer !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    writeOrderedChangeResponse(message.answer, encoder);
+  }
+  if (message.error !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.error);
+  }
+  if (message.message !== '') {
+    encoder.byte(26);
+    encoder.string(message.message);
+  }
+}
+
+function readOrderedChangeOutcome(decoder: Decoder, end: number): OrderedChangeOutcome {
+  let answer: OrderedChangeResponse | undefined = undefined;
+  let error: number = 0;
+  let message: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        answer = readOrderedChangeResponse(decoder, decoder.end());
+        break;
+      case 16:
+        error = decoder.int32();
+        break;
+      case 26:
+        message = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { answer, error, message };
+}
+
 export interface SecurityChange {
   /** A MetadataBatch with records of users, rights and quotas. */
   readonly records: Uint8Array;
@@ -1983,6 +2149,10 @@ export interface ControllerAdminService {
    * Carries out one of the other calls, unless a later change has overtaken it. Needs metadata.version 12.
    */
   readonly changeInOrder: Method<OrderedChange, OrderedChangeResponse, 'unary'>;
+  /**
+   * Carries out several such changes at once. Each has its own outcome. Needs metadata.version 18.
+   */
+  readonly changeManyInOrder: Method<OrderedChanges, OrderedChangeOutcomes, 'unary'>;
   readonly createTopic: Method<NamedTopicCreation, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
   /** These two need metadata.version 13. */
@@ -2035,6 +2205,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: OrderedChangeCodec,
     response: OrderedChangeResponseCodec,
+  },
+  changeManyInOrder: {
+    path: '/relevo.cluster.v1.ControllerAdmin/ChangeManyInOrder',
+    kind: 'unary',
+    audience: 'cluster',
+    request: OrderedChangesCodec,
+    response: OrderedChangeOutcomesCodec,
   },
   createTopic: {
     path: '/relevo.cluster.v1.ControllerAdmin/CreateTopic',

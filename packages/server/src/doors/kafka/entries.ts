@@ -32,10 +32,14 @@ export interface EntryHandler<Entry, Result> {
   readonly refuse: (error: WireError, entry: Entry) => Result;
   /** The client's timeout for the request. With 0 or less, there is no timeout. */
   readonly timeoutMs?: number;
+  /** How many entries are handled at the same time. Default: 32. */
+  readonly atOnceMax?: number;
 }
 
 interface EntriesApi<Request, Response, Entry, Result>
-  extends Messages<Request, Response>, Pick<EntryHandler<Entry, Result>, 'keyOf' | 'refuse'> {
+  extends
+    Messages<Request, Response>,
+    Pick<EntryHandler<Entry, Result>, 'keyOf' | 'refuse' | 'atOnceMax'> {
   readonly entriesOf: (request: Request) => readonly Entry[];
   readonly handle: (caller: Caller, entry: Entry, request: Request) => Promise<Result>;
   readonly timeoutOf?: (request: Request) => number;
@@ -103,7 +107,7 @@ const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =
 export async function handleEntries<Entry, Result>(
   { logger, timers }: EntriesDeps,
   entries: readonly Entry[],
-  { keyOf, handle, refuse, timeoutMs = 0 }: EntryHandler<Entry, Result>,
+  { keyOf, handle, refuse, timeoutMs = 0, atOnceMax = AT_ONCE_MAX }: EntryHandler<Entry, Result>,
 ): Promise<readonly Result[]> {
   checkCount('entries', entries.length, ENTRIES_MAX);
   const once = keyOf
@@ -125,7 +129,7 @@ export async function handleEntries<Entry, Result>(
   const lane = async (): Promise<void> => {
     for (const [index, entry] of waiting) results[index] = await outcomeOf(entry);
   };
-  await Promise.all(Array.from({ length: AT_ONCE_MAX }, lane));
+  await Promise.all(Array.from({ length: atOnceMax }, lane));
   limit.cancel();
   return results;
 }

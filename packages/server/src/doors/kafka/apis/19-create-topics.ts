@@ -13,6 +13,7 @@ import {
 import type { CreatableTopicResult } from '@relevo/kafka/gen/create-topics-response';
 import type { NewTopic } from '../../../services/core/admin.ts';
 import type { Caller } from '../../../services/core/caller.ts';
+import { CHANGES_PER_BATCH_MAX } from '../../../services/core/request-limits.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { topicEntry } from '../config-entries.ts';
@@ -27,6 +28,7 @@ export const createTopics = (deps: ApiDeps): KafkaApi =>
     ...CreateTopicsApi,
     entriesOf: ({ topics }) => topics,
     keyOf: ({ name }) => name,
+    atOnceMax: CHANGES_PER_BATCH_MAX,
     timeoutOf: ({ timeoutMs }) => timeoutMs,
     handle: (caller, topic, { validateOnly }) => create(deps, caller, topic, validateOnly),
     refuse: (error, { name }) => creatableTopicResult({ ...error, name, configs: [] }),

@@ -1,0 +1,65 @@
+/**
+ * Sends the small changes of one client request, such as its new topics, to the controller in one
+ * call. The controller decides them in the same turn of its event loop, so they share their entries
+ * of the metadata log, their syncs and their line in the log.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
+import type {
+  OrderedChange,
+  OrderedChangeOutcome,
+  OrderedChangeResponse,
+} from '@relevo/rpc/gen/cluster/controller-admin';
+import { CHANGES_PER_BATCH_MAX } from '../services/core/request-limits.ts';
+import type { AttemptOptions, ControllerClient } from './controller-client.ts';
+
+interface Member {
+  readonly change: OrderedChange;
+  readonly options: AttemptOptions;
+}
+
+interface Batch {
+  readonly members: Member[];
+  readonly outcomes: Promise<readonly OrderedChangeOutcome[]>;
+}
+
+export class ChangeBatches {
+  readonly #client: ControllerClient;
+  /** The batch that still takes changes, for each client request. */
+  readonly #open = new Map<object, Batch>();
+
+  constructor(client: ControllerClient) {
+    this.#client = client;
+  }
+
+  /** Acts like a call of `ChangeInOrder`. `request` is any object that stands for the client's request. */
+  async send(request: object, member: Member): Promise<OrderedChangeResponse> {
+    let batch = this.#open.get(request);
+    if (batch === undefined || batch.members.length === CHANGES_PER_BATCH_MAX) {
+      const members: Member[] = [];
+      // The entries of a request advance in step, so they all arrive before this callback runs.
+      const outcomes = Promise.resolve().then(() => {
+        this.#open.delete(request);
+        return this.#call(members, member);
+      });
+      this.#open.set(request, (batch = { members, outcomes }));
+    }
+    const index = batch.members.push(member) - 1;
+    const { answer, error, message } = defined((await batch.outcomes)[index], 'an outcome');
+    if (answer === undefined) throw new ApiError(errorCodeOf(error), message);
+    return answer;
+  }
+
+  async #call(members: readonly Member[], first: Member): Batch['outcomes'] {
+    if (members.length === 1) {
+      const answer = await this.#client.call(methods.changeInOrder, first.change, first.options);
+      return [{ answer, error: 0, message: '' }];
+    }
+    const onTry = (attempt: number): void =>
+      members.forEach(({ options }) => options.onTry?.(attempt));
+    const changes = members.map(({ change }) => change);
+    const options = { ...first.options, onTry };
+    return (await this.#client.call(methods.changeManyInOrder, { changes }, options)).outcomes;
+  }
+}
