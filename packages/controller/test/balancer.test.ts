@@ -1,6 +1,7 @@
 /** The balancer's rules, one example each. `balancer-property.test.ts` has the random clusters. */
 import { reasonsNotToStop } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
+import { MoveQueue } from '#compiled/balancer/move-queue';
 import { EVEN_ENOUGH } from '#compiled/balancer/plan';
 import { METADATA_VERSION } from '#compiled/features';
 import { imageHash } from '#compiled/image-hash';
@@ -241,4 +242,30 @@ test('a broker cannot stop if it has the only in-sync replica, or the only vote'
     ['single-0 would lose its leader: no other replica is in sync'],
     ['the controllers would lose their majority: 0 of 1 would be up'],
   ]);
+});
+
+test('a deleted topic moves only when its broker leaves, and no live topic moves in its place', () => {
+  const cluster = new Cluster().start(1, 2, 3);
+  const { id: gone } = cluster.create('gone', { partitions: 12 });
+  cluster.start(4).create('live', { partitions: 4, replicationFactor: 1 });
+  const planner = new PlannedCluster();
+  const queue = new MoveQueue(cluster.image);
+  queue.waiting = planner
+    .plan({ image: cluster.image })
+    .moves.filter(({ topicId }) => topicId === gone);
+  expect(queue.waiting).not.toEqual([]);
+  cluster.run({ kind: 'deleteTopic', name: 'gone', hideAtMs: 1 });
+  const { image } = cluster;
+  expect(planner.plan({ image }).moves).toEqual([]);
+  expect(queue.take(image, planner.load, 100)).toEqual([]);
+  for (const reason of ['decommissioning', 'lost']) {
+    queue.waiting = planner.plan({ image: cluster.image, [reason]: new Set(ids(1)) }).moves;
+    const moves = queue
+      .take(cluster.image, planner.load, 100)
+      .filter(({ topicId }) => topicId === gone);
+    expect(moves.map(({ to }) => to.toSorted((a, b) => a - b))).toEqual(
+      sizes(12, 0).map(() => [2, 3, 4]),
+    );
+    cluster.fence(1);
+  }
 });

@@ -32,6 +32,8 @@ export interface Broker {
    */
   replicas: number;
   bytes: number;
+  /** The size of the replicas of deleted topics that are left out of the layout, and of `bytes`. */
+  hiddenBytes: number;
   readonly topics: Map<StoredTopic, number>;
   /** The replicas that the planner may move away from this broker. */
   readonly movable: Replica[];
@@ -48,7 +50,7 @@ export interface Partition {
   readonly current: readonly BrokerId[];
   /**
    * If true, the planner reassigns the partition only to move it off a broker that is leaving. True
-   * if the partition is being reassigned, has no leader, or was assigned manually.
+   * if the partition is being reassigned, has no leader, was assigned manually, or is deleted.
    */
   readonly isFixed: boolean;
   /** The planned replicas, the preferred leader first. */

@@ -82,6 +82,7 @@ export class MoveQueue {
       if (taken.length === ROUND_MAX) return true;
       const state = image.storedTopics.get(move.topicId)?.partitions[move.partition];
       if (state === undefined) return false;
+      if (image.hiddenTopics.has(move.topicId) && !emptiesBroker(move)) return false;
       const targets = move.to.filter((id) => !state.replicas.includes(id));
       const involved = targets.length === 0 ? [] : [state.leader, ...targets];
       const busy = emptiesBroker(move) ? urgent : all;

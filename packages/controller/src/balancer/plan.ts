@@ -9,6 +9,9 @@
  * 5. the same bytes                                              `evening.ts`, `annealing.ts`
  * 6. the same number of preferred leaders                        `leaders.ts`
  *
+ * A deleted topic that waits for its undo moves only for goal 1. Otherwise it merely takes up room on
+ * the disks, so that live topics do not move to make up for replicas that will soon be gone.
+ *
  * Goals 2 to 5 repeat until none of them finds a move, so planning after a plan gives nothing. Each
  * replica is looked at a few times, and each move takes one pass over the brokers.
  */
@@ -23,7 +26,7 @@ import type { Move, MoveReason } from '../parts/assignment.ts';
 import { byLeaderRank, rackPolicyOf } from '../racks.ts';
 import { topicSettings } from '../topic-config.ts';
 import type { TopicSettings } from '../topic-config.ts';
-import { labelOf } from '../topic-image.ts';
+import { isHiddenTopic, labelOf } from '../topic-image.ts';
 import { anneal } from './annealing.ts';
 import { evenBytes, evenReplicas } from './evening.ts';
 import type { Tolerance } from './evening.ts';
@@ -178,6 +181,7 @@ function* layoutOf(
       arrivingBytes: 0,
       replicas: 0,
       bytes: 0,
+      hiddenBytes: 0,
       topics: new Map(),
       movable: [],
     });
@@ -195,7 +199,13 @@ function* layoutOf(
       const { move, placedByHand = false } = state;
       const bytes = load.partition(topic.id, number)?.bytes ?? 0;
       const [from, current] = [move?.from ?? state.replicas, targetOf(state)];
-      const isFixed = placedByHand || move !== undefined || !canCopy(state);
+      const isHidden = isHiddenTopic(topic);
+      if (isHidden && move === undefined && !current.some((id) => leaving.has(brokerOf(id)))) {
+        for (const id of current) brokerOf(id).hiddenBytes += bytes;
+        yield 1;
+        continue;
+      }
+      const isFixed = isHidden || placedByHand || move !== undefined || !canCopy(state);
       const partition = { topic, racks, number, bytes, from, current, isFixed };
       for (const replica of layout.add(partition, current.map(brokerOf)).replicas) {
         const { id } = replica.broker;

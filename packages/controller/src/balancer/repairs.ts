@@ -45,8 +45,8 @@ export function* spreadOverRacks(layout: Layout): Steps {
  * The bytes that must leave the broker, so that no more than the share `diskUse` of its disk is
  * used.
  */
-export const excessOf = ({ bytes, disk }: Broker, diskUse: number): number =>
-  bytes - (disk?.logBytes ?? 0) - roomOf(disk, diskUse);
+export const excessOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
+  bytes + hiddenBytes - (disk?.logBytes ?? 0) - roomOf(disk, diskUse);
 
 export function* relieveDisks(layout: Layout): Steps {
   for (const source of layout.serving.filter((one) => excessOf(one, DISK_USE.filling) > 0)) {
