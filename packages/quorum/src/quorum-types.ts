@@ -85,7 +85,7 @@ export interface RaftDriverOptions {
   readonly heartbeatIntervalMs?: number;
   /** A snapshot is taken after this many entries. Default: 10,000. */
   readonly snapshotEntries?: number;
-  /** Or after this many bytes of entries. Default: 16 MiB. */
+  /** Or after this many bytes of entries. Default: the size of the last snapshot, but at least 2 MiB. */
   readonly snapshotBytes?: number;
   /** A voter that comes back with another disk is replaced after this time. Default: 3,000. */
   readonly wipedVoterDelayMs?: number;

@@ -21,19 +21,21 @@ export interface SnapshotsDeps {
 export interface SnapshotsOptions {
   /** Default: 10,000. */
   readonly snapshotEntries?: number;
-  /** Default: 16 MiB. */
+  /** Default: the size of the last snapshot taken, but at least 2 MiB. */
   readonly snapshotBytes?: number;
   readonly onFailure: (error: unknown) => void;
 }
 
 const DEFAULT_ENTRIES = 10_000;
-const DEFAULT_BYTES = 16 * 2 ** 20;
+/** A start replays the entries since the snapshot, and a failover writes 40 bytes for each partition. */
+const DEFAULT_BYTES_MIN = 2 * 2 ** 20;
 
 export class Snapshots {
   readonly #deps: SnapshotsDeps;
   readonly #options: SnapshotsOptions;
   #entries = 0;
   #bytes = 0;
+  #defaultBytes = DEFAULT_BYTES_MIN;
   #saving: Promise<void> | undefined;
   /** The index of the newest snapshot from the leader. */
   #installedIndex = 0;
@@ -49,7 +51,7 @@ export class Snapshots {
   applied(entries: readonly Entry[]): void {
     this.#entries += entries.length;
     for (const { data } of entries) this.#bytes += data.length;
-    const { snapshotEntries = DEFAULT_ENTRIES, snapshotBytes = DEFAULT_BYTES } = this.#options;
+    const { snapshotEntries = DEFAULT_ENTRIES, snapshotBytes = this.#defaultBytes } = this.#options;
     const isDue = this.#entries >= snapshotEntries || this.#bytes >= snapshotBytes;
     const last = entries.at(-1);
     this.#appliedIndex = last?.index ?? this.#appliedIndex;
@@ -84,6 +86,7 @@ export class Snapshots {
     );
     if (metadata === undefined) return;
     const snapshot: Snapshot = { ...metadata, data: takeSnapshot() };
+    this.#defaultBytes = Math.max(DEFAULT_BYTES_MIN, snapshot.data.length);
     this.#entries = 0;
     this.#bytes = 0;
     this.#saving = this.#save(snapshot).finally(() => (this.#saving = undefined));

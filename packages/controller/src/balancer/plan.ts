@@ -18,7 +18,7 @@
 import { defined } from '@relevo/base/assert';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { ClusterLoad } from '../cluster-load.ts';
+import type { BrokerLoad, ClusterLoad } from '../cluster-load.ts';
 import { isEligible, isNeverLed } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { addingOf, targetOf } from '../moves.ts';
@@ -30,7 +30,7 @@ import { isHiddenTopic, labelOf } from '../topic-image.ts';
 import { anneal } from './annealing.ts';
 import { evenBytes, evenReplicas } from './evening.ts';
 import type { Tolerance } from './evening.ts';
-import { DISK_USE, Layout, mayHost } from './layout.ts';
+import { DISK_USE, Layout, mayHost, roomOf } from './layout.ts';
 import type { Broker, Partition, Replica, Steps } from './layout.ts';
 import { evenLeaders } from './leaders.ts';
 import { evacuate, excessOf, relieveDisks, spreadOverRacks } from './repairs.ts';
@@ -149,6 +149,18 @@ export function* plan(request: PlanRequest): Steps<Plan> {
   yield* evenLeaders(layout, count, (partition) => !partition.isFixed && isFree(partition));
   return { moves: yield* movesOf(layout), obstacles, notes: notesOn(layout) };
 }
+
+/**
+ * Rounds a broker's load so that the result changes before a plan with `EVEN_ENOUGH` would change
+ * noticeably. While it and the metadata stay the same, there is no need to plan again.
+ */
+export const roughLoadOf = (load: BrokerLoad | undefined): readonly number[] =>
+  load === undefined
+    ? []
+    : [
+        Math.floor((16 * load.logBytes) / EVEN_ENOUGH.bytes.least),
+        Math.floor((100 * roomOf(load, DISK_USE.filling)) / load.diskBytes),
+      ];
 
 export const isBalancers = ({ reason }: Move): boolean =>
   reason !== 'user' && reason !== 'replication-factor' && reason !== 'cancel';

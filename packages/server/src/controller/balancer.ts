@@ -17,7 +17,13 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
-import { EVEN, EVEN_ENOUGH, isBalancers, plan } from '@relevo/controller/balancer/plan';
+import {
+  EVEN,
+  EVEN_ENOUGH,
+  isBalancers,
+  plan,
+  roughLoadOf,
+} from '@relevo/controller/balancer/plan';
 import type { Obstacle, Plan, PlanRequest, PlannedMove } from '@relevo/controller/balancer/plan';
 import { Presence } from '@relevo/controller/balancer/presence';
 import type { Absences } from '@relevo/controller/balancer/presence';
@@ -53,10 +59,12 @@ const SETTLED_MS = 5000;
  */
 const QUIET_MS = 2000;
 /**
- * The balancer plans this often even without metadata changes, because partitions change their
+ * The balancer looks this often even without metadata changes, because partitions change their
  * sizes without an event.
  */
 const REVIEW_MS = 30_000;
+/** A plan visits every replica, so a large cluster waits longer than `QUIET_MS`: 30 s for 300,000. */
+const QUIET_MS_PER_REPLICA = 0.1;
 /** The planner lets timers and messages run after this many steps: about a millisecond. */
 const SLICE_STEPS = 5000;
 
@@ -95,6 +103,10 @@ export class Balancer {
    */
   #premises = '';
   #planAtMs = 0;
+  /** The metadata and loads in which the last review found no reason for a rebalance. */
+  #reviewed = '';
+  /** Counts the changes of the metadata that can alter a plan. */
+  #changes = 0;
   #obstacles: readonly Obstacle[] = [];
   /** The last line that was logged about each subject, so that it is not repeated. */
   readonly #said = new Map<string, string>();
@@ -116,11 +128,20 @@ export class Balancer {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#presence.observe(delta, nowMs);
     this.queue.observe(delta);
+    this.#changes +=
+      delta.partitions.length +
+      delta.reconfiguredTopics.length +
+      delta.removedTopics.length +
+      delta.purgedTopics.length +
+      delta.brokers.length;
     const isChanged = delta.partitions.some(
       ({ before, after }) => before?.replicas !== after.replicas,
     );
     if (!isChanged && delta.purgedTopics.length === 0) return;
-    this.#planAtMs = Math.min(this.#planAtMs, nowMs + QUIET_MS);
+    let replicas = 0;
+    for (const count of this.#deps.image().replicaCounts.values()) replicas += count.replicas;
+    const quietMs = Math.max(QUIET_MS, replicas * QUIET_MS_PER_REPLICA);
+    this.#planAtMs = Math.min(this.#planAtMs, nowMs + quietMs);
     if (this.queue.waiting.length === 0 || this.#gapMs === NEXT_ROUND_MS) return;
     this.#gapMs = NEXT_ROUND_MS;
     if (this.#timer !== undefined) this.#schedule();
@@ -286,6 +307,10 @@ export class Balancer {
     if (moves.length + queue.running.size > 0 || !isCalm) return;
     if (isRebalancing) return this.#rebalance('none');
     if (mode === 'off') return;
+    const { load, topicDefaults } = this.#deps;
+    const loads = serving.map((id) => roughLoadOf(load.broker(id)));
+    const inputs = JSON.stringify([this.#changes, this.#premises, topicDefaults, loads]);
+    if (inputs === this.#reviewed) return;
 
     // If a broker has no replicas at all, use the strict tolerance for replica counts. The empty
     // broker then gets its share even if the usual tolerance would accept the imbalance.
@@ -293,6 +318,7 @@ export class Balancer {
     const tolerances = serving.some(isNew) ? { ...EVEN_ENOUGH, count: EVEN.count } : EVEN_ENOUGH;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
     if (mode === 'auto' && wanted.length > 0) return this.#rebalance('automatic');
+    this.#reviewed = inputs;
     const { reasons } = summaryOf(wanted);
     if (!this.#isNews('suggestion', reasons.join())) return;
     const advice = 'see the moves with "relevo cluster rebalance", and start them with --execute';
