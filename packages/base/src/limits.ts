@@ -24,3 +24,6 @@ export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** Tokens in one `Admin.VerifyReceipts` request. */
 export const RECEIPTS_PER_REQUEST_MAX = 1_000;
+
+/** The most replicas on one broker with which Relevo is tested. More are allowed, with a warning. */
+export const TESTED_REPLICAS_PER_BROKER = 100_000;

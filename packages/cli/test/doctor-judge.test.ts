@@ -833,3 +833,14 @@ test.each([
 ])('%s as host and port', (address, parts) => {
   expect(hostAndPort(address)).toEqual(parts);
 });
+
+test('a broker with more replicas than tested gets a warning', () => {
+  const withPartitions = (length: number): Facts => {
+    const facts = factsOf();
+    for (const topic of facts.given[0]?.metadata?.topics.slice(0, 1) ?? [])
+      Object.assign(topic, { partitions: Array.from({ length }, () => topic.partitions[0]) });
+    return facts;
+  };
+  expect(bad(withPartitions(100_000))).toEqual([]);
+  expect(bad(withPartitions(100_001))[0]).toMatchObject({ status: 'warn', subject: 'broker 1' });
+});

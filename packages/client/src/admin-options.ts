@@ -41,7 +41,10 @@ export interface NewTopic extends AdminCallOptions {
   readonly validateOnly?: boolean;
   /** If the topic exists, leave it as it is and return what it is. Default: fail with TOPIC_ALREADY_EXISTS. */
   readonly ifNotExists?: boolean;
-  /** Called for each setting that is accepted but has no effect. Default: the client logs a warning. */
+  /**
+   * Called for each setting that is accepted but has no effect, and if a broker has more replicas than Relevo is tested with.
+   * Default: the client logs a warning.
+   */
   readonly onWarning?: (warning: string) => void;
 }
 
@@ -230,6 +233,11 @@ export function checkTopic(topic: string): void {
 /** The new number of partitions. */
 export const checkTotal = (total: number): number =>
   wholeWithin('total', total, INT32_MIN, INT32_MAX);
+
+export function checkGrowth(options: AdminCallOptions & Pick<NewTopic, 'onWarning'>): void {
+  checkCall('call of createPartitions', options, { onWarning: true });
+  checkFunction('onWarning', options.onWarning);
+}
 
 function checkCallValues({ timeoutMs, signal }: AdminCallOptions): void {
   if (timeoutMs !== undefined) within('timeoutMs', timeoutMs, 1, DAY_MS);

@@ -19,6 +19,7 @@ import {
   checkOffsetsQuery,
   checkRecordsDeletion,
   checkTopic,
+  checkGrowth,
   checkTotal,
   checkUndo,
 } from './admin-options.ts';
@@ -309,14 +310,15 @@ export class Admin {
   async createPartitions(
     topic: string,
     total: number,
-    options: AdminCallOptions = {},
+    options: AdminCallOptions | Pick<NewTopic, keyof AdminCallOptions | 'onWarning'> = {},
   ): Promise<void> {
     checkTopic(topic);
     checkTotal(total);
-    checkCall('call of createPartitions', options);
+    checkGrowth(options);
     const request = createPartitionsRequest({ topic, partitions: total });
     const what = `increasing topic "${topic}" to ${total} partitions`;
-    await this.#calls.call(AdminService.createPartitions, request, what, options);
+    const answer = await this.#calls.call(AdminService.createPartitions, request, what, options);
+    this.#warn({ ...options, topic }, answer.warnings);
     const { view } = this.#deps.metadata;
     const isThere = (): true | undefined =>
       (view.topic(topic)?.partitionCount ?? 0) >= total ? true : undefined;
@@ -339,7 +341,7 @@ export class Admin {
   #warn({ topic, onWarning }: NewTopic | ConfigChange, warnings: readonly string[]): void {
     for (const why of warnings) {
       if (onWarning) onWarning(why);
-      else this.#deps.ports.logger.warn('a topic setting has no effect', { topic, why });
+      else this.#deps.ports.logger.warn('the cluster has a warning about a topic', { topic, why });
     }
   }
 

@@ -40,6 +40,8 @@ export interface ClusterDefaults {
    * The most new partitions that get their first leader in one log entry; see `first-elections.ts`.
    */
   readonly firstElectionsPerEntry: number;
+  /** The most replicas that users may put on one broker (`max.broker.partitions`). Default: no limit. */
+  readonly replicasPerBrokerMax?: number | undefined;
   readonly topic: TopicSettings;
   /**
    * Returns these defaults, overridden by the cluster-wide broker settings in `image`. If absent,

@@ -24,6 +24,7 @@ import { afterMove, movingTo, replicationFactorOf, targetOf } from './moves.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
+import { ReplicaBudget } from './replica-limits.ts';
 import { REPLICATION_FACTOR_MAX } from './topic-commands.ts';
 import { hiddenLabel, labelOf } from './topic-image.ts';
 
@@ -43,6 +44,7 @@ export function decideAlterMoves(
   checkRequest(command);
   const records: PartitionChangeRecord[] = [];
   const accepted = new Map<string, MoveTarget>();
+  const budget = new ReplicaBudget(image, defaults);
   const results = command.partitions.map((target): MoveOutcome => {
     const { topic, partition } = target;
     try {
@@ -50,7 +52,7 @@ export function decideAlterMoves(
       const earlier = accepted.get(name);
       if (earlier !== undefined && earlier.replicas.join() !== target.replicas.join())
         throw new ApiError('INVALID_REQUEST', `${name} is listed with two different targets`);
-      const record = earlier ? undefined : changeFor(image, target, command, defaults);
+      const record = earlier ? undefined : changeFor(image, target, command, defaults, budget);
       if (record !== undefined) records.push(record);
       accepted.set(name, target);
       return { topic, partition, error: 'NONE', message: '' };
@@ -91,6 +93,7 @@ function changeFor(
   target: MoveTarget,
   command: AlterMoves,
   defaults: ClusterDefaults,
+  budget: ReplicaBudget,
 ): PartitionChangeRecord | undefined {
   const { partition } = target;
   const topic = topicOf(image, target);
@@ -113,6 +116,9 @@ function changeFor(
         'choose brokers in more racks, or lower that setting first',
     );
   }
+  // Only the balancer names topics by id. Its repairs, and cancellations, are never refused for room.
+  if (target.topicId === undefined && target.replicas.length > 0)
+    budget.take(labelOf(topic), to, targetOf(known));
   if (isNeverLed(known)) {
     // A partition that never had a leader has nothing to copy, so its move ends at once.
     const moved = afterMove(assignment);

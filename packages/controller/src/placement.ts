@@ -38,6 +38,8 @@ export interface PlacementRequest {
   readonly seed: number;
   /** The topic's `min.insync.racks` and `leader.preferred.racks`. Default: neither is set. */
   readonly racks?: RackPolicy;
+  /** Brokers with this many replicas are chosen last, as far as racks allow. Default: no limit. */
+  readonly replicasMax?: number | undefined;
 }
 
 interface Load {
@@ -53,6 +55,7 @@ interface Load {
    * The broker's position in a seeded random order. It breaks ties between equally loaded brokers.
    */
   readonly rank: number;
+  readonly replicasMax: number;
   topicLeaders: number;
   topicReplicas: number;
   leaders: number;
@@ -104,6 +107,7 @@ function nextFollower(loads: readonly Load[], chosen: readonly Load[]): Load {
     (a, b) =>
       a.lacksRack - b.lacksRack ||
       onRackOf(a, chosen) - onRackOf(b, chosen) ||
+      compareRoom(a, b) ||
       compareFollowers(leader, a, b),
   );
 }
@@ -158,9 +162,13 @@ export function resizeReplicas(
 const compareLeaders = (a: Load, b: Load): number =>
   a.lacksRack - b.lacksRack ||
   a.leaderRank - b.leaderRank ||
+  compareRoom(a, b) ||
   a.topicLeaders - b.topicLeaders ||
   a.leaders - b.leaders ||
   compareReplicas(a, b);
+
+const compareRoom = (a: Load, b: Load): number =>
+  Number(a.replicas >= a.replicasMax) - Number(b.replicas >= b.replicasMax);
 
 const compareReplicas = (a: Load, b: Load): number =>
   a.topicReplicas - b.topicReplicas || a.replicas - b.replicas || a.rank - b.rank;
@@ -185,6 +193,7 @@ function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>):
     rank,
     leaderRank: racks === undefined ? 0 : leaderRank(id, racks),
     lacksRack: Number(rack === '' && (racks?.minRacks ?? 1) > 1),
+    replicasMax: request.replicasMax ?? Infinity,
     topicLeaders: 0,
     topicReplicas: 0,
     leaders: image.replicaCounts.get(id)?.leaders ?? 0,

@@ -41,6 +41,7 @@ export function decideSetReplicationFactor(
     brokers,
     seed,
     racks,
+    replicasMax: defaults.replicasPerBrokerMax,
   }).flatMap((to, partition) => {
     const known = defined(existing[partition], 'a partition');
     // Skip a partition that has the wanted number of replicas, or will have it after its running

@@ -33,6 +33,7 @@ import { placeReplicas } from './placement.ts';
 import { byLeaderRank, rackPolicyOf } from './racks.ts';
 import type { MetadataRecord, RecordKind } from './records.ts';
 import { replay } from './replay.ts';
+import { ReplicaBudget } from './replica-limits.ts';
 import { SCHEMA_ID_MAX } from './schemas/schema-commands.ts';
 import { imageToRecords } from './snapshot.ts';
 import {
@@ -84,9 +85,17 @@ export function decideRestoreFromPoint(
   const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
   const restoredDefaults = defaults.at?.(replay(image, settings, image).image) ?? defaults;
   const replicas = placement(image, topics, seed, restoredDefaults);
+  const budget = new ReplicaBudget(image, defaults);
   const groups = topics
     .toSorted((a, b) => Number(a.source.internal) - Number(b.source.internal))
-    .map((topic) => topicRecords(image, topic, replicas, restoredDefaults));
+    .map((topic) => {
+      const records = topicRecords(image, topic, replicas, restoredDefaults);
+      const added = records.flatMap((one) =>
+        one.kind === 'partitionCreation' ? one.replicas : [],
+      );
+      if (!topic.source.internal) budget.take(topic.name, added);
+      return records;
+    });
   if (cluster === undefined) return inEntries(groups);
 
   const { source, ...restored } = cluster;
@@ -295,7 +304,15 @@ function placement(
   return new Map(
     [...counts].map(([replicationFactor, count]) => [
       replicationFactor,
-      placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed, racks }),
+      placeReplicas(image, {
+        count,
+        replicationFactor,
+        brokers,
+        existing: [],
+        seed,
+        racks,
+        replicasMax: defaults.replicasPerBrokerMax,
+      }),
     ]),
   );
 }

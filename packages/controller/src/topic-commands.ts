@@ -50,6 +50,7 @@ import { byLeaderRank, checkRackSettings, rackPolicyOf } from './racks.ts';
 import type { RackPolicy } from './racks.ts';
 import type { MetadataRecord } from './records.ts';
 import { topicNamed } from './refusals.ts';
+import { ReplicaBudget } from './replica-limits.ts';
 import { changeTiering } from './tiering.ts';
 import {
   CLEANUP_POLICY,
@@ -109,6 +110,8 @@ export function decideCreateTopic(
     ? checkedAssignment(image, command)
     : chosenAssignment(image, command, defaults, racks);
   checkSpan(name, { assignment, isGiven, racks });
+  // Groups and transactions must work in a full cluster too.
+  if (!internal) new ReplicaBudget(image, defaults).take(name, assignment.flat());
   const replicationFactor = assignment[0]?.length ?? 0;
   const response = { topicId, partitions: assignment.length, replicationFactor };
   if (command.validateOnly) return { records: [], atomic: true, response };
@@ -275,7 +278,15 @@ function chosenAssignment(
   const brokers = liveBrokers(image);
   checkReplicationFactor(replicationFactor, brokers.length, given);
   const { seed } = command;
-  return placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed, racks });
+  return placeReplicas(image, {
+    count,
+    replicationFactor,
+    brokers,
+    existing: [],
+    seed,
+    racks,
+    replicasMax: defaults.replicasPerBrokerMax,
+  });
 }
 
 function checkPartitionCount(count: number): void {
@@ -522,7 +533,8 @@ export function decideCreatePartitions(
   checkNotMirrored(image, topic.id, 'add partitions');
   const { assignment = [] } = command;
   const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
-  const placed = assignment.length > 0 ? assignment : chosenForNew(image, topic, command, racks);
+  const placed =
+    assignment.length > 0 ? assignment : chosenForNew(image, topic, command, defaults, racks);
   if (assignment.length > 0) checkChosenForNew(image, topic, command, assignment);
   const what = {
     topicId: topic.id,
@@ -532,6 +544,7 @@ export function decideCreatePartitions(
     racks,
   };
   checkSpan(topic.name, what);
+  new ReplicaBudget(image, defaults).take(topic.name, placed.flat());
   const records = newPartitions(image, what, defaults);
   return { records, atomic: true, response: { partitions: command.partitions } };
 }
@@ -540,6 +553,7 @@ function chosenForNew(
   image: ClusterImage,
   topic: LiveTopic,
   { partitions, seed }: CreatePartitions,
+  { replicasPerBrokerMax: replicasMax }: ClusterDefaults,
   racks: RackPolicy,
 ): BrokerId[][] {
   const replicationFactor = factorOfTopic(topic);
@@ -547,7 +561,15 @@ function chosenForNew(
   checkReplicationFactor(replicationFactor, brokers.length, true);
   const { partitions: existing } = topic;
   const count = partitions - existing.length;
-  return placeReplicas(image, { count, replicationFactor, brokers, existing, seed, racks });
+  return placeReplicas(image, {
+    count,
+    replicationFactor,
+    brokers,
+    existing,
+    seed,
+    racks,
+    replicasMax,
+  });
 }
 
 function checkChosenForNew(

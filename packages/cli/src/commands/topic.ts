@@ -302,7 +302,8 @@ async function alterTopic(
   const { out } = context;
   if (settings)
     await admin.alterTopicConfig({ topic, set: config, unset, onWarning: warner(context) });
-  if (partitions !== undefined) await admin.createPartitions(topic, partitions);
+  if (partitions !== undefined)
+    await admin.createPartitions(topic, partitions, { onWarning: warner(context) });
   if (replicationFactor === undefined) {
     const now = await admin.describeTopic(topic);
     out.result(now, () => topicText(now, out.style));

@@ -1,4 +1,5 @@
 /** Checks the cluster as a whole: its id, its controllers, its partitions. */
+import { TESTED_REPLICAS_PER_BROKER } from '@relevo/base/limits';
 import type { DescribeClusterResponse, QuorumVoter } from '@relevo/rpc/gen/client/admin';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import { knownNodes, firstMetadata, type Facts } from './facts.ts';
@@ -217,9 +218,9 @@ export function judgePartitions(facts: Facts): Finding[] {
   if (metadata === undefined) return [];
   const partitions = metadata.topics.flatMap((topic) =>
     topic.partitions.map((partition) => ({
-      ...partition,
       topic: topic.name,
       name: `${topic.name}-${partition.partition}`,
+      ...partition,
     })),
   );
   const all = `${plural(metadata.topics.length, 'topic')}, ${plural(partitions.length, 'partition')}`;
@@ -239,9 +240,24 @@ export function judgePartitions(facts: Facts): Finding[] {
     ...judgeLeaders(facts, metadata, partitions),
     ...judgeDamage(facts, partitions),
     ...problems(facts, metadata, partitions),
+    ...judgeReplicaCounts(partitions),
   ];
   if (findings.length > 0) return findings;
   return [well('partitions', 'cluster', `${all}: all in sync, led by preferred leaders`)];
+}
+
+function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[] {
+  const counts = new Map<number, number>();
+  for (const { replicas } of partitions)
+    for (const id of replicas) counts.set(id, (counts.get(id) ?? 0) + 1);
+  return [...counts]
+    .filter(([, count]) => count > TESTED_REPLICAS_PER_BROKER)
+    .map(([id, count]) =>
+      trouble('warn', 'partitions', `broker ${id}`, {
+        found: `${count} replicas, and Relevo is tested with up to ${TESTED_REPLICAS_PER_BROKER}: failovers and restarts may be slow`,
+        change: 'add brokers, or delete topics; max.broker.partitions sets a hard limit',
+      }),
+    );
 }
 
 /** Leaders and in-sync replicas only change through the controllers. */

@@ -131,7 +131,7 @@ export const TOPIC_ROUTES = {
     path: '/v1/topics/{topic}/partitions',
     summary: 'Raise the number of partitions. Keys then belong to other partitions',
     input: z.strictObject({ topic: name, partitions: count.describe('The new total.') }),
-    output: z.object({ partitions: number }),
+    output: z.object({ partitions: number, warnings }),
   },
   deleteTopic: {
     method: 'DELETE',

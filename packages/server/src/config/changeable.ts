@@ -35,6 +35,7 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
 
   // Limits. Limits on groups are cluster-wide, so that they stay the same when a group's
   // coordinator moves to another broker.
+  ['max.broker.partitions', 'cluster'],
   ['max.connections', 'broker'],
   ['max.calls', 'broker'],
   ['max.calls.per.connection', 'broker'],

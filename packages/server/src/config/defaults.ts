@@ -39,6 +39,7 @@ export const clusterDefaultsOf = (config: NodeConfig): ClusterDefaults => ({
   partitions: config['num.partitions'],
   replicationFactor: config['default.replication.factor'],
   firstElectionsPerEntry: FIRST_ELECTIONS_PER_ENTRY,
+  replicasPerBrokerMax: config['max.broker.partitions'],
   topic: {
     ...TOPIC_DEFAULTS,
     flushMode: config['flush.mode'],

@@ -143,6 +143,7 @@ const fields = {
   'follower.replication.throttled.rate': throttle,
   'replica.alter.log.dirs.io.max.bytes.per.second': throttle,
   'num.partitions': integer(1, 100_000).default(1),
+  'max.broker.partitions': integer(1, 2 ** 31 - 1).optional(),
   'default.replication.factor': integer(1, 32_767).default(3),
   'min.insync.replicas': integer(1, 32_767).default(2),
   'min.insync.racks': integer(1, 32_767).default(1),
@@ -333,6 +334,11 @@ export interface NodeConfig
    * value, each new topic needs a count of its own. Default: 1.
    */
   readonly 'num.partitions': number;
+  /**
+   * The most replicas on one broker. New topics, partitions and reassignments that would exceed it
+   * are refused. Default: no limit.
+   */
+  readonly 'max.broker.partitions'?: number | undefined;
   /** Replicas of a topic that is created without a replication factor. Default: 3. */
   readonly 'default.replication.factor': number;
   /** acks=all needs this many replicas in sync; a topic may set its own value. Default: 2. */

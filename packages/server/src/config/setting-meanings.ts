@@ -56,6 +56,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     "Kafka's tools set it. It has no effect, because a broker has only one data directory.",
   'num.partitions':
     'Partitions of a topic that is created without a partition count. A topic can have at most 10,000: with a higher value, each new topic needs a count of its own.',
+  'max.broker.partitions':
+    'The most replicas on one broker. New topics, partitions and reassignments that would exceed it are refused.',
   'default.replication.factor': 'Replicas of a topic that is created without a replication factor.',
   'min.insync.replicas':
     'acks=all needs this many replicas in sync; a topic may set its own value.',

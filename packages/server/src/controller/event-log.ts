@@ -10,16 +10,20 @@ import { isNeverLed, preferredLeader } from '@relevo/controller/image';
 import { targetOf } from '@relevo/controller/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
+import { replicaWarnings } from '@relevo/controller/replica-limits';
 import { absenceLevel } from '@relevo/base/absence-level';
 import { labelOf } from '@relevo/controller/topic-image';
 
 /** At most this many changes of one kind get lines of their own. */
 const LINES_MAX = 3;
+/** The warning about too many replicas is repeated at most this often. */
+const WARNING_GAP_MS = 60_000;
 
 export class EventLog {
   readonly #logger: Logger;
   readonly #clock: Clock;
   readonly #startedMs: number;
+  #warnedMs = -Infinity;
   readonly #elections: Counter;
   readonly #fencings: Counter;
   /** Why a broker is being fenced; logged when that is committed. */
@@ -53,6 +57,8 @@ export class EventLog {
       ({ before }) => before !== undefined && !isNeverLed(before),
     );
     this.#moves(known);
+    if (delta.partitions.some(({ before, after }) => before?.replicas !== after.replicas))
+      this.#warnOfReplicas(image);
     const moved = known.filter(({ before, after }) => before?.leader !== after.leader);
     const back = moved.filter((change) => isHandedBack(change, image));
     const backSet = new Set(back);
@@ -112,6 +118,14 @@ export class EventLog {
       'topic settings changed',
       delta.reconfiguredTopics.map((topic) => ({ topic: labelOf(topic) })),
     );
+  }
+
+  #warnOfReplicas(image: ClusterImage): void {
+    const [why] = replicaWarnings(image);
+    const nowMs = this.#clock.monotonicMs();
+    if (why === undefined || nowMs - this.#warnedMs < WARNING_GAP_MS) return;
+    this.#warnedMs = nowMs;
+    this.#logger.warn('a broker has more replicas than tested', { why });
   }
 
   #broker({ before, after }: BrokerDelta): void {

@@ -890,6 +890,8 @@ function readCreatePartitionsRequest(decoder: Decoder, end: number): CreateParti
 
 export interface CreatePartitionsResponse {
   readonly partitions: number;
+  /** Says if a broker now has more replicas than Relevo is tested with. */
+  readonly warnings: readonly string[];
 }
 
 /** Creates a CreatePartitionsResponse. Missing fields get proto3's default. */
@@ -897,6 +899,7 @@ export const createPartitionsResponse = (
   init: Partial<CreatePartitionsResponse> = {},
 ): CreatePartitionsResponse => ({
   partitions: init.partitions ?? 0,
+  warnings: init.warnings ?? [],
 });
 
 export const CreatePartitionsResponseCodec: MessageCodec<CreatePartitionsResponse> = messageCodec(
@@ -905,12 +908,10 @@ export const CreatePartitionsResponseCodec: MessageCodec<CreatePartitionsRespons
   readCreatePartitionsResponse,
 );
 
-function sizeCreatePartitionsResponse(
-  message: CreatePartitionsResponse,
-  _encoder: Encoder,
-): number {
+function sizeCreatePartitionsResponse(message: CreatePartitionsResponse, encoder: Encoder): number {
   let size = 0;
   if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
+  for (const item of message.warnings) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -919,22 +920,30 @@ function writeCreatePartitionsResponse(message: CreatePartitionsResponse, encode
     encoder.byte(8);
     encoder.int32(message.partitions);
   }
+  for (const item of message.warnings) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
 }
 
 function readCreatePartitionsResponse(decoder: Decoder, end: number): CreatePartitionsResponse {
   let partitions: number = 0;
+  const warnings: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 8:
         partitions = decoder.int32();
         break;
+      case 18:
+        warnings.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { partitions };
+  return { partitions, warnings };
 }
 
 export interface AlterTopicConfigRequest {

@@ -17,6 +17,7 @@ import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/contro
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
+import { replicaWarnings } from '@relevo/controller/replica-limits';
 import { settingWarnings } from '@relevo/controller/setting-warnings';
 import {
   REPLICATION_FACTOR_MAX,
@@ -105,7 +106,7 @@ export interface NewPartitions {
 export interface CreatedTopic extends CreateTopicAnswer {
   /** The settings of the new topic, or undefined if the caller may not see them. */
   readonly settings: readonly DescribedSetting[] | undefined;
-  /** One warning for each setting in the request that has no effect. */
+  /** One warning for each setting in the request that has no effect, and one if a broker has too many replicas. */
   readonly warnings: readonly string[];
 }
 
@@ -180,6 +181,7 @@ export class Admin {
       defaults.topic,
       this.#hasStore,
     );
+    warnings.push(...replicaWarnings(this.#deps.image()));
     return { ...answer, settings: this.#visibleSettings(caller, topic), warnings };
   }
 
@@ -234,7 +236,10 @@ export class Admin {
     return name;
   }
 
-  async createPartitions(caller: Caller, wanted: NewPartitions): Promise<CreatePartitionsAnswer> {
+  async createPartitions(
+    caller: Caller,
+    wanted: NewPartitions,
+  ): Promise<CreatePartitionsAnswer & Pick<CreatedTopic, 'warnings'>> {
     const { topic: name, partitions, validateOnly } = wanted;
     await this.#check(caller, 'createPartitions', name);
     const assignment = checkedAssignment(wanted.assignment);
@@ -244,7 +249,8 @@ export class Admin {
     const what = { topic: name, partitions, assignment };
     if (validateOnly) {
       const command = { kind: 'createPartitions', ...what, seed: 0 } as const;
-      return decideCreatePartitions(image, command, this.#deps.defaults).response;
+      const { response } = decideCreatePartitions(image, command, this.#deps.defaults);
+      return { ...response, warnings: replicaWarnings(image) };
     }
     const known = image.topicsByName.get(name);
     const count = this.#deps.access.beginMutation(caller);
@@ -257,7 +263,7 @@ export class Admin {
       const topic = topicsByName.get(name);
       return topic === undefined || topic.partitions.length >= answer.partitions;
     });
-    return answer;
+    return { ...answer, warnings: replicaWarnings(this.#deps.image()) };
   }
 
   /**

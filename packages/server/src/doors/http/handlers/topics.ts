@@ -80,7 +80,9 @@ export function topicHandlers({
     alterTopicSettings: async ({ topic, set, unset }, { caller }) =>
       warningsField(await admin.alterTopicConfig(caller, topic, { set: settingsIn(set), unset })),
     addPartitions: (input, { caller }) =>
-      admin.createPartitions(caller, { ...input, assignment: [], validateOnly: false }),
+      admin
+        .createPartitions(caller, { ...input, assignment: [], validateOnly: false })
+        .then(({ partitions, warnings }) => ({ partitions, ...warningsField(warnings) })),
     deleteTopic: async ({ topic, purge }, { caller }) =>
       void (await admin.deleteTopic(caller, topic, undefined, purge)),
     listDeletedTopics: async (_, { caller }) => ({ topics: await undo.list(caller) }),
