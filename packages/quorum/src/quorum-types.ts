@@ -39,8 +39,8 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   readonly onCommitted: (entries: readonly AppliedEntry[]) => void;
   /** Replaces the state up to `index`. */
   readonly restoreSnapshot: (bytes: Uint8Array, index: LogIndex) => void;
-  /** The state after all applied entries. */
-  readonly takeSnapshot: () => Uint8Array;
+  /** The state after the entries that are applied at the call. A large one may take several turns to encode. */
+  readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
   readonly onLeadership: (leadership: QuorumLeadership) => void;
   /** The quorum has stopped because of a disk error or a bug. The process should exit. */
   readonly onFailure?: (error: unknown) => void;

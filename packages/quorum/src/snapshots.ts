@@ -13,8 +13,8 @@ import type { QuorumStorage } from './quorum-storage.ts';
 export interface SnapshotsDeps {
   readonly storage: QuorumStorage;
   readonly core: RaftNode;
-  /** The state after all applied entries. */
-  readonly takeSnapshot: () => Uint8Array;
+  /** The state after the entries that are applied at the call. A large one may take several turns to encode. */
+  readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
   readonly logger: Logger;
 }
 
@@ -85,17 +85,23 @@ export class Snapshots {
       isMutated('snapshot-index-behind') ? logIndex(index - 1) : index,
     );
     if (metadata === undefined) return;
-    const snapshot: Snapshot = { ...metadata, data: takeSnapshot() };
-    this.#defaultBytes = Math.max(DEFAULT_BYTES_MIN, snapshot.data.length);
     this.#entries = 0;
     this.#bytes = 0;
-    this.#saving = this.#save(snapshot).finally(() => (this.#saving = undefined));
+    this.#saving = this.#save(metadata, takeSnapshot()).finally(() => (this.#saving = undefined));
   }
 
-  async #save(snapshot: Snapshot): Promise<void> {
+  async #save(
+    metadata: Omit<Snapshot, 'data'>,
+    taken: Uint8Array | Promise<Uint8Array>,
+  ): Promise<void> {
     const { storage, core, logger } = this.#deps;
-    const { index, term, data } = snapshot;
+    const { index, term } = metadata;
     try {
+      const data = taken instanceof Uint8Array ? taken : await taken;
+      // A snapshot from the leader may have arrived meanwhile.
+      if (this.#stopped || core.snapshotMetadata(index) === undefined) return;
+      this.#defaultBytes = Math.max(DEFAULT_BYTES_MIN, data.length);
+      const snapshot = { ...metadata, data };
       await storage.saveSnapshot(snapshot);
       if (this.#stopped || this.#installedIndex >= index) return;
       core.compact(snapshot);

@@ -106,7 +106,13 @@ export class QuorumWorld {
         ...ports,
         onCommitted: (entries) => this.#apply(voter, entries),
         restoreSnapshot: (bytes, index) => this.#restore(voter, bytes, index),
-        takeSnapshot: () => utf8Encode(JSON.stringify(voter.applied)),
+        takeSnapshot: () => {
+          const bytes = utf8Encode(JSON.stringify(voter.applied));
+          // Some take time, as those of a large cluster do.
+          return bytes.length % 2 === 0
+            ? bytes
+            : new Promise((done) => void ports.timers.after(5, () => done(bytes)));
+        },
         onLeadership: (leadership) => this.#leadership(voter, leadership),
         hasObservers: () => hasObservers(voter.image()),
         onFailure: (error) => (voter.failure = error),

@@ -183,7 +183,7 @@ describe('the publisher', () => {
   test('a snapshot replaces the log, and the changes are published', () => {
     const whole = new MetadataPublisher({ metrics: NO_METRICS });
     whole.applyCommitted(LOG.slice(0, 10));
-    const { bytes, index } = whole.takeSnapshot();
+    const [bytes, index] = [encodeSnapshot(whole.image()), whole.image().index];
     const publisher = new MetadataPublisher({ metrics: NO_METRICS });
     publisher.applyCommitted(LOG.slice(0, 6));
     const deltas: MetadataDelta[] = [];

@@ -57,7 +57,7 @@ import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import { encodeRecords } from '../metadata/record-codec.ts';
+import { encodeRecords, encodeSnapshotInTurns } from '../metadata/record-codec.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
 import { exposeCluster } from './cluster-metrics.ts';
 import { isNotController, notController } from './controller-errors.ts';
@@ -236,8 +236,8 @@ export class ControllerService {
   }
 
   /** A snapshot of everything committed and applied. */
-  takeSnapshot(): Uint8Array {
-    return this.#deps.publisher.takeSnapshot().bytes;
+  takeSnapshot(): Uint8Array | Promise<Uint8Array> {
+    return encodeSnapshotInTurns(this.#deps.publisher.image(), this.#deps.timers);
   }
 
   onLeadership(leadership: Leadership): void {

@@ -11,7 +11,7 @@ import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { MetadataRecord } from '@relevo/controller/records';
 import { ImageDelta, difference } from '@relevo/controller/replay';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { decodeRecords, decodeSnapshot, encodeSnapshot } from './record-codec.ts';
+import { decodeRecords, decodeSnapshot } from './record-codec.ts';
 
 /** A committed entry of the metadata log. */
 export interface CommittedEntry {
@@ -123,12 +123,6 @@ export class MetadataPublisher {
   restoreImage(image: ClusterImage): void {
     if (image.index <= this.#image.index) return;
     this.#publish(difference(this.#image, image), image);
-  }
-
-  /** Encodes the image as a snapshot, which is identical on all nodes at the same index. */
-  takeSnapshot(): { readonly bytes: Uint8Array; readonly index: LogIndex; readonly term: Term } {
-    const { index, term } = this.#image;
-    return { bytes: encodeSnapshot(this.#image), index, term };
   }
 
   setController(controller: ControllerInfo | undefined): void {

@@ -5,9 +5,12 @@
  * differ, the compiler reports it at the call of `asMessage` or `asRecord`.
  */
 import { assert } from '@relevo/base/assert';
+import { concatBytes } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import { logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { definitionOf, validateRecord } from '@relevo/controller/records';
@@ -16,6 +19,7 @@ import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
 import {
   MetadataBatchCodec,
   MetadataSnapshotCodec,
+  metadataSnapshot,
   type MetadataRecord as WireRecord,
   type MetadataRecordRecord as WireBody,
   type MetadataSnapshot,
@@ -57,6 +61,34 @@ const isOfLog = (record: MetadataRecord): record is LogRecord => record.kind !==
 /** Encodes an image as a snapshot. Equal images produce equal bytes. */
 export const encodeSnapshot = (image: ClusterImage): Uint8Array =>
   MetadataSnapshotCodec.encode(snapshotOf(image));
+
+const RECORDS_PER_TURN = 5000;
+
+/** Gives the same bytes as `encodeSnapshot`, but lets heartbeats pass while it encodes a large image. */
+export function encodeSnapshotInTurns(
+  image: ClusterImage,
+  timers: Timers,
+): Uint8Array | Promise<Uint8Array> {
+  const snapshot = snapshotOf(image);
+  return snapshot.records.length <= RECORDS_PER_TURN
+    ? MetadataSnapshotCodec.encode(snapshot)
+    : inTurns(snapshot, timers);
+}
+
+/** Encoded protobuf messages can be concatenated, which merges their fields. */
+async function inTurns(
+  { index, term, records, deletedTopicIds }: MetadataSnapshot,
+  timers: Timers,
+): Promise<Uint8Array> {
+  const encode = (fields: Partial<MetadataSnapshot>): Uint8Array =>
+    MetadataSnapshotCodec.encode(metadataSnapshot(fields));
+  const pieces = [encode({ index, term })];
+  for (let from = 0; from < records.length; from += RECORDS_PER_TURN) {
+    await nextTurn(timers);
+    pieces.push(encode({ records: records.slice(from, from + RECORDS_PER_TURN) }));
+  }
+  return concatBytes([...pieces, encode({ deletedTopicIds })]);
+}
 
 export const decodeSnapshot = (bytes: Uint8Array): ClusterImage =>
   imageOf(MetadataSnapshotCodec.decode(bytes));
