@@ -5,19 +5,39 @@ import {
   encodeSnapshot,
   encodeSnapshotInTurns,
 } from '#compiled/metadata/record-codec';
+import { brokerId, logIndex, term, uuid, type Uuid } from '@relevo/base/ids';
+import { EMPTY_IMAGE, type ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/image-hash';
-import { fullDelta } from '@relevo/controller/replay';
+import type { MetadataRecord } from '@relevo/controller/records';
+import { fullDelta, replay } from '@relevo/controller/replay';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { Cluster, id } from '../../controller/test/cluster.ts';
+
+const idOf = (number: number): Uuid => uuid(String(number).padStart(22, 'A'));
+
+const creation = (number: number, length = 1): MetadataRecord[] => [
+  { kind: 'topicCreation', topicId: idOf(number), name: `t${number}`, internal: false },
+  {
+    kind: 'partitionsCreation',
+    topicId: idOf(number),
+    first: 0,
+    replicas: Array.from({ length }, () => [brokerId(2)]),
+  },
+];
+
+const imageAfter = (...entries: MetadataRecord[][]): ClusterImage =>
+  entries.reduce(
+    (image, records) =>
+      replay(image, records, { index: logIndex(image.index + 1), term: term(1) }).image,
+    EMPTY_IMAGE,
+  );
 
 test('a snapshot that takes several turns has the same bytes, and gives the same image', async () => {
-  const cluster = new Cluster().start(1, 2, 3);
-  for (let number = 0; number < 300; number++) cluster.create(`t${number}`);
-  cluster.run({ kind: 'deleteTopic', name: 't1' });
-  cluster.run({ kind: 'deleteTopic', name: 't2', hideAtMs: 1 });
-  cluster.create('t2', { partitions: 5000 });
-  const { image } = cluster;
+  const image = imageAfter(
+    ...Array.from({ length: 300 }, (_, number) => creation(number, 20)),
+    [{ kind: 'topicRemoval', topicId: idOf(1) }],
+    [{ kind: 'topicHiding', topicId: idOf(2), deletedMs: 1 }],
+  );
   const world = new World({ seed: 1 });
   const bytes = await world.run(async () => {
     const encoding = encodeSnapshotInTurns(image, (await world.boot('node')).timers);
@@ -29,8 +49,7 @@ test('a snapshot that takes several turns has the same bytes, and gives the same
 });
 
 test('new partitions beyond the tested limit cause one warning', async () => {
-  const cluster = new Cluster().start(1, 2, 3);
-  cluster.create('t');
+  const image = imageAfter(creation(1));
   const warnings: string[] = [];
   const world = new World({
     seed: 1,
@@ -40,8 +59,8 @@ test('new partitions beyond the tested limit cause one warning', async () => {
   await world.run(async () => {
     const log = new EventLog(await world.boot('node'));
     for (const replicas of [100_000, 100_001, 100_002]) {
-      const replicaCounts = new Map([[id(2), { replicas, leaders: 0 }]]);
-      log.write(fullDelta(cluster.image), { ...cluster.image, replicaCounts });
+      const replicaCounts = new Map([[brokerId(2), { replicas, leaders: 0 }]]);
+      log.write(fullDelta(image), { ...image, replicaCounts });
     }
   });
   expect(warnings).toEqual([expect.stringContaining('broker 2 has 100001 replicas')]);

@@ -4,6 +4,7 @@
  * resource.
  */
 import { ApiError, ERRORS } from '@relevo/base/errors';
+import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Route } from '@relevo/base/ports';
 import { overlaps } from '@relevo/controller/claims';
@@ -13,7 +14,6 @@ import type {
   OrderedChangeOutcome,
   OrderedChangeResponse,
 } from '@relevo/rpc/gen/cluster/controller-admin';
-import { CHANGES_PER_BATCH_MAX, checkCount } from '../services/core/request-limits.ts';
 import { isNotController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
@@ -57,7 +57,10 @@ export function orderedChangeRoutes(
   return [
     route(methods.changeInOrder, inOrder),
     route(methods.changeManyInOrder, async ({ changes }, context) => {
-      checkCount('changes', changes.length, CHANGES_PER_BATCH_MAX);
+      if (changes.length > CHANGES_PER_BATCH_MAX) {
+        const message = `a batch has at most ${CHANGES_PER_BATCH_MAX} changes: use several calls`;
+        throw new ApiError('INVALID_REQUEST', message);
+      }
       return {
         outcomes: await Promise.all(changes.map((one) => outcomeOf(inOrder(one, context)))),
       };

@@ -5,13 +5,13 @@
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
   OrderedChange,
   OrderedChangeOutcome,
   OrderedChangeResponse,
 } from '@relevo/rpc/gen/cluster/controller-admin';
-import { CHANGES_PER_BATCH_MAX } from '../services/core/request-limits.ts';
 import type { AttemptOptions, ControllerClient } from './controller-client.ts';
 
 interface Member {

@@ -11,8 +11,6 @@ import { ApiError } from '@relevo/base/errors';
 export const ENTRIES_MAX = 20_000;
 /** Limit for the number of settings in one request. */
 export const SETTINGS_MAX = 1_000;
-/** How many topics of one request are created or deleted with one call to the controller. */
-export const CHANGES_PER_BATCH_MAX = 100;
 /** How many entries of a large request are handled per event-loop turn. */
 export const ENTRIES_PER_TURN = 500;
 

@@ -1,5 +1,6 @@
 /** CreateTopics: creates topics, or only validates them. */
 import { ApiError } from '@relevo/base/errors';
+import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { CreateTopicsApi } from '@relevo/kafka/gen/apis';
 import {
   type CreatableReplicaAssignment,
@@ -13,7 +14,6 @@ import {
 import type { CreatableTopicResult } from '@relevo/kafka/gen/create-topics-response';
 import type { NewTopic } from '../../../services/core/admin.ts';
 import type { Caller } from '../../../services/core/caller.ts';
-import { CHANGES_PER_BATCH_MAX } from '../../../services/core/request-limits.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { topicEntry } from '../config-entries.ts';
