@@ -30,12 +30,14 @@ import type { ReplicaReports } from './integrity/replica-reports.ts';
 import type { Retention } from './cleanup/retention.ts';
 import { TurnPace } from './turn-pace.ts';
 
-/** A sync that takes longer than this counts as hanging, and another replica should lead. */
+/** A sync or read that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
 export const TICK_MS = 500;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
 /** How often records move from the journal to their logs' own files. */
 const FLUSH_INTERVAL_MS = 1_000;
+/** An idle log leaves the journal, and so can close its files, within this many `replica.quiet.ms`. */
+const FLUSH_AFTER_QUIET_TIMES = 3;
 /** How often free disk space is checked when nothing is appended. */
 export const SPACE_CHECK_MS = 5_000;
 /**
@@ -68,6 +70,7 @@ export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly reviewIsr: (partition: Partition) => void;
   readonly reviewQuiescence: (nowMs: number) => void;
   readonly retentionCheckMs: number;
+  readonly quietMs: number;
 }
 
 export class Maintenance implements BackgroundWork {
@@ -81,6 +84,8 @@ export class Maintenance implements BackgroundWork {
     { readonly pauseMs: number; readonly notBeforeMs: number }
   >();
   readonly #pace: TurnPace;
+  /** How far the running checks of quiet logs have come, and since when. */
+  #checks = new Map<Partition, { readonly progress: number; readonly sinceMs: number }>();
   #timers: TimerHandle[] = [];
   #closed = false;
 
@@ -96,8 +101,10 @@ export class Maintenance implements BackgroundWork {
   }
 
   start(): void {
+    const { quietMs } = this.#deps;
     this.#every(TICK_MS, () => this.#tick());
-    this.#every(CHECKPOINT_INTERVAL_MS, () => this.#checkpoint());
+    // A replica falls quiet only after a checkpoint.
+    this.#every(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
     this.#every(SPACE_CHECK_MS, () => {
       this.#deps.directory.space.check();
       this.#deps.retention.reviewSpace();
@@ -105,7 +112,7 @@ export class Maintenance implements BackgroundWork {
     this.#every(FLUSH_INTERVAL_MS, () => {
       const { directory, image } = this.#deps;
       if (levelOf(image().features, METADATA_VERSION) >= JOURNAL_LEVEL) directory.journalAppends();
-      directory.flushSome(this.#pace);
+      directory.flushSome(this.#pace, (FLUSH_AFTER_QUIET_TIMES * quietMs) / FLUSH_INTERVAL_MS);
     });
     this.#every(this.#deps.retentionCheckMs, () => this.#deps.retention.run());
   }
@@ -184,7 +191,36 @@ export class Maintenance implements BackgroundWork {
     metrics.diskFree.set(directory.space.freeBytes);
     metrics.diskReserve.set(directory.space.reserveBytes);
     metrics.watermarkLag.set(lag);
+    this.#reviewChecks(nowMs);
     this.#deps.reviewQuiescence(nowMs);
+  }
+
+  /**
+   * Hands over the partitions that wait for a check of their files while the disk hangs. They start
+   * no sync that would show it. Checks take turns, so one that hangs also holds up the others.
+   */
+  #reviewChecks(nowMs: number): void {
+    const { table, image } = this.#deps;
+    const limitMs = stretched(this.#deps, SYNC_HANGS_MS);
+    const before = this.#checks;
+    this.#checks = new Map();
+    let hangs = false;
+    for (const partition of table.awake()) {
+      if (!isWorking(partition)) continue;
+      hangs ||= partition.groupCommit.ageMs(nowMs) > limitMs;
+      const progress = partition.log.checkProgress;
+      if (progress === undefined) continue;
+      const known = before.get(partition);
+      const check = known?.progress === progress ? known : { progress, sinceMs: nowMs };
+      this.#checks.set(partition, check);
+      hangs ||= progress > 0 && nowMs - check.sinceMs > limitMs;
+    }
+    if (!hangs) return;
+    for (const [partition, { sinceMs }] of this.#checks) {
+      const { isr = [] } = storedPartition(image(), partition.topicId, partition.number) ?? {};
+      if (nowMs - sinceMs > limitMs && (partition.leader?.replica.isDispensable ?? isr.length > 1))
+        this.#resign(partition, 'a read of the log hangs');
+    }
   }
 
   /**

@@ -333,6 +333,7 @@ export class PartitionManager implements PartitionIo {
       reconciler: this.#reconciler,
       reviewQuiescence: (nowMs) => this.#quiescence.review(nowMs),
       retentionCheckMs: options.retentionCheckMs,
+      quietMs: options.quietMs,
       fullnessOf: (id) => (id === localId ? space : this.#server.fullnessOf(id)),
     });
     const isRecovering = (): boolean => this.#reconciler.recovering !== undefined;

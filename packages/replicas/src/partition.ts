@@ -200,6 +200,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get isMirrored(): boolean {
     return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
   }
+  /** The wall time until which a mirror or a restore keeps expired records. */
+  get retentionPausedUntilMs(): number {
+    return this.isMirrored ? Infinity : this.pointer.pausedUntilMs;
+  }
   /** The rewinds in the metadata that the open log has yet to obey. */
   get dueRewinds(): PartitionRewind[] {
     if (isMutated('rewind-skipped')) return [];
@@ -267,7 +271,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const log = this.#log;
     if (log?.state !== 'online' || log.damage !== undefined || !this.state.mayLead) return false;
     if (this.lastStableOffset < log.logEndOffset || log.transactions.open.size > 0) return false;
-    if (this.report() !== undefined) return false;
+    if (log.checkProgress !== undefined || this.report() !== undefined) return false;
     if (this.#leader !== undefined) return this.state.isVerified && this.#leader.isAtRest;
     return this.#follower?.replica.hasAnswer === true;
   }

@@ -77,15 +77,25 @@ export class Quiescence {
     if (
       image.features !== before.features ||
       image.brokerSettings !== before.brokerSettings ||
-      image.archive !== before.archive
+      image.archive?.generation !== before.archive?.generation
     )
       return this.#wakeAll();
+    if (image.mirroredTopics !== before.mirroredTopics) this.#mirrorsChanged(before, image);
     if (image.pointers === before.pointers) return;
     for (const [topicId, pointers] of image.pointers) {
       const old = before.pointers.get(topicId);
       if (pointers === old) continue;
       for (const [number, pointer] of pointers)
         if (pointer !== old?.get(number)) this.#deps.table.find(topicId, number)?.wake();
+    }
+  }
+
+  /** Retention pauses while a topic is mirrored, so its replicas have no deadline for it. */
+  #mirrorsChanged(before: ClusterImage, image: ClusterImage): void {
+    for (const [topicId, { phase }] of before.mirroredTopics) {
+      if (image.mirroredTopics.get(topicId)?.phase === phase) continue;
+      for (const number of image.storedTopics.get(topicId)?.partitions.keys() ?? [])
+        this.#deps.table.find(topicId, number)?.wake();
     }
   }
 
@@ -99,6 +109,7 @@ export class Quiescence {
     }
     if (dueInMs < Infinity && !isMutated('quiet-without-deadline'))
       this.#deadlines.set(partition, Math.floor(nowMs + dueInMs));
+    else this.#deadlines.delete(partition);
     partition.quiesce();
   }
 

@@ -31,7 +31,7 @@ const FIRST_WAIT = 2;
 const RETRY_WAIT = 100;
 /**
  * A log without new journal entries for this many steps (seconds) is synced, so that a start need
- * not replay it.
+ * not replay it. The caller of `step` may shorten the wait.
  */
 const IDLE_WAIT = 30;
 /**
@@ -56,6 +56,7 @@ export class JournalCheckpoints {
   /** Logs that were found in the journal at start-up, and whose replay has failed. */
   readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
   #steps = 0;
+  #idleWait: number = IDLE_WAIT;
   #allowance: number = AT_ONCE;
   #isFlushing = false;
   #isClosed = false;
@@ -107,10 +108,11 @@ export class JournalCheckpoints {
    * Flushes the logs that are due, and deletes unneeded journal files. Runs every second; see
    * `LogDirectory.flushSome`.
    */
-  step(isSpaceLow: boolean): void {
+  step(isSpaceLow: boolean, idleWait: number = IDLE_WAIT): void {
     const { journal } = this.#parts;
     if (this.#isClosed) return;
     this.#steps++;
+    this.#idleWait = Math.min(idleWait, IDLE_WAIT);
     const watched = [...journal.watched];
     this.#materializeSome(watched.some(({ idleSteps }) => idleSteps === 0));
     // So many logs may depend on the journal for hours, and they have no files of their own to check.
@@ -134,7 +136,7 @@ export class JournalCheckpoints {
       account.unwatch();
       return false;
     }
-    return (++account.idleSteps >= IDLE_WAIT || isSpaceLow) && log !== undefined;
+    return (++account.idleSteps >= this.#idleWait || isSpaceLow) && log !== undefined;
   }
 
   async #flush(due: readonly JournalAccount[], isUrgent: boolean): Promise<void> {
@@ -142,7 +144,7 @@ export class JournalCheckpoints {
     const flush = async (account: JournalAccount): Promise<void> => {
       if (this.#isClosed) return;
       await logs.get(account.log.name)?.flush();
-      const isIdle = account.idleSteps >= IDLE_WAIT && account.neededFrom === Infinity;
+      const isIdle = account.idleSteps >= this.#idleWait && account.neededFrom === Infinity;
       if (!isIdle || this.#isClosed) return;
       account.idleSteps = 0;
       account.releaseLater();

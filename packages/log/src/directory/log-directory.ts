@@ -586,9 +586,9 @@ export class LogDirectory {
    * exists only in the shared journal until it is flushed. Creating its files costs more than
    * writing its records, so that is rate-limited after a burst of about a hundred logs.
    */
-  flushSome(pace?: Pace): void {
+  flushSome(pace?: Pace, idleSteps?: number): void {
     void this.#journal.tails.step(this.space.isLow, pace);
-    this.#journalCheckpoints.step(this.space.isLow);
+    this.#journalCheckpoints.step(this.space.isLow, idleSteps);
   }
 
   /**

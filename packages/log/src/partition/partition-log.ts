@@ -336,6 +336,11 @@ export class PartitionLog {
     return this.#quietFiles.needsCheck;
   }
 
+  /** How many segments the running check has begun to read: 0 while it waits for other logs. */
+  get checkProgress(): number | undefined {
+    return this.#quietFiles.checkProgress;
+  }
+
   /** Closes the log's files as soon as they hold all its records. The log stays usable. */
   quiesce(): void {
     this.#madeReads = undefined;

@@ -14,7 +14,7 @@ import type { DiskFile } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { runInSlices, runNow } from '../files/steps.ts';
+import { runInSlices } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { scanSteps } from '../segment/batch-scan.ts';
 import { tryAgain } from '../segment/log-health.ts';
@@ -36,6 +36,7 @@ export class QuietFiles {
   readonly #owner: QuietFilesOwner;
   #state: 'open' | 'closing' | 'closed' = 'open';
   #checking: Promise<void> | undefined;
+  #segmentsBegun = 0;
 
   constructor(log: LogParts, writer: SegmentWriter, owner: QuietFilesOwner) {
     this.#writer = writer;
@@ -46,6 +47,10 @@ export class QuietFiles {
 
   get needsCheck(): boolean {
     return this.#state === 'closed';
+  }
+
+  get checkProgress(): number | undefined {
+    return this.#checking && this.#segmentsBegun;
   }
 
   /** Closes the files, now or after the sync that makes them independent of the journal. */
@@ -67,6 +72,7 @@ export class QuietFiles {
   /** Checks closed files off the event loop, a few logs at a time. Rejects like `wakeNow`. */
   check(priority: Priority): Promise<void> {
     if (!this.needsCheck) return Promise.resolve();
+    if (this.#checking === undefined) this.#segmentsBegun = 0;
     const run = (): Promise<void> => runInSlices(this.#checkSteps(), NO_PACE);
     this.#checking ??= (this.#log.deps.newLogSlots?.runEagerly(run, priority) ?? run()).finally(
       () => (this.#checking = undefined),
@@ -79,7 +85,7 @@ export class QuietFiles {
    * offline, or if the process has no file descriptor left.
    */
   wakeNow(): void {
-    if (this.needsCheck) runNow(this.#checkSteps());
+    if (this.needsCheck) runBlocking(this.#checkSteps());
     this.#state = 'open';
   }
 
@@ -91,6 +97,7 @@ export class QuietFiles {
       health.assertOnline();
       if (!this.needsCheck) return;
       const { generation } = log;
+      this.#segmentsBegun++;
       const fault = yield* this.#faultIn(segment);
       if (fault === undefined || segment.isRemoved) continue;
       // A segment that was truncated during the read only looks damaged.
@@ -148,5 +155,18 @@ export class QuietFiles {
       health.assertOnline();
     }
     if (segment.isActive && segment.sizeBytes > 0) this.#writer.roll();
+  }
+}
+
+/** Unlike `runNow`, this hands the error of a step to the generator, which counts it as damage. */
+function runBlocking(steps: Steps<void>): void {
+  for (let next = steps.next(); next.done !== true;) {
+    try {
+      next.value.now();
+    } catch (error) {
+      next = steps.throw(error);
+      continue;
+    }
+    next = steps.next();
   }
 }

@@ -72,7 +72,8 @@ function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): b
 /**
  * Whether the segment's newest record is more than `ageMs` old. The time index may be wrong, so its
  * answer is confirmed with the last batch, which usually has the latest timestamp. If damage hides
- * that batch, the timestamps of the next segment decide.
+ * that batch, the timestamps of the next segment decide, or the time of the last write if no
+ * record follows.
  */
 function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
   const limit = nowMs - ageMs;
@@ -87,7 +88,9 @@ function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segm
   const { error } = scanBatches(options, (header) => {
     last = header.maxTimestamp;
   });
-  if (error !== undefined && !isBefore(next)) return false;
+  const isLast = next === undefined || next.sizeBytes === 0;
+  if (error !== undefined && !(isLast ? segment.writtenMs(nowMs) < limit : isBefore(next)))
+    return false;
   if (last <= (segment.latest?.timestamp ?? NO_TIMESTAMP)) return true;
   segment.rebuildIndexes();
   return isBefore(segment) && last < limit;

@@ -398,6 +398,7 @@ export class Segment {
   truncateTo(offset: Offset): Offset {
     const { indexes } = this;
     this.#state = 'active';
+    this.#isQuiet = false;
     this.#cache.forget(this);
     this.#hints = undefined;
     const { end } = runNow(this.#resume(indexes, offset, this.#sizeBytes));

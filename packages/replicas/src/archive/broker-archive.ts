@@ -198,7 +198,8 @@ export class BrokerArchive implements BackgroundWork {
     if (hasWork(uploading) || hasWork(checking) || this.points.limitOf(partition) < Infinity)
       return 0;
     const uploadInMs = isTiered || this.#parts.options.backsUp ? uploader.dueInMs : Infinity;
-    return Math.min(uploadInMs, retention.dueInMs, refresh.dueInMs);
+    const pausedMs = partition.retentionPausedUntilMs - this.#deps.clock.wallMs();
+    return Math.min(uploadInMs, Math.max(retention.dueInMs, pausedMs), refresh.dueInMs);
   }
 
   close(): void {

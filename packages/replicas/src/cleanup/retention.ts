@@ -40,6 +40,7 @@ import type { PartitionTable } from '../partition-table.ts';
 
 /** How many replicas retention handles in one event-loop turn. */
 const PER_TURN = 100;
+const UNLIMITED = { retentionMs: -1, retentionBytes: -1 };
 
 export interface RetentionDeps {
   readonly clock: Clock;
@@ -70,11 +71,13 @@ export class Retention implements BackgroundWork {
     this.#deps = deps;
   }
 
-  /** Applies retention over several event-loop turns. Low space wakes the tiered logs, which can free some. */
+  /** Applies retention over several event-loop turns. Low space wakes the tiered and restored logs, which can free some. */
   run(): void {
-    const { table, space } = this.#deps;
+    const { table, space, clock } = this.#deps;
     if (space.isLow)
-      for (const partition of table.values()) if (partition.isTiered) partition.wake();
+      for (const partition of table.values())
+        if (partition.isTiered || partition.pointer.pausedUntilMs > clock.wallMs())
+          partition.wake();
     this.#applySome([...table.awake()], 0, 0);
   }
 
@@ -85,7 +88,10 @@ export class Retention implements BackgroundWork {
     const { log, isTiered } = partition;
     const nowMs = this.#deps.clock.wallMs();
     const localMs = isTiered ? log.retentionDueInMs(nowMs, localRetention(settings)) : Infinity;
-    return Math.min(log.retentionDueInMs(nowMs), localMs);
+    const pausedMs = partition.retentionPausedUntilMs - nowMs;
+    // During a pause, retention still expires producers and removes what is below the log start.
+    const restMs = pausedMs > 0 ? log.retentionDueInMs(nowMs, UNLIMITED) : Infinity;
+    return Math.min(Math.max(log.retentionDueInMs(nowMs), pausedMs), restMs, localMs);
   }
 
   /**

@@ -443,6 +443,7 @@ export class LeaderLink {
     }
     const { log } = followed.partition;
     if (part.batches.length === 0 || isReadyFor(log, part)) return false;
+    followed.partition.wake();
     const held = [part];
     followed.held = held;
     const { handle } = followed;

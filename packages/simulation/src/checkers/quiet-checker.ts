@@ -1,0 +1,80 @@
+/** Watches replicas fall quiet and wake, and checks that they notice what their files have lost meanwhile (L7). */
+import type { PartitionIo } from '@relevo/replicas/partition-io';
+import { PartitionManager } from '@relevo/replicas/partition-manager';
+import type { Partition } from '@relevo/replicas/partition';
+import type { LogLine, World } from '../world/world.ts';
+
+const LOOK_MS = 50;
+const NOTICES = /^a log is damaged|^a replica is offline|^a damaged replica stays/;
+
+interface Brokers {
+  readonly world: World;
+  readonly ids: readonly number[];
+  hostOf(id: number): string;
+  serves(id: number): boolean;
+  parts(id: number): { readonly partitions: PartitionIo } | undefined;
+}
+
+/** The replicas of a running broker whose logs are open. */
+export function replicasOn(cluster: Brokers, id: number): Partition[] {
+  const partitions = cluster.serves(id) ? cluster.parts(id)?.partitions : undefined;
+  if (!(partitions instanceof PartitionManager)) return [];
+  return [...partitions.replicas.values()].filter(({ isOpen }) => isOpen);
+}
+
+export const hasClosedFiles = ({ isAwake, log }: Partition): boolean => !isAwake && log.needsCheck;
+
+/** Counts the changes of all replicas in the coverage table, until the run ends. */
+export async function countQuiescence(cluster: Brokers): Promise<never> {
+  const { world } = cluster;
+  const [quiet, closed] = [new WeakSet<Partition>(), new WeakSet<Partition>()];
+  const hasChanged = (set: WeakSet<Partition>, one: Partition, isIn: boolean): boolean => {
+    const wasIn = set.delete(one);
+    if (isIn) set.add(one);
+    return wasIn !== isIn;
+  };
+  for (;;) {
+    for (const one of cluster.ids.flatMap((id) => replicasOn(cluster, id))) {
+      if (hasChanged(quiet, one, !one.isAwake))
+        world.count(one.isAwake ? 'quiet: woke' : 'quiet: fell quiet');
+      if (hasChanged(closed, one, one.log.needsCheck))
+        world.count(one.log.needsCheck ? 'quiet: closed its files' : 'quiet: checked its files');
+    }
+    await world.sleep(4 * LOOK_MS);
+  }
+}
+
+/**
+ * Call it when closed files have got damage that the check at waking must find. Fails the run if the
+ * replica leads, subscribes or appends before it has reported that. Resolves when it has reported,
+ * or when its broker has stopped, or the records were deleted.
+ */
+export async function expectNotice(
+  cluster: Brokers,
+  id: number,
+  replica: Partition,
+): Promise<void> {
+  const { world } = cluster;
+  const { name, leader, follower, logEndOffset, localLogStartOffset } = replica;
+  const misstep = (): string | undefined => {
+    if (replica.logEndOffset > logEndOffset) return 'appends to';
+    if (replica.leader !== undefined && replica.leader !== leader) return 'leads';
+    const follows = replica.follower !== follower && replica.follower?.replica.hasAnswer === true;
+    return follows ? 'subscribes to' : undefined;
+  };
+  const look = (): void => {
+    const isThere = replicasOn(cluster, id).includes(replica);
+    if (!isThere || replica.localLogStartOffset > localLogStartOffset)
+      world.logListeners.delete(listener);
+    else if (misstep() !== undefined)
+      world.fail(new Error(`L7: broker ${id} ${misstep()} ${name}, unaware of its damaged files`));
+  };
+  const listener = ({ process, event, fields: { partition } }: LogLine): void => {
+    if (process !== cluster.hostOf(id) || partition !== name || !NOTICES.test(event)) return;
+    look();
+    world.count('quiet: noticed its damage');
+    world.logListeners.delete(listener);
+  };
+  world.logListeners.add(listener);
+  for (; world.logListeners.has(listener); await world.sleep(LOOK_MS)) look();
+}
