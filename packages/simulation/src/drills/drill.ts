@@ -153,10 +153,15 @@ export class Drill {
     this.#wiped.add(defined(this.cluster.image.brokers.get(brokerId(id)), `broker ${id}`).epoch);
   }
 
+  /** Stops watching P6 on the disks. Call it before a replica that is in sync loses records. */
+  expectLosses(): void {
+    this.#mayLoseRecords = true;
+  }
+
   /** The disk of a broker that is down loses all but `kept` batches, without a trace. P6 is not watched any more. */
   shortenLog(id: number, kept = 1): void {
     this.world.note('fault', hostOf(id), `the log loses all but ${kept} batches`);
-    this.#mayLoseRecords = true;
+    this.expectLosses();
     this.cluster.damage.injure(id);
     const { disk, dataDir } = this.cluster.replica(id);
     const { file, position } = defined(storedBatches(disk, dataDir, `${TOPIC}-0`)[kept], 'a batch');

@@ -15,6 +15,7 @@ import { GROUP_DRILLS } from './group-drills.ts';
 import { MOVE_DRILLS } from './move-drills.ts';
 import { MQTT_DRILLS } from './mqtt-drills.ts';
 import { MQTT_TAKEOVER_DRILLS } from './mqtt-takeover-drills.ts';
+import { QUIET_DRILLS } from './quiet-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 
@@ -28,6 +29,7 @@ const SCRIPTS = [
   MQTT_DRILLS,
   MQTT_TAKEOVER_DRILLS,
   ARCHIVE_DRILLS,
+  QUIET_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);

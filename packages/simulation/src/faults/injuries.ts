@@ -16,7 +16,7 @@ export type Injury =
   | 'lostDirectory';
 
 /** Where the part of a batch that the CRC covers begins. */
-const CRC_COVERS_FROM = 21;
+export const CRC_COVERS_FROM = 21;
 
 const LAST_BATCHES = 5;
 const SECTOR_BYTES = 512;

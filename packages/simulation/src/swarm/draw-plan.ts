@@ -31,6 +31,8 @@ const COMPACTION_MS = 6_000;
 const TIERING_MS = 3_000;
 /** About what a change of the voters takes, with its rolling restart. */
 const VOTER_CHANGE_MS = 4_000;
+/** The share of the runs in which replicas fall quiet after half a second. */
+const QUIET_SHARE = 0.2;
 /** Faults that take effect at once, and so can hit a short moment. */
 const SUDDEN: readonly StepKind[] = [
   'kill',
@@ -72,6 +74,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const durationMs = Math.max(drawnMs, hasArchive ? TIERING_MS : 0);
   const steps =
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
+  const quiet = prng.split('quiet replicas');
+  const isQuiet = workloads.includes('quiet');
+  if (isQuiet) steps.unshift(...drawQuietDamage(quiet, durationMs));
   const voters = prng.split('voters');
   if (voters.chance(profile.voterChanges ?? 0)) steps.push(...drawVoterChanges(voters, steps));
   const moves = prng.split('moves');
@@ -141,6 +146,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       ...balancer,
       ...journal,
       ...undo,
+      ...((isQuiet || quiet.chance(QUIET_SHARE)) && { 'replica.quiet.ms': '500' }),
       ...(racks && {
         'min.insync.racks': String(MIN_RACKS),
         'replica.selector.class': 'rack-aware',
@@ -153,7 +159,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
-    topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
+    topics: Array.from({ length: isQuiet ? 0 : prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, ...distance, steps }),
     ),
     workloads,
@@ -197,7 +203,7 @@ export function drawReplicatedTopic(
 function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
   // A workload with a stream of its own leaves the rest of each plan as it is.
   const drawn = WORKLOADS.filter((each) =>
-    (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive'].includes(each)
+    (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive', 'quiet'].includes(each)
       ? prng.split(each)
       : prng
     ).chance(profile.workloads[each] ?? 0),
@@ -297,6 +303,16 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
   const added: Step = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
   return [...(prng.chance(0.85) ? [added] : []), ...moves, ...aimed];
 }
+
+/** The first injury comes before all other faults, while the replicas are still quiet. */
+const drawQuietDamage = (prng: Prng, durationMs: number): Step[] =>
+  Array.from({ length: prng.integer(1, 3) }, (_, at) => ({
+    kind: 'quietDamage',
+    atMs: at === 0 ? 0 : prng.integer(0, durationMs),
+    lastsMs: 0,
+    node: prng.integer(0, 6),
+    seed: prng.uint32(),
+  }));
 
 const drawRackSteps = (prng: Prng, durationMs: number): Step[] =>
   RACK_STEPS.filter(() => prng.chance(0.6)).map((kind) => ({

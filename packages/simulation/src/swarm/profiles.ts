@@ -37,6 +37,7 @@ export type ProfileName =
   | 'regions'
   | 'sites'
   | 'hostile'
+  | 'quiet'
   | 'idle';
 
 export interface Profile {
@@ -300,6 +301,13 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     ],
     workloads: { sdk: 1, plain: 1, kafka: 0.3, outsider: 0.15 },
     isInspected: true,
+  },
+  quiet: {
+    description: 'partitions fall quiet, are damaged while their files are closed, and wake',
+    kinds: [...OUTAGES, ...DISK_FAULTS, 'failingReads', 'electLeaders', 'rollingRestart'],
+    workloads: { quiet: 1, probes: 0.1, archive: 0.03 },
+    moves: 0.1,
+    layouts: LAYOUTS.slice(0, 1),
   },
   idle: {
     description: 'five minutes without load or faults',

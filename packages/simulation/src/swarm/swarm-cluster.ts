@@ -27,7 +27,7 @@ const RECORDED_SETTINGS = {
   'offsets.retention.minutes': String(2 ** 31 - 1),
 };
 /** The topics of the other workloads are not recorded. */
-const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|copy-)/;
+const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|quiet|copy-)/;
 
 export class SwarmCluster extends CheckedCluster {
   /** Where clients connect first. */

@@ -104,11 +104,13 @@ export const WORKLOADS = [
   'http',
   'undo',
   'archive',
+  'quiet',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number] | 'stalledMetadata';
-export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart';
+export type DiskFault =
+  (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart' | 'quietDamage';
 export type StoreFault = (typeof STORE_FAULTS)[number];
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
@@ -240,6 +242,7 @@ export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
 
 export const isDamage = (kind: StepKind): boolean =>
   kind === 'damagedRestart' ||
+  kind === 'quietDamage' ||
   kind === 'loseRack' ||
   kind === 'decommissionDead' ||
   DAMAGE.some((each) => each === kind);

@@ -1,6 +1,7 @@
 /** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
 import { defined } from '@relevo/base/assert';
 import { movedLogs } from '../checkers/move-checker.ts';
+import { countQuiescence } from '../checkers/quiet-checker.ts';
 import { simulate } from '../cluster/run.ts';
 import type { RunOptions, Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
@@ -85,6 +86,7 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   for (const { replicationFactor } of plan.topics)
     world.count(`replication factor: ${replicationFactor}`);
   await cluster.untilFeatures();
+  if ('replica.quiet.ms' in plan.settings) void countQuiescence(cluster);
   const finishes = [await startRecords(swarm)];
   for (const name of plan.workloads) {
     world.count(`workload: ${name}`);

@@ -12,6 +12,7 @@ import { INPUT } from '../workloads/transactions/stage.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { UndoWorkload } from '../workloads/undo.ts';
 import { startLossy } from './lossy.ts';
+import { startQuiet } from './quiet.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
 import { startSecurity } from './security.ts';
 import type { Swarm } from './steps/step-context.ts';
@@ -40,6 +41,8 @@ export const STARTERS: Readonly<
   outsider: (swarm) => startOutsider(swarm, { isOpen: false, pauseMs: 150 }),
 
   lossy: startLossy,
+
+  quiet: startQuiet,
 
   security: startSecurity,
 

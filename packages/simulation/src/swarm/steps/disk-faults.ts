@@ -4,6 +4,7 @@ import { directoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
 import type { FileInjury } from '../../faults/file-injuries.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
+import { damageQuietReplica } from '../quiet.ts';
 import type { DiskFault } from '../swarm-plan.ts';
 import { crash } from './process-faults.ts';
 import { exclusive } from './step-context.ts';
@@ -49,6 +50,7 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
   wipedDisk: damage((context) => atRest(context, () => context.cluster.wipe(context.id))),
   olderDisk: damage(restoreOlderDisk),
   damagedRestart: exclusive('restart', 'cluster', damagedRestart),
+  quietDamage: damage(damageQuietReplica),
   failingSync: errors((disk, { prng }) => disk.fail({ operation: 'datasync', ...drawSync(prng) })),
   failingReads: errors((disk, { prng }) => (disk.errorRates.read = prng.pick([0.02, 0.5]))),
   failingWrites: errors((disk, { prng }) => (disk.errorRates.write = prng.pick([0.02, 0.5]))),

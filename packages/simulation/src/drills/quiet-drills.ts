@@ -1,0 +1,75 @@
+/** Drills of replicas that have fallen quiet and closed their files (L7). */
+import { defined } from '@relevo/base/assert';
+import type { Partition } from '@relevo/replicas/partition';
+import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
+import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
+import { TOPIC } from '../workloads/workload.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+const REPLICAS = [1, 2, 0];
+const RETENTION_MS = 5_000;
+const STAGE = {
+  hasOneVoter: true,
+  settings: { 'replica.quiet.ms': '500', 'log.retention.check.interval.ms': '200' },
+};
+
+export const QUIET_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'quiet-append': { ...STAGE, run: appendAfterDamage },
+  'quiet-successor': { ...STAGE, run: (drill) => failoverAfterDamage(drill, 2) },
+  'quiet-follower': { ...STAGE, run: (drill) => failoverAfterDamage(drill, 0) },
+  'quiet-retention': { ...STAGE, run: retention },
+};
+
+const replicaOn = ({ cluster }: Drill, id: number): Partition =>
+  defined(
+    replicasOn(cluster, id).find(({ topic }) => topic === TOPIC),
+    `the replica on broker ${id}`,
+  );
+
+const untilClosed = (drill: Drill): Promise<void> =>
+  drill.until('all replicas have closed their files', () =>
+    REPLICAS.every((id) => hasClosedFiles(replicaOn(drill, id))),
+  );
+
+async function damageWhileQuiet(drill: Drill, id: number): Promise<void> {
+  const { cluster, prng } = drill;
+  await drill.createTopic(REPLICAS);
+  await untilClosed(drill);
+  drill.expectLosses();
+  const injury = prng.pick(QUIET_INJURIES.filter((each) => each !== 'flipped bit in any batch'));
+  injureQuiet(cluster, id, replicaOn(drill, id), injury, prng);
+}
+
+async function untilHealed(drill: Drill): Promise<void> {
+  await drill.send();
+  await drill.cluster.until(() => drill.cluster.unhealthy());
+  await drill.untilWhole();
+}
+
+/** The next record wakes a damaged leader or follower. */
+async function appendAfterDamage(drill: Drill): Promise<void> {
+  await damageWhileQuiet(drill, drill.prng.pick(REPLICAS));
+  await untilHealed(drill);
+}
+
+/** The leader stops, and the damaged replica gets a new role without any append. */
+async function failoverAfterDamage(drill: Drill, damaged: number): Promise<void> {
+  await damageWhileQuiet(drill, damaged);
+  await drill.cluster.stop(1);
+  await drill.boot(1);
+  await drill.untilInSync(REPLICAS.length);
+  await untilHealed(drill);
+}
+
+/** Records expire while their partition is quiet. */
+async function retention(drill: Drill): Promise<void> {
+  await drill.createTopic(REPLICAS, { 'retention.ms': RETENTION_MS });
+  await untilClosed(drill);
+  await drill.cluster.until(
+    () =>
+      REPLICAS.filter((id) => replicaOn(drill, id).log.sizeBytes > 0).map(
+        (id) => `L7: broker ${id} keeps expired records`,
+      ),
+    RETENTION_MS + 1_000,
+  );
+}

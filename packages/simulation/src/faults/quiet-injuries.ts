@@ -1,0 +1,51 @@
+/** Damages the closed files of a quiet replica, while its broker runs. */
+import { defined } from '@relevo/base/assert';
+import type { Partition } from '@relevo/replicas/partition';
+import { expectNotice } from '../checkers/quiet-checker.ts';
+import { directoryOf, segmentBatches } from '../checkers/replica-checker.ts';
+import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+import { CRC_COVERS_FROM } from './injuries.ts';
+
+export const QUIET_INJURIES = [
+  'lost directory',
+  'lost segment',
+  'cut segment',
+  'flipped bit in the last batch',
+  'flipped bit in any batch',
+] as const;
+
+/** Returns false if the replica has no records on its disk. */
+export function injureQuiet(
+  cluster: CheckedCluster,
+  id: number,
+  replica: Partition,
+  injury: (typeof QUIET_INJURIES)[number],
+  prng: Prng,
+): boolean {
+  const { disk, dataDir } = cluster.replica(id);
+  const { name, log } = replica;
+  const directory = directoryOf(dataDir, name);
+  if (disk.lookup(directory) === undefined) return false;
+  const batches = segmentBatches(disk, dataDir, name).filter(
+    ({ baseOffset }) => baseOffset >= log.localLogStartOffset,
+  );
+  if (batches.length === 0) return false;
+  const batch = prng.pick(injury === 'flipped bit in the last batch' ? batches.slice(-1) : batches);
+  const path = `${directory}/${batch.file}`;
+  const within = prng.integer(CRC_COVERS_FROM, batch.bytes.length - 1);
+  let isFoundAtWaking = true;
+  cluster.damage.injure(id);
+  if (injury === 'lost directory') disk.port().removeTree(directory);
+  else if (injury === 'lost segment') disk.port().remove(path);
+  else if (injury === 'cut segment') disk.shorten(path, batch.position + prng.pick([0, within]));
+  else {
+    disk.flipBit(path, batch.position + within, prng.integer(0, 7));
+    const active = defined(log.segments.at(-1), 'the active segment');
+    isFoundAtWaking = batch.lastOffset + 1 === log.logEndOffset && active.sizeBytes > 0;
+  }
+  cluster.world.note('injury', cluster.hostOf(id), `${injury}: ${name}@${batch.baseOffset}`);
+  cluster.world.count(`quiet: ${injury}`);
+  if (isFoundAtWaking) void expectNotice(cluster, id, replica);
+  return true;
+}

@@ -1,0 +1,67 @@
+/** The workload `quiet` uses its partitions so seldom that they close their files. The fault `quietDamage` hits those files. */
+import type { Partition } from '@relevo/replicas/partition';
+import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
+import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
+import { repeat } from '../workloads/rig.ts';
+import { WrittenTopic } from '../workloads/written-topic.ts';
+import type { Action, Swarm } from './steps/step-context.ts';
+import type { Finish } from './workloads.ts';
+
+const TOPIC = 'quiet';
+const PARTITIONS = 3;
+
+const replicasOf = ({ cluster }: Swarm, id: number): Partition[] =>
+  replicasOn(cluster, id).filter(({ topic }) => topic === TOPIC);
+
+/** Resolves when all replicas have closed their files, so that the faults meet quiet ones. */
+export async function startQuiet(swarm: Swarm): Promise<Finish> {
+  const { world, cluster } = swarm;
+  const prng = world.prng.split('quiet');
+  const topic = await WrittenTopic.create(swarm, {
+    topic: TOPIC,
+    partitions: PARTITIONS,
+    replicationFactor: 3,
+    config: {
+      'segment.bytes': 65_536,
+      // A clock jump must not make the leader refuse a record.
+      'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER,
+    },
+  });
+  const writeToAll = (): Promise<unknown> =>
+    Promise.all(topic.partitions.map((each) => topic.write(each, prng.pick([0, 500, 35_000]))));
+  for (let left = prng.integer(1, 4); left > 0; left--) await writeToAll();
+  await untilEach(swarm, 'close its files', ({ log }) => log.needsCheck);
+  const stop = repeat(async () => {
+    await world.sleep(prng.between(100, 1_500));
+    const partition = prng.pick(topic.partitions);
+    await (prng.chance(0.7) ? topic.write(partition) : topic.read(partition));
+  });
+  return async () => {
+    await stop();
+    await writeToAll();
+    await topic.readAll();
+    await cluster.untilWhole();
+    await untilEach(swarm, 'fall quiet', ({ isAwake }) => !isAwake);
+  };
+}
+
+export const damageQuietReplica: Action = async (context) => {
+  const { cluster, id, prng } = context;
+  const quiet = replicasOf(context, id).filter(hasClosedFiles);
+  if (quiet.length === 0) return 'skipped';
+  const isDone = injureQuiet(cluster, id, prng.pick(quiet), prng.pick(QUIET_INJURIES), prng);
+  return isDone ? undefined : 'skipped';
+};
+
+/** Waits until `holds` has been true of each replica. Frequent scrubs wake them at different times. */
+function untilEach(swarm: Swarm, what: string, holds: (one: Partition) => boolean): Promise<void> {
+  const done = new Set<Partition>();
+  return swarm.cluster.until(() =>
+    swarm.cluster.members.flatMap((id) =>
+      replicasOf(swarm, id).flatMap((one) => {
+        if (holds(one)) done.add(one);
+        return done.has(one) ? [] : [`${one.name} on broker ${id} does not ${what}`];
+      }),
+    ),
+  );
+}
