@@ -46,6 +46,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'ignored-syncs': { run: onFuse(ignoredSyncs) },
   'power-cuts': {
     run: onFuse((stage, disks) => powerCuts(stage, disks, { cuts, prng: new Prng(values.seed) })),
+    settings: { 'replica.quiet.ms': 1000 },
   },
   failing: {
     run: onFuse((stage, disks) => failingDisks(stage, disks, faults)),

@@ -1,6 +1,7 @@
 /** All brokers lose their power at the same instant. */
 import type { Prng } from '@relevo/simulation/prng';
 import { nowMs, type BrokerProcess } from '../../lib/cluster.ts';
+import { QuietTopic } from '../../lib/quiet-topic.ts';
 import { hasTails } from '../../lib/tails.ts';
 import { pause } from '../../lib/wait.ts';
 import { Churn } from './churn.ts';
@@ -17,6 +18,9 @@ const RECOVERY_CUT_EVERY = 4;
 const RECOVERY_CHANGES = 200;
 /** Before every tenth cut, the brokers run long enough to write checkpoints and to compact. */
 const LONG_RUN_EVERY = 10;
+/** Before every second cut, quiet replicas close their files, and one of `INJURED` is damaged. */
+const QUIET_EVERY = 2;
+const INJURED = 'injured';
 /** A power cut is not damage. Healing from another replica would hide a missing sync. */
 const DAMAGE = /offline|has lost|log is unreadable|damaged replica|is damaged|unclean leader/;
 
@@ -27,11 +31,26 @@ export async function powerCuts(
   { cuts, prng }: { readonly cuts: number; readonly prng: Prng },
 ): Promise<void> {
   await stage.start([3, 1]);
+  const quiet = new QuietTopic(stage.relevo, stage.cluster.brokers, 'quiet');
+  const injured = new QuietTopic(stage.relevo, stage.cluster.brokers, INJURED);
+  await Promise.all([quiet.create(1), injured.create(3)]);
+  let waking: Promise<unknown> = Promise.resolve();
   const churn = new Churn(stage);
   for (let cut = 1; cut <= cuts && stage.problems.length === 0; cut++) {
     const inRecovery = cut % RECOVERY_CUT_EVERY === 0;
     if (!inRecovery) await stage.untilAcknowledged();
     if (cut % LONG_RUN_EVERY === 1) await pause(prng.integer(4000, 7000));
+    if (cut % QUIET_EVERY === 1) {
+      const random = prng.split(`quiet/${cut}`);
+      await waking;
+      await injured.injure(random);
+      await quiet.untilClosed(random);
+      stage.count('cutsAfterQuietInjuries');
+      // The cut comes while these replicas wake, or soon after.
+      waking = Promise.all([quiet.wake(), injured.wake()]).catch((error: unknown) =>
+        stage.problems.push(String(error)),
+      );
+    }
     const operation = inRecovery ? 'change' : prng.pick<Operation>(['write', prng.pick(TARGETS)]);
     const count = prng.integer(1, inRecovery ? RECOVERY_CHANGES : 6);
     const isOnTarget = await stopAfter(disks, operation, count);
@@ -52,10 +71,12 @@ export async function powerCuts(
   }
   await stage.untilAcknowledged();
   await churn.finish();
+  await waking;
+  await Promise.all([quiet.verify(), injured.verify()]);
   await stage.verify();
   Object.assign(stage.figures, disks.losses);
   stage.count('tornTails', stage.logged(/^removed an incomplete write/).length);
-  stage.problems.push(...stage.logged(DAMAGE));
+  stage.problems.push(...stage.logged(DAMAGE).filter((line) => !line.includes(`${INJURED}-`)));
 }
 
 /** Shows that the test can fail: if fsync does nothing, the checker must find lost records. */

@@ -19,14 +19,17 @@ import Table from 'cli-table3';
 import { CLI } from '../../lib/paths.ts';
 import { writeJson } from '../../lib/command.ts';
 import { TestCluster, nowMs, type BrokerProcess } from '../../lib/cluster.ts';
+import { QuietTopic } from '../../lib/quiet-topic.ts';
 import { hasTails } from '../../lib/tails.ts';
 import { until } from '../../lib/wait.ts';
 import { Workload, untilHandedBack } from '../../lib/workload.ts';
 import { injureAny, remember, type Injury } from './injury.ts';
-import { healingTable, injureRunning, type Healing } from './running.ts';
+import { QUIET_TOPIC, healingTable, injureRunning, type Healing } from './running.ts';
 
 const TOPIC = 'injured';
 const PARTITIONS = 4;
+/** On Linux, every third injury of a running broker hits the closed files of a quiet replica. */
+const QUIET_EVERY = process.platform === 'linux' ? 3 : Infinity;
 /** Brokers scrub their logs at this interval, so damage is found in the round that caused it. */
 const SCRUB_INTERVAL_MS = 500;
 /** A scrub pass that ends this long after the damage also began after it. */
@@ -72,6 +75,7 @@ const problems: string[] = [];
 let killsWithTails = 0;
 const cluster = await TestCluster.start({
   settings: {
+    'replica.quiet.ms': 1000,
     'log.segment.bytes': 128 * 1024,
     'log.scrub.interval.ms': SCRUB_INTERVAL_MS,
     'log.scrub.io.max.bytes.per.second': 64 * 1024 * 1024,
@@ -79,6 +83,8 @@ const cluster = await TestCluster.start({
 });
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
 await relevo.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS, replicationFactor: 3 });
+const quiet = new QuietTopic(relevo, cluster.brokers, QUIET_TOPIC);
+await quiet.create(3);
 const ratePerSecond = Number(values.rate);
 const workload = new Workload(relevo, { topic: TOPIC, partitions: PARTITIONS, ratePerSecond });
 workload.start();
@@ -87,11 +93,11 @@ await until('the first acknowledgements', () => workload.acks.length > 2 * rateP
 });
 try {
   for (let round = 1; round <= Number(values.count); round++) {
-    const healing = await injureRunning(prng.split(`running/${round}`), {
-      cluster,
-      relevo,
-      topic: TOPIC,
-    });
+    const random = prng.split(`running/${round}`);
+    const healing: Healing =
+      round % QUIET_EVERY === 0
+        ? { ...(await quiet.injure(random)), place: 'quiet segment' }
+        : await injureRunning(random, { cluster, relevo, topic: TOPIC });
     healings.push(healing);
     const { broker, file, kind, at, healedMs, isCopied } = healing;
     console.log(
@@ -115,6 +121,7 @@ try {
     if (problems.length > 0) break;
   }
   await workload.stop();
+  await quiet.verify();
   const verdict = await workload.verify(relevo);
   for (const name of [
     'failed',

@@ -11,6 +11,8 @@ import { until } from '../../lib/wait.ts';
 import { untilHandedBack } from '../../lib/workload.ts';
 import { KINDS, filledFilesIn, injure, type Injury } from './injury.ts';
 
+/** This topic has no load, and gets injuries of its own. */
+export const QUIET_TOPIC = 'quiet';
 const HEALED_MS = 60_000;
 /** Records to read from the start of a damaged segment: more than it has. */
 const READ_RECORDS = 1_500;
@@ -34,7 +36,7 @@ const ports = createPorts({ logger: { level: 'silent' } });
 
 export interface Healing extends Injury {
   readonly broker: number;
-  readonly place: Place;
+  readonly place: Place | 'quiet segment';
   /** From the injury on, so it includes the time until a scrub or a reader finds it. */
   readonly healedMs: number;
   /** The whole log was copied again. */
@@ -83,7 +85,7 @@ export async function injureRunning(prng: Prng, stage: Stage): Promise<Healing> 
 }
 
 function pickFile(prng: Prng, data: string): { readonly place: Place; readonly file: string } {
-  const files = filledFilesIn(data);
+  const files = filledFilesIn(data).filter((file) => !file.startsWith(`${QUIET_TOPIC}-`));
   const isClosed = (file: string): boolean => {
     const segment = file.replace(/\.\w+$/, '.log');
     return files.some(
@@ -121,7 +123,7 @@ async function readRecordsOf(file: string, { relevo, topic }: Stage): Promise<vo
 
 export function healingTable(healings: readonly Healing[]): string {
   const table = new Table({ head: ['', ...KINDS], style: { head: [], border: [], compact: true } });
-  for (const place of ALL_PLACES) {
+  for (const place of [...ALL_PLACES, 'quiet segment']) {
     const cells = KINDS.map((kind) => {
       const times = healings
         .filter((each) => each.place === place && each.kind === kind)
