@@ -7,6 +7,8 @@ import { Stage, TIERED, numbers } from './archive-stage.ts';
 import { mirrored } from './mirrors-stage.ts';
 
 const QUIET = { 'replica.quiet.ms': '500', 'log.scrub.interval.ms': '0' };
+/** The check at waking reads batches of five such values off the event loop. */
+const VALUE_BYTES = 5000;
 const NO_STORE = { 'archive.store': '', 'replica.lag.time.max.ms': '2000' };
 
 const replicas = ({ cluster }: Stage, ids = cluster.ids) =>
@@ -48,7 +50,7 @@ function withQuiet(
     await stage.start();
     const assignment = [stage.cluster.ids.slice(0, 3)];
     await stage.admin.createTopic({ topic: 't', config, assignment });
-    await stage.write('t', 0, 10, () => ({ key: 'k' }));
+    await stage.write('t', 0, 10, (at) => ({ key: 'k', value: `${at}`.padEnd(VALUE_BYTES) }));
     await quiet(stage);
     await run(stage);
   });

@@ -43,6 +43,9 @@ async function damageWhileQuiet(drill: Drill, id: number): Promise<void> {
 async function untilHealed(drill: Drill): Promise<void> {
   await drill.send();
   await drill.cluster.until(() => drill.cluster.unhealthy());
+  await drill.until('the damage is repaired', () =>
+    REPLICAS.every((id) => !replicaOn(drill, id).isDamagedInPart),
+  );
   await drill.untilWhole();
 }
 

@@ -5,7 +5,6 @@ import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
 import { repeat } from '../workloads/rig.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import type { Action, Swarm } from './steps/step-context.ts';
-import type { Finish } from './workloads.ts';
 
 const TOPIC = 'quiet';
 const PARTITIONS = 3;
@@ -14,7 +13,7 @@ const replicasOf = ({ cluster }: Swarm, id: number): Partition[] =>
   replicasOn(cluster, id).filter(({ topic }) => topic === TOPIC);
 
 /** Resolves when all replicas have closed their files, so that the faults meet quiet ones. */
-export async function startQuiet(swarm: Swarm): Promise<Finish> {
+export async function startQuiet(swarm: Swarm): Promise<() => Promise<void>> {
   const { world, cluster } = swarm;
   const prng = world.prng.split('quiet');
   const topic = await WrittenTopic.create(swarm, {
