@@ -33,6 +33,8 @@ const RATE_WINDOW_MS = 10_000;
  */
 const SIZE_STEP = 0.01;
 const RATE_STEP = 0.25;
+/** A quiet replica is measured until its write rate falls below this, because it may be written in bursts. */
+const QUIET_BYTES_PER_SECOND = 100;
 
 export interface LoadReporterDeps {
   readonly clock: Clock;
@@ -65,6 +67,8 @@ type Changes = Map<string, { topicId: string; replicas: WireLoad[]; gone: number
 export class LoadReporter {
   readonly #deps: LoadReporterDeps;
   readonly #measured = new Map<Partition, Measured>();
+  /** The quiet replicas that still have a write rate. */
+  readonly #fading: Partition[] = [];
   #measuredMs = 0;
   #sequence = 0;
   /**
@@ -137,7 +141,7 @@ export class LoadReporter {
     const changed: [Partition, Measured][] = [];
     const gone: Partition[] = [];
     const { replicas } = this.#deps;
-    const recent = replicas.takeChanged();
+    const recent = new Set([...this.#fading.splice(0), ...replicas.takeChanged()]);
     for (const partition of isFirst ? new Set([...recent, ...replicas.values()]) : recent) {
       if (!partition.isOpen || partition.failure !== undefined) {
         if (this.#measured.delete(partition)) gone.push(partition);
@@ -149,8 +153,11 @@ export class LoadReporter {
         known = { bytes, writeBytesPerSecond: 0, sent: undefined };
         this.#measured.set(partition, known);
       }
-      // A quiet replica is not measured again, so its last report must be final.
-      if (!partition.isAwake) Object.assign(known, { bytes, writeBytesPerSecond: 0 });
+      if (!partition.isAwake) {
+        if (bytes !== known.bytes || known.writeBytesPerSecond >= QUIET_BYTES_PER_SECOND)
+          this.#fading.push(partition);
+        else known.writeBytesPerSecond = 0;
+      }
       if (measure(known, bytes, elapsedMs) || isFirst) changed.push([partition, known]);
     }
     const pages: Changes[] = [];
