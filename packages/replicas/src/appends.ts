@@ -309,7 +309,7 @@ export class Appends {
       const message = `${partition.name}: the batch was not appended before its timeout, nothing was written`;
       done(notWritten('REQUEST_TIMED_OUT', message));
     });
-    for (const partition of this.#deps.table.awake()) partition.leader?.expire(nowMs);
+    for (const partition of this.#deps.table.active()) partition.leader?.expire(nowMs);
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */

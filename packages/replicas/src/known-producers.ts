@@ -20,7 +20,7 @@ export const knownProducers = (partition: Partition, clock: Clock): KnownProduce
  */
 export function openTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
   const found: OpenTransaction[] = [];
-  for (const held of table.awake()) {
+  for (const held of table.active()) {
     if (held.leader === undefined || held.isHidden || held.isMirrored) continue;
     for (const producerId of held.log.transactions.open.keys()) {
       const entry = held.log.producers.entryOf(producerId);

@@ -153,7 +153,7 @@ export class LoadReporter {
         known = { bytes, writeBytesPerSecond: 0, sent: undefined };
         this.#measured.set(partition, known);
       }
-      if (!partition.isAwake) {
+      if (partition.activity !== 'active') {
         if (bytes !== known.bytes || known.writeBytesPerSecond >= QUIET_BYTES_PER_SECOND)
           this.#fading.push(partition);
         else known.writeBytesPerSecond = 0;

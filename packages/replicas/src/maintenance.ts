@@ -152,7 +152,7 @@ export class Maintenance implements BackgroundWork {
     const counts = { underMinIsr: 0, offline: 0, damaged: 0 };
     let lag = 0;
     const waits: Record<WaitNews, string[]> = { extended: [], over: [] };
-    for (const partition of table.awake()) {
+    for (const partition of table.active()) {
       partition.reviewDamage();
       if (partition.isDamagedInPart) counts.damaged += 1;
       if (partition.failure !== undefined) {
@@ -183,7 +183,7 @@ export class Maintenance implements BackgroundWork {
     for (const news of ['extended', 'over'] as const)
       warnOfWait(this.#deps.logger, news, waits[news]);
     metrics.partitions.set(table.size);
-    metrics.awake.set(table.awake().size);
+    metrics.awake.set(table.active().size + table.resting().size);
     metrics.underMinIsr.set(counts.underMinIsr);
     metrics.offline.set(counts.offline);
     metrics.damaged.set(counts.damaged);
@@ -205,7 +205,7 @@ export class Maintenance implements BackgroundWork {
     const before = this.#checks;
     this.#checks = new Map();
     let hangs = false;
-    for (const partition of table.awake()) {
+    for (const partition of table.active()) {
       if (!isWorking(partition)) continue;
       hangs ||= partition.groupCommit.ageMs(nowMs) > limitMs;
       const progress = partition.log.checkProgress;
@@ -295,7 +295,7 @@ export class Maintenance implements BackgroundWork {
   // ----------------------------------------------------------------------------------- checkpoints
 
   #checkpoint(): void {
-    const moved = [...this.#deps.table.awake()].filter(needsCheckpoint);
+    const moved = this.#deps.table.awake().filter(needsCheckpoint);
     const changed = watermarksOf(moved);
     const { directory, logger } = this.#deps;
     if (changed.size === 0 && !directory.mustWrite) return;

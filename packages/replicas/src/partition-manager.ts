@@ -448,7 +448,7 @@ export class PartitionManager implements PartitionIo {
     this.#holds++;
     return () => {
       this.#holds--;
-      for (const partition of this.#table.awake())
+      for (const partition of this.#table.active())
         if (partition.leader?.replica.released() === true) partition.watermarkMoved();
     };
   }
@@ -555,7 +555,7 @@ export class PartitionManager implements PartitionIo {
       leading,
       following,
       offline,
-      damaged: [...this.#table.awake()]
+      damaged: [...this.#table.active()]
         .filter(({ isDamagedInPart }) => isDamagedInPart)
         .map((each) => ({ partition: each.name, reason: this.#repairs.describe(each) })),
       repairedSegments: this.#repairs.repaired,
@@ -650,8 +650,7 @@ export class PartitionManager implements PartitionIo {
         if (partition.leader !== undefined) this.#reviewIsr(partition);
         this.#reports.review(partition);
       },
-      woke: (partition) => this.#table.woke(partition),
-      fellQuiet: (partition) => this.#table.fellQuiet(partition),
+      activityChanged: (partition) => this.#table.activityChanged(partition),
       ineligible: (partition) => this.#reports.review(partition),
       caughtUp: (partition) => this.#reconciler.review(partition),
       repairs: (partition, damage) => this.#repairs.take(partition, damage),

@@ -4,8 +4,9 @@ import type { Partition } from './partition.ts';
 export class PartitionTable {
   readonly #byTopic = new Map<string, (Partition | undefined)[]>();
   readonly #all = new Set<Partition>();
-  readonly #awake = new Set<Partition>();
-  /** The replicas that have fallen quiet or were removed since the last `takeChanged`. */
+  readonly #active = new Set<Partition>();
+  readonly #resting = new Set<Partition>();
+  /** The replicas whose activity has fallen, or that were removed, since the last `takeChanged`. */
   readonly #left = new Set<Partition>();
 
   get size(): number {
@@ -17,27 +18,37 @@ export class PartitionTable {
     return this.#all;
   }
 
-  /** The replicas that periodic loops visit: those that are open or have failed, and are not quiet. */
-  awake(): ReadonlySet<Partition> {
-    return this.#awake;
+  /** The replicas that may wait for something, such as a timeout; see `quiescence.ts`. */
+  active(): ReadonlySet<Partition> {
+    return this.#active;
+  }
+
+  /** The replicas that are neither active nor quiet, in the order in which they came to rest. */
+  resting(): ReadonlySet<Partition> {
+    return this.#resting;
+  }
+
+  /** The replicas that background work visits: the active and the resting ones. */
+  awake(): Partition[] {
+    return [...this.#active, ...this.#resting];
   }
 
   /** The replicas that may have changed since the last call, including removed ones. */
   takeChanged(): Partition[] {
-    const changed = [...this.#left, ...this.#awake];
+    const changed = [...this.#left, ...this.#active];
     this.#left.clear();
     return changed;
   }
 
-  woke(partition: Partition): void {
-    if (!this.#all.has(partition)) return;
-    this.#awake.add(partition);
-    this.#left.delete(partition);
-  }
-
-  fellQuiet(partition: Partition): void {
-    this.#awake.delete(partition);
-    this.#left.add(partition);
+  activityChanged(partition: Partition): void {
+    const activity = this.#all.has(partition) ? partition.activity : 'quiet';
+    this.#resting.delete(partition);
+    if (activity === 'active') this.#active.add(partition);
+    else {
+      this.#active.delete(partition);
+      this.#left.add(partition);
+      if (activity === 'resting') this.#resting.add(partition);
+    }
   }
 
   find(topicId: string, partition: number): Partition | undefined {
@@ -60,7 +71,7 @@ export class PartitionTable {
     if (ofTopic?.[partition.number] !== partition) return;
     ofTopic[partition.number] = undefined;
     this.#all.delete(partition);
-    this.fellQuiet(partition);
+    this.activityChanged(partition);
     if (ofTopic.every((other) => other === undefined)) this.#byTopic.delete(partition.topicId);
   }
 }

@@ -82,10 +82,7 @@ export interface PartitionEvents {
   repairs(partition: Partition, damage: LogError): boolean;
   /** The replica is offline: note that on disk, and tell the controller. */
   failed(partition: Partition): void;
-  /** The replica joins the periodic loops. */
-  woke(partition: Partition): void;
-  /** The replica leaves the periodic loops. */
-  fellQuiet(partition: Partition): void;
+  activityChanged(partition: Partition): void;
 }
 
 export interface PartitionDeps extends GroupCommitDeps, DistanceDeps {
@@ -103,6 +100,9 @@ export interface FollowerRole {
   /** Whether a reassignment was adding this replica when it became a follower. */
   readonly isNew: boolean;
 }
+
+/** Decides which periodic loops visit a replica; see `quiescence.ts`. */
+type Activity = 'active' | 'resting' | 'quiet';
 
 const ZERO = 0 as Offset;
 
@@ -127,7 +127,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** The high watermark in the last checkpoint of the data directory. */
   checkpointed: Offset | undefined;
   readonly #deps: PartitionDeps;
-  #isAwake = false;
+  #activity: Activity = 'quiet';
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
@@ -263,7 +263,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   /** Whether the periodic loops visit this replica; see `quiescence.ts`. */
   get isAwake(): boolean {
-    return this.#isAwake;
+    return this.#activity !== 'quiet';
+  }
+
+  get activity(): Activity {
+    return this.#activity;
   }
 
   /** Whether the replica is healthy, all its records are committed and stable, and nothing waits. */
@@ -279,15 +283,22 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** Call it on each event after which a periodic loop may have work for this replica. */
   wake(): void {
     this.idleSinceMs = undefined;
-    if (this.#isAwake || (this.#log === undefined && this.failure === undefined)) return;
-    this.#isAwake = true;
-    this.#deps.events.woke(this);
+    if (this.#log !== undefined || this.failure !== undefined) this.#setActivity('active');
+  }
+
+  rest(): void {
+    this.#setActivity('resting');
   }
 
   quiesce(): void {
-    this.#isAwake = false;
-    this.#deps.events.fellQuiet(this);
+    this.#setActivity('quiet');
     this.log.quiesce();
+  }
+
+  #setActivity(activity: Activity): void {
+    if (activity === this.#activity) return;
+    this.#activity = activity;
+    this.#deps.events.activityChanged(this);
   }
 
   // -------------------------------------------------------------------------------- lifecycle

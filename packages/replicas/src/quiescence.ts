@@ -1,10 +1,13 @@
 /**
- * Lets replicas without work fall quiet, and wakes them when background work comes due. Periodic
- * loops visit only the replicas that are awake. README.md says why that is safe.
+ * Takes replicas without work out of the periodic loops, and wakes them when background work comes
+ * due. README.md says why that is safe.
  *
- *     awake ──at rest for `replica.quiet.ms`, and nothing is due──> quiet
- *       ↑───── an append, a message, a change of the metadata, ──────┘
- *              damage, or its deadline
+ *     activity   after                                     visited by
+ *     active     an append, a message, a change of the     all loops
+ *                metadata, damage, or its deadline
+ *     resting    one review without those, if nothing      background work: checkpoints, retention,
+ *                waits (`Partition.isAtRest`)              compaction, uploads, erasure, scrubbing
+ *     quiet      `replica.quiet.ms`, if nothing is due     no loop
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { isMutated } from '@relevo/base/mutations';
@@ -59,11 +62,15 @@ export class Quiescence {
       this.#wakeAll();
     }
     for (let due; (due = this.#deadlines.take(nowMs));) due.wake();
+    for (const partition of table.active()) {
+      if (partition.idleSinceMs !== undefined && partition.isAtRest) partition.rest();
+      else partition.idleSinceMs = Math.floor(nowMs);
+    }
     let attempts = 0;
-    for (const partition of table.awake()) {
-      partition.idleSinceMs ??= Math.ceil(nowMs);
-      if (nowMs - partition.idleSinceMs < this.#quietMs) continue;
-      if (attempts++ < ATTEMPTS_PER_REVIEW) this.#tryToQuiesce(partition, nowMs);
+    for (const partition of table.resting()) {
+      const idleMs = nowMs - (partition.idleSinceMs ?? nowMs);
+      if (idleMs < this.#quietMs || attempts++ === ATTEMPTS_PER_REVIEW) break;
+      this.#tryToQuiesce(partition, nowMs);
     }
   }
 
@@ -100,12 +107,11 @@ export class Quiescence {
   }
 
   #tryToQuiesce(partition: Partition, nowMs: number): void {
-    partition.idleSinceMs = undefined;
-    if (!partition.isAtRest) return;
+    if (!partition.isAtRest) return partition.wake();
     let dueInMs = Infinity;
     for (const work of this.#work) {
       dueInMs = Math.min(dueInMs, dueInMsOf(work, partition));
-      if (dueInMs <= 0) return;
+      if (dueInMs <= 0) return partition.wake();
     }
     if (dueInMs < Infinity && !isMutated('quiet-without-deadline'))
       this.#deadlines.set(partition, Math.floor(nowMs + dueInMs));

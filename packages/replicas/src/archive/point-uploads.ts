@@ -199,7 +199,7 @@ export class PointUploads {
     if (this.#hold === undefined) return;
     this.#hold.cancel();
     this.#hold = undefined;
-    for (const partition of this.#parts.table.awake())
+    for (const partition of this.#parts.table.active())
       if (partition.leader?.replica.released() === true) partition.watermarkMoved();
   }
 

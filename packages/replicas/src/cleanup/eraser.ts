@@ -179,7 +179,10 @@ export class Eraser implements BackgroundWork {
   async #round(): Promise<void> {
     const { table, clock, directory } = this.#deps;
     this.#isBusy = true;
-    const replicas = [...table.awake()].filter(isInUse).map((each) => this.#replicaOf(each));
+    const replicas = table
+      .awake()
+      .filter(isInUse)
+      .map((each) => this.#replicaOf(each));
     this.#roundMs = clock.monotonicMs();
     await this.#try(
       this.#journal,

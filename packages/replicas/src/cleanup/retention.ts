@@ -78,7 +78,7 @@ export class Retention implements BackgroundWork {
       for (const partition of table.values())
         if (partition.isTiered || partition.pointer.pausedUntilMs > clock.wallMs())
           partition.wake();
-    this.#applySome([...table.awake()], 0, 0);
+    this.#applySome(table.awake(), 0, 0);
   }
 
   dueInMs(partition: Partition): number {

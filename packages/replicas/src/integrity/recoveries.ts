@@ -12,8 +12,8 @@ import type { Pace } from '@relevo/log/files/steps';
 import type { Partition } from '../partition.ts';
 import { TurnPace } from '../turn-pace.ts';
 
-/** Logs opened at the same time: one computes while another waits for the disk. */
-const AT_ONCE = 3;
+/** Logs opened at the same time: one computes while the others wait for the disk. */
+const AT_ONCE = 16;
 /** How often progress is logged. */
 const PROGRESS_INTERVAL_MS = 2_000;
 
