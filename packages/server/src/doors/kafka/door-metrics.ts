@@ -2,6 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { Counter, Histogram, Metrics } from '@relevo/base/ports';
 import type { FetchResponse } from '@relevo/kafka/gen/fetch-response';
+import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
 import type { ProduceResponse } from '@relevo/kafka/gen/produce-response';
 
 const NAMES: Readonly<Record<number, string>> = {
@@ -124,8 +125,8 @@ export class DoorMetrics {
 }
 
 /**
- * Calls `found` for each error code in a response. Produce and Fetch are frequent, so their fields
- * are read directly instead of by the generic search.
+ * Calls `found` for each error code in a response. Produce and Fetch are frequent, and Metadata is
+ * large, so their fields are read directly instead of by the generic search.
  */
 function eachError(key: number, response: unknown, found: (error: number) => void): void {
   if (key === 0) {
@@ -139,6 +140,13 @@ function eachError(key: number, response: unknown, found: (error: number) => voi
     if (errorCode !== 0) found(errorCode);
     for (const { partitions } of responses) {
       for (const { errorCode: code } of partitions) if (code !== 0) found(code);
+    }
+  } else if (key === 3) {
+    const { topics = [], errorCode = 0 } = (response ?? {}) as Partial<MetadataResponse>;
+    if (errorCode !== 0) found(errorCode);
+    for (const topic of topics) {
+      if (topic.errorCode !== 0) found(topic.errorCode);
+      for (const { errorCode: code } of topic.partitions) if (code !== 0) found(code);
     }
   } else search(response, DEPTH, found);
 }
