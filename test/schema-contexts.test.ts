@@ -1,13 +1,9 @@
 /** The registry's contexts against a plain model, across a restore, and before their feature level. */
 import { expect, test } from 'vitest';
-import { historySeeds } from '../../../test/lib/history-seeds.ts';
-import {
-  CONTEXTS as RECORDED,
-  readContexts,
-  recordContexts,
-} from '../../../test/upgrade/schemas.ts';
-import { staged } from './archive-stage.ts';
-import './schemas-stage.ts';
+import { historySeeds } from './lib/history-seeds.ts';
+import { CONTEXTS as RECORDED, readContexts, recordContexts } from './upgrade/schemas.ts';
+import { staged } from '../packages/simulation/test/archive-stage.ts';
+import '../packages/simulation/test/schemas-stage.ts';
 
 const CONTEXTS = ['', ':.a:', ':.b:'];
 const IDS = [1, 2, 3];
