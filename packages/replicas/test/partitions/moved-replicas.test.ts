@@ -40,9 +40,6 @@ async function away(world: PartitionWorld, id: number): Promise<void> {
   world.fence(id);
 }
 
-const metric = (world: PartitionWorld, id: number, name: string): number | undefined =>
-  world.process(id).metrics.values.get(name);
-
 test('a leader that is moved away names its successor, and keeps neither files nor metrics', () =>
   scenario(async (world, client) => {
     const waiting = client.fetch(1, [{ topic: 'orders', offset: 3 }], { maxWaitMs: 5000 });
