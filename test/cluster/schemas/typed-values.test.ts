@@ -8,7 +8,12 @@ import { startCluster } from '@relevo/testing';
 import { afterAll, expect, test } from 'vitest';
 import { z } from 'zod';
 import { LONG_TIMEOUTS } from '../../lib/cluster.ts';
-import { LIBRARIES, clock, generatedDefinition, reordered } from '../../lib/generated-definitions.ts';
+import {
+  LIBRARIES,
+  clock,
+  generatedDefinition,
+  reordered,
+} from '../../lib/generated-definitions.ts';
 import { httpClient } from '../../lib/http.ts';
 
 const cluster = await startCluster({

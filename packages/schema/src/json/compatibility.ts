@@ -193,7 +193,8 @@ class Proof {
       const one = this.#and({ ...writer, excluded, earlier, unions: writer.unions.slice(1) }, [
         branch,
       ]);
-      const found = this.#lossless.#prove(one, reader);
+      const lossless = this.#lossless;
+      const found = lossless.#prove(one, reader);
       const mayDrop =
         this.#reading.drops &&
         found.length > 0 &&
