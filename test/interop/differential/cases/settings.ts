@@ -100,6 +100,7 @@ export const VALUES: Readonly<Record<string, readonly string[]>> = {
   'value.schema.validation': ['count'],
   'confluent.value.schema.validation': ['true'],
   'confluent.value.subject.name.strategy': ['RecordNameStrategy'],
+  'confluent.schema.validation.context.name': ['.prod'],
   'schema.id.required': ['true'],
   'min.insync.racks': ['1'],
   'leader.preferred.racks': ['a,b'],
