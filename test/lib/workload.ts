@@ -288,7 +288,9 @@ export async function untilHandedBack(relevo: Relevo, deadlineMs: number): Promi
     'every partition in sync and led by its preferred replica',
     async () => {
       seen = await relevo.admin.describeCluster();
-      const { brokers, underReplicated, offline, notPreferred } = seen;
+      const { controllerId, brokers, underReplicated, offline, notPreferred } = seen;
+      // A broker that has just restarted may answer alone, with what it knew before its kill.
+      if (controllerId < 0) return false;
       return (
         underReplicated + offline + notPreferred === 0 && brokers.every(({ fenced }) => !fenced)
       );
