@@ -248,3 +248,12 @@ test.each<[string, (union: Union) => StandardSchema, number]>([
   }
   expect(Math.min(...Object.values(seen))).toBeGreaterThan(0);
 });
+
+test.each([timestamp, v.nullable(timestamp)])(
+  'a format without a pattern is not promised to read a list of strings',
+  (at) => {
+    const schemaOf = (field: v.GenericSchema) =>
+      parsed(standardSchema(toStandardJsonSchema(v.object({ at: field }))).definition.text);
+    expect(schemaOf(at).incompatibilities(schemaOf(v.picklist(['a', 'b'])))).not.toEqual([]);
+  },
+);

@@ -255,13 +255,26 @@ class Proof {
     );
   }
 
+  /**
+   * Says whether the reader is sure to accept one of the writer's values. A definition checks its
+   * formats, and Valibot gives no pattern by which this proof could do the same.
+   */
+  #accepts(reader: Node, value: Json, written: readonly Node[]): boolean {
+    if (validate(reader, value, this.#budget)) return false;
+    if (!this.#reading.isTyped || typeof value !== 'string') return true;
+    const { format, pattern, allOf, unions } = reader;
+    if (format && !pattern && !written.some((part) => part.format === format)) return false;
+    const accepts = (node: Node): boolean => this.#accepts(node, value, written);
+    return allOf.every(accepts) && unions.every(({ branches }) => branches.some(accepts));
+  }
+
   *#keywords(writer: Writer, given: Node): Iterable<Violation> {
     const { parts, types } = writer;
     const adapted = this.#reading.adapt?.(given, parts, this.#budget) ?? given;
     const reader = this.#reading.drops ? opened(adapted) : adapted;
     const values = this.#values(writer);
     for (const value of values ?? []) {
-      if (!validate(given, value, this.#budget)) continue;
+      if (this.#accepts(given, value, parts)) continue;
       const text = exactJsonText(value);
       this.#budget.spend(text.length);
       yield violation(
