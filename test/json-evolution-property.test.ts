@@ -91,7 +91,9 @@ function arktypeOf(union: Union): Type {
     '+': 'reject',
     ...Object.fromEntries(fields.map(entry)),
   }));
-  return type.raw(all.reduce((a, b) => [a, '|', b])) as Type;
+  const made = type.raw(all.reduce((a, b) => [a, '|', b])) as Type;
+  if (made.distribute((branch) => branch).length < union.length) throw new Error('merged branches');
+  return made;
 }
 
 class Generator {
@@ -201,8 +203,9 @@ test.each<[string, (union: Union) => StandardSchema, number]>([
         const typed = standardSchema(definition);
         return { number, union: latest, definition, typed, schema: parsed(typed.definition.text) };
       } catch (error) {
-        // ArkType has no union of overlapping branches with different defaults.
-        if (String(error).includes('indeterminate')) return [];
+        // ArkType has no union of overlapping branches with different defaults. It also merges
+        // `{ a?: string } | {}` into one branch, so that the model's union is not the definition's.
+        if (/indeterminate|merged branches/.test(String(error))) return [];
         throw error;
       }
     });
