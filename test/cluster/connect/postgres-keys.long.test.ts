@@ -29,7 +29,9 @@ describe.skipIf(postgresPrograms() === undefined)('a copy of a PostgreSQL table'
     await replica.sql('INSERT INTO t VALUES (9007199254740993, 0)');
     await replica.settle();
     expect(replica.stops).toEqual([]);
-    const places = (await replica.records()).map(({ key, partition }) => `${String(key)} ${partition}`);
+    const places = (await replica.records()).map(
+      ({ key, partition }) => `${String(key)} ${partition}`,
+    );
     expect(new Set(places).size).toBe(31);
   });
 
