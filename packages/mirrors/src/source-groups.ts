@@ -14,9 +14,9 @@ import {
   offsetFetchRequestGroup,
   offsetFetchRequest,
 } from '@relevo/kafka/gen/offset-fetch-request';
-import { PERMANENT_EPOCH } from '@relevo/kafka/mirror-source-api';
 import { groupBy, tryEach } from './copy-support.ts';
 import type { Link } from './link.ts';
+import { isPermanentOffset } from './permanent-offsets.ts';
 import { SourceError } from './source/source.ts';
 
 const GROUPS_PER_FETCH = 200;
@@ -153,7 +153,7 @@ export async function fetchOffsets(
             } of partitions) {
               if (errorCodeOf(errorCode) === 'UNSTABLE_OFFSET_COMMIT' && !final.has(topic))
                 continue;
-              const isPermanent = committedLeaderEpoch === PERMANENT_EPOCH;
+              const isPermanent = isPermanentOffset(group, committedLeaderEpoch, metadata ?? '');
               if (errorCode !== 0) failures.push(refusal(`group "${group}"`, errorCode));
               else if (offset >= 0)
                 offsets.push({ topic, partition, offset, metadata: metadata ?? '', isPermanent });
