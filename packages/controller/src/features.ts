@@ -174,7 +174,7 @@ const STORE_UPKEEP_LEVEL = 16;
 export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
-/** From this level on, leaders tell other brokers where the partitions of a hidden topic end. */
+/** From this level on, leaders tell other brokers where hidden partitions and leader epochs end. */
 export const HIDDEN_ENDS_LEVEL = 18;
 
 /** From this level on, the controller takes several admin changes in one call. */

@@ -268,6 +268,54 @@ test('a clean start does not end a session that a switch carries', () =>
     }
   }, BOTH));
 
+const freeze = ({ admin }: Stage, isFrozen = true) =>
+  admin.alterTopicConfig({ topic: 'mqtt', set: { 'topic.frozen': isFrozen } });
+
+test('an operator cannot delete a session that a switch carries', () =>
+  mirrored(async ({ source, world }) => {
+    const { mqtt } = source.admin;
+    await visit(source, 'lamp', subscribe('door'));
+    await visit(source, 'member', subscribe('$share/all/door'));
+    const guest = visit(source, { clientId: 'guest', clean: true }, subscribe('$share/all/door'));
+    await world.sleep(500);
+    await freeze(source);
+    for (const id of ['lamp', 'member'])
+      await expect(mqtt.delete(id)).rejects.toThrow('topic.frozen');
+    await mqtt.delete('guest');
+    await guest;
+    await freeze(source, false);
+    await mqtt.delete('lamp');
+    expect(await visit(source, 'lamp')).toEqual(['new']);
+  }, BOTH));
+
+test('an expiry of 0 does not end a session that a switch carries', () =>
+  mirrored(async ({ source }) => {
+    const sensor = { clientId: 'sensor', expirySeconds: 600 };
+    const farewell = { cmd: 'disconnect', reasonCode: 0, properties: { sessionExpiryInterval: 0 } };
+    await visit(source, sensor, publish('1', { qos: 2 }));
+    await freeze(source);
+    await visit(source, sensor, farewell);
+    expect(await source.admin.mqtt.describe('sensor')).toMatchObject({
+      state: 'offline',
+      lastLeft: { reason: expect.stringContaining('topic.frozen') },
+    });
+    expect(await visit(source, { ...sensor, expirySeconds: 0 })).toEqual(['refused']);
+    await freeze(source, false);
+    expect(await visit(source, sensor, farewell)).toEqual(['resumed']);
+    expect(await visit(source, sensor)).toEqual(['new']);
+  }, BOTH));
+
+test('a freeze disconnects an idle device before it can end its session', () =>
+  mirrored(async ({ source, world }) => {
+    await visit(source, 'guest', subscribe('door'));
+    const lamp = visit(source, { clientId: 'lamp', expirySeconds: 600 }, subscribe('door'));
+    const guest = visit(source, { clientId: 'guest', expirySeconds: 0 });
+    await world.sleep(2000);
+    await freeze(source);
+    expect(await lamp).toEqual(['new', 'suback', 'disconnect']);
+    expect(await guest).toEqual(['resumed']);
+  }, BOTH));
+
 const BRIEF_OFFSETS = {
   'offsets.retention.minutes': '1',
   'offsets.retention.check.interval.ms': '1000',
@@ -304,6 +352,37 @@ test.each(
       expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 0 });
     },
     { source: BRIEF_OFFSETS, target: BRIEF_OFFSETS },
+  ),
+);
+
+/** Groups and the metadata of their offsets, as the release with metadata.version 15 commits them. */
+const PERMANENT = {
+  'sink.connect': 'AAAAAAAAAAAAAAAAAAAAAQ ',
+  'source.connect': '',
+  'mailer.redrive': 'AAAAAAAAAAAAAAAAAAAAAQ',
+  counts: '{"time":-1,"last":5,"lastRead":6,"delay":0,"order":5,"highest":5,"run":1,"stores":"a"}',
+  repartitioned: '{"time":5,"caughtUp":"1","legacy":"","ahead":[0]}',
+};
+
+eachMove('permanent offsets that an older source does not mark outlast a %s', (_, move) =>
+  mirrored(
+    async (stage) => {
+      const { source, target, world } = stage;
+      await source.create(topic, {});
+      await source.write(topic, 0, 1);
+      for (const [group, metadata] of Object.entries({ ...PERMANENT, billing: '{"time":5}' })) {
+        const offsets = [{ topic, partition: 0, offset: 1, metadata }];
+        await source.admin.resetGroupOffsets({ group, to: { offsets }, execute: true });
+      }
+      await stage.create();
+      await world.sleep(10_000);
+      await move(stage);
+      await world.sleep(65_000);
+      expect(await offsetsOf(target)).toEqual(
+        Object.fromEntries(Object.keys(PERMANENT).map((group) => [group, 1])),
+      );
+    },
+    { source: { 'metadata.version.max': '15' }, target: BRIEF_OFFSETS },
   ),
 );
 

@@ -155,7 +155,7 @@ export class SessionShard implements Shard<
         return this.#outbox.nextBatch(request, to);
       case 'leave': {
         const client = this.#heldBy(request);
-        return this.#decision(reply(to, null), client && [this.#leave(client, request, now)]);
+        return this.#decision(reply(to, null), client && [this.#disconnect(client, request, now)]);
       }
       case 'heartbeat': {
         const { lost, unknown } = this.#hosts.heartbeat(request, now.monotonicMs);
@@ -268,7 +268,8 @@ export class SessionShard implements Shard<
     const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
     const exists = left?.state === 'offline' && !isExpired(left, now);
     const isResumed = exists && !request.cleanStart && this.#owners.mayResume(request.client, left);
-    const held = exists && this.#ifHeld(this.#topicsThatHold(left, isResumed), to);
+    const isKept = isResumed && request.client.expirySeconds > 0;
+    const held = exists && this.#ifHeld(this.#topicsThatHold(left, isKept), to);
     if (held) return held;
     const client: StoredClient = {
       ...request.client,
@@ -288,19 +289,24 @@ export class SessionShard implements Shard<
   }
 
   /**
-   * Returns the topics whose freeze refuses a connection to this session. That includes a clean
-   * start, because a switch may have carried the session already, and would bring it back.
+   * Returns the topics whose freeze refuses a change of this session. That includes a change that
+   * ends it, because a switch may have carried the session already, and would bring it back.
    */
-  #topicsThatHold(client: StoredClient, isResumed: boolean): readonly string[] {
+  #topicsThatHold(client: StoredClient, isKept = false): readonly string[] {
+    if (client.expirySeconds === 0) return [];
     const { subscriptions, progress } = this.#stateOf(client);
     const { topics = [], received = [] } = progress ?? {};
-    if (isResumed || topics.length > 0) return topics;
+    if (isKept || topics.length > 0) return topics;
     // A session that has only shared subscriptions or packet ids moves with any topic.
     return subscriptions.length + received.length > 0 ? this.#mappedTopics : [];
   }
 
+  #holdOnAny(topics: readonly string[]): CallRefusal | undefined {
+    return topics.flatMap((topic) => this.#holdOn?.(topic) ?? [])[0];
+  }
+
   #ifHeld(topics: readonly string[], to: CallId): SessionDecision | undefined {
-    const [refusal] = topics.flatMap((topic) => this.#holdOn?.(topic) ?? []);
+    const refusal = this.#holdOnAny(topics);
     return refusal && this.#decision([{ to, outcome: { refusal } }]);
   }
 
@@ -319,7 +325,18 @@ export class SessionShard implements Shard<
     const client = this.#clients.rows.get(clientId);
     if (client === undefined || client.state === 'ended') return this.#decision(reply(to, true));
     if (!isSameConnection(client.connection, connection)) return this.#decision(reply(to, false));
-    return this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
+    const held = this.#ifHeld(this.#topicsThatHold(client), to);
+    return held ?? this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
+  }
+
+  /** Ends a connection. MQTT cannot refuse a DISCONNECT, so a held session only keeps its expiry. */
+  #disconnect(client: StoredClient, farewell: Request<'leave'>, now: Now): Change {
+    const { sendsWill, expirySeconds = client.expirySeconds } = farewell;
+    const hold =
+      expirySeconds < client.expirySeconds && this.#holdOnAny(this.#topicsThatHold(client));
+    if (!hold) return this.#leave(client, farewell, now);
+    const reason = `${farewell.reason}, but its session keeps its expiry: ${hold.message}`;
+    return this.#leave(client, { reason, sendsWill }, now);
   }
 
   #save(request: Request<'save'>, to: CallId): SessionDecision {

@@ -112,6 +112,8 @@ export interface OffsetLookUp extends Address {
   readonly spec: 'earliest' | 'latest' | number;
   /** Asks for the last stable offset of a hidden (deleted, but restorable) topic instead. */
   readonly isHidden?: boolean;
+  /** Asks for the offset after the records up to this leader epoch instead; -1 if it is unknown. */
+  readonly endOfEpoch?: number;
 }
 
 export interface LeaderLookUps {

@@ -114,6 +114,7 @@ export const RELAY_OFFSETS: Call<LeaderLookUps, readonly OffsetAnswer[]> = {
         ...ADDRESS,
         spec: union(number, oneOf('earliest', 'latest')),
         isHidden: optional(boolean),
+        endOfEpoch: optional(number),
       }),
     ),
     upTo,

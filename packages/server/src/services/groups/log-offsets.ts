@@ -8,6 +8,7 @@ import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { ReadEnd } from '@relevo/replicas/partition-io';
+import type { OffsetLookUp } from '../../peers/leaders.ts';
 import { LeaderOffsets } from '../relay/leader-offsets.ts';
 import type { LeaderOffsetsDeps } from '../relay/leader-offsets.ts';
 
@@ -42,7 +43,16 @@ export class LogOffsets {
     timestampMs: number,
     upTo: ReadEnd = 'committed',
   ): Promise<number> {
-    return this.#retried(() => this.#try(name, partition, timestampMs, upTo));
+    const spec =
+      timestampMs === EARLIEST ? 'earliest' : timestampMs === LATEST ? 'latest' : timestampMs;
+    return this.#retried(() => this.#try(name, partition, { spec }, upTo));
+  }
+
+  /** Returns the offset after the records up to a leader epoch, or -1. It needs `HIDDEN_ENDS_LEVEL`. */
+  epochEnd(name: string, partition: number, endOfEpoch: number): Promise<number> {
+    return this.#retried(() =>
+      this.#try(name, partition, { spec: 'latest', endOfEpoch }, 'committed'),
+    );
   }
 
   /** Returns the last stable offset in a hidden topic. It does not wait for a leader to be elected. */
@@ -73,7 +83,7 @@ export class LogOffsets {
   async #try(
     name: string,
     partition: number,
-    timestampMs: number,
+    wanted: Pick<OffsetLookUp, 'spec' | 'endOfEpoch'>,
     upTo: ReadEnd,
   ): Promise<number | ApiError> {
     const topic = this.#deps.image().topicsByName.get(name);
@@ -86,11 +96,9 @@ export class LogOffsets {
       const message = `${where} has no leader: ${whyNoLeader(known)}`;
       return new ApiError('LEADER_NOT_AVAILABLE', message);
     }
-    const spec =
-      timestampMs === EARLIEST ? 'earliest' : timestampMs === LATEST ? 'latest' : timestampMs;
     const answer = await this.#leaders.lookUp(
       known.leader,
-      { topicId: topic.id, partition, spec },
+      { topicId: topic.id, partition, ...wanted },
       upTo,
     );
     return answer.kind === 'found'

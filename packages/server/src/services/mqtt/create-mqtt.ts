@@ -1,6 +1,7 @@
 /** The services behind the MQTT door. Every broker has them, because any may coordinate sessions. They do nothing until they are used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/features';
+import { isFrozen } from '@relevo/controller/mirror-rules';
 import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
 import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {
@@ -15,7 +16,6 @@ import { mqttRules } from '../../config/mqtt-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import { Coordinators } from '../../coordinators/coordinators.ts';
 import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
-import { holdOn } from '../../coordinators/held-topics.ts';
 import { changedTopics } from '../../coordinators/image-catalog.ts';
 import { MQTT_SHARE, RETAINED_SHARDS, SESSION_SHARDS } from '../../peers/calls/mqtt.ts';
 import { BrokerStatus } from './broker-status.ts';
@@ -34,6 +34,7 @@ import { OutboxWriter } from './outbox-writer.ts';
 import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
+import { sessionHold } from './session-store.ts';
 import { Shares } from './shares.ts';
 import { Stalls } from './stalls.ts';
 import { userCatalog } from './users.ts';
@@ -44,7 +45,7 @@ export interface MqttServices {
 }
 
 type Deps = CoordinatorsDeps &
-  Omit<MappedLogsDeps, 'retained'> &
+  Omit<MappedLogsDeps, 'retained' | 'mapping'> &
   Pick<ConnectionsDeps, 'nodeId' | 'access' | 'freshness'> &
   Pick<JointWritesDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
@@ -76,8 +77,7 @@ export function createMqtt(
       new SessionShard(
         (will, client) => placeWill(deps, will, client),
         userCatalog(node.image),
-        (topic) =>
-          holdOn(node.image(), node.image().topicsByName.get(topic)?.id, 'use its MQTT sessions'),
+        (topic) => sessionHold(node.image(), topic),
         mapping.topics,
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
@@ -96,7 +96,7 @@ export function createMqtt(
     lost: (): void => retainedMessages.stop(),
   });
   const mapping = new Mapping(mqttRules(config));
-  const logs = new MappedLogs({ ...node, retained });
+  const logs = new MappedLogs({ ...node, retained, mapping });
   const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
   const status: BrokerStatus = new BrokerStatus({
     ...node,
@@ -144,6 +144,9 @@ export function createMqtt(
       shares.dropFenced();
       if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
         connections.topicsChanged();
+      // An idle device would not notice a freeze, and would take its DISCONNECT for accepted.
+      if (delta.reconfiguredTopics.some(({ id }) => isFrozen(node.image(), id)))
+        for (const session of connections.devices) session.checkHolds();
     },
     stop: async (isAbrupt) => {
       await connections.stop(isAbrupt);

@@ -21,6 +21,7 @@ import type { Inbox, InboxDeps } from './inbox.ts';
 import { partitionAt } from './mapped-logs.ts';
 import type { Queued } from './message-queue.ts';
 import { expiresMsOf, messageIn } from './messages.ts';
+import { sharedEnd } from './restored-topics.ts';
 import type { MqttRights } from './rights.ts';
 
 const PACKET_ID_MAX = 65_535;
@@ -278,7 +279,15 @@ export class Deliveries {
 
   async #readLog(first: Flight, signal: AbortSignal): Promise<void> {
     const { logs, mapping, image } = this.#deps;
-    const partition = partitionAt(image(), first.partition);
+    const own = partitionAt(image(), first.partition);
+    // If the message's topic is deleted, a backup of it may have taken its place.
+    const isIn = (key: string, { partition, offset }: Flight): boolean =>
+      partition === key || (!own && offset < (sharedEnd(image(), partition, key) ?? 0));
+    const partition =
+      own ??
+      this.#owner.inbox.topics
+        .flatMap((name) => logs.partitions(name))
+        .find(({ key }) => isIn(key, first));
     if (partition === undefined) return;
     const { topic, key } = partition;
     const chunk = await logs.read(partition, first.offset, signal);
@@ -286,7 +295,7 @@ export class Deliveries {
     const records = new Map(chunk?.records.map((record) => [record.offset, record]));
     for (const flight of this.#unsent) {
       const record =
-        flight.partition === key && !flight.isReleased ? records.get(flight.offset) : undefined;
+        isIn(key, flight) && !flight.isReleased ? records.get(flight.offset) : undefined;
       const name = record && mapping.nameOf(topic, record);
       if (record && name)
         flight.message = messageIn(record, name, { ...record, topic, partition: key });

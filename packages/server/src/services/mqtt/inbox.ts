@@ -24,10 +24,10 @@ import type { BrokerStatus } from './broker-status.ts';
 import type { SubscribeRequest } from './device.ts';
 import { Feed } from './feed.ts';
 import type { FeedDeps } from './feed.ts';
-import { isHidden } from './mapped-logs.ts';
 import type { Partition } from './mapped-logs.ts';
 import { MessageQueue } from './message-queue.ts';
 import type { QueueMemory, Queued } from './message-queue.ts';
+import { mayReturn, offsetIn, topicAt } from './restored-topics.ts';
 import { RetainedBacklog } from './retained-backlog.ts';
 import type { Query } from './retained-backlog.ts';
 import type { RetainedMessages } from './retained-messages.ts';
@@ -57,6 +57,7 @@ export interface InboxOwner {
   readonly isDetached: boolean;
   /** Tells the session that messages are waiting, or that its progress has changed. */
   wake(): void;
+  fail(error: unknown): void;
 }
 
 export class Inbox implements Subscriber {
@@ -66,6 +67,8 @@ export class Inbox implements Subscriber {
   readonly #feeds = new Map<string, Feed>();
   /** The positions in deleted topics, where the session goes on if the deletion is undone. */
   #hidden: Offsets = {};
+  /** The restored partitions whose start is being looked up, by key. */
+  readonly #awaited = new Map<string, Partition>();
   readonly #queue: MessageQueue;
   readonly #retained = new RetainedBacklog();
   #isSendingRetained = false;
@@ -81,6 +84,11 @@ export class Inbox implements Subscriber {
     this.#owner = owner;
     this.#deps = deps;
     this.#queue = new MessageQueue(deps.queueMemory);
+  }
+
+  /** The topics that the session reads. */
+  get topics(): readonly string[] {
+    return this.#topics;
   }
 
   get progress(): Pick<Progress, 'positions' | 'topics' | 'retained' | 'missedRecords'> {
@@ -121,13 +129,15 @@ export class Inbox implements Subscriber {
     this.#retained.restore(progress?.retained ?? []);
     // After an unclean leader election, the session's stored offsets may be beyond the log end.
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
-    this.follow(ends, ({ partition }) => {
+    this.follow(ends, (partition) => {
       // The session has no stored offset for a topic that a new MQTT mapping rule has added. Read
       // such a topic from where MQTT first used it, so that its older records are not delivered.
       const stored =
-        progress?.positions[partition.key] ??
-        (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
-      return Math.min(stored, ends[partition.key] ?? stored);
+        offsetIn(this.#deps.image(), progress?.positions ?? {}, partition.key) ??
+        (progress?.topics.includes(partition.topic)
+          ? undefined
+          : this.#deps.logs.origin(partition));
+      return stored === undefined ? undefined : Math.min(stored, ends[partition.key] ?? stored);
     });
     this.#keepHidden(Object.entries(progress?.positions ?? {}));
     void this.#sendRetained();
@@ -155,7 +165,7 @@ export class Inbox implements Subscriber {
       if (asksForStatus(options))
         this.#pushStatus(status, [{ options: { ...options, from } }], 'retained');
     }
-    this.follow(from, ({ partition }) => from[partition.key] ?? 0);
+    this.follow(from, ({ key }) => from[key]);
     this.#keepHidden(Object.entries({ ...from, ...this.#hidden }));
     void this.#sendRetained();
   }
@@ -173,21 +183,23 @@ export class Inbox implements Subscriber {
 
   /**
    * Updates which partitions the session reads, to match its subscriptions. `startOf` gives the
-   * start offset in an added partition, by default 0.
+   * start offset in an added partition. By default that is 0, unless the topic was restored.
    */
-  follow(ends: Offsets = {}, startOf: (feed: Feed) => number = () => 0): void {
+  follow(ends: Offsets = {}, startOf?: (partition: Partition) => number | undefined): void {
     const { logs, feeds } = this.#deps;
+    const image = this.#deps.image();
     this.#topics = [...new Set([...this.subscriptions.values()].flatMap((one) => one.topics))];
     const unwanted = new Map(this.#feeds);
+    const unawaited = new Set(this.#awaited.keys());
     for (const partition of this.#topics.flatMap((topic) => logs.partitions(topic))) {
       const { key } = partition;
-      if (unwanted.delete(key)) continue;
-      const kept = this.#hidden[key];
-      const feed = feeds.get(key) ?? new Feed(partition, ends[key] ?? kept ?? 0, this.#deps);
-      feeds.set(key, feed);
-      this.#feeds.set(key, feed);
-      feed.join(this, kept ?? startOf(feed));
+      if (unwanted.delete(key) || unawaited.delete(key)) continue;
+      const start = offsetIn(image, this.#hidden, key) ?? startOf?.(partition);
+      if (start === undefined && topicAt(image, key)?.restoredAfterEpochs)
+        this.#joinRestored(partition);
+      else this.#join(partition, start ?? 0, ends[key]);
     }
+    for (const key of unawaited) this.#awaited.delete(key);
     const left = Object.entries(this.#hidden);
     for (const [key, feed] of unwanted) {
       left.push([key, feed.positionOf(this)]);
@@ -271,9 +283,45 @@ export class Inbox implements Subscriber {
       one.options = { ...one.options, from: cut(one.options.from) };
   }
 
+  #join(partition: Partition, start: number, end = start): void {
+    const { feeds, image } = this.#deps;
+    const { key } = partition;
+    for (const one of topicAt(image(), key)?.restoredAfterEpochs
+      ? this.subscriptions.values()
+      : []) {
+      const { from } = one.options;
+      const offset = key in from ? undefined : offsetIn(image(), from, key);
+      if (offset !== undefined) one.options = { ...one.options, from: { ...from, [key]: offset } };
+    }
+    const feed = feeds.get(key) ?? new Feed(partition, end, this.#deps);
+    feeds.set(key, feed);
+    this.#feeds.set(key, feed);
+    feed.join(this, start);
+  }
+
+  #joinRestored(partition: Partition): void {
+    const { key } = partition;
+    this.#awaited.set(key, partition);
+    const isWanted = (): boolean => this.#awaited.get(key) === partition;
+    this.#deps.logs.restoredStart(partition).then(
+      (start) => {
+        if (!isWanted()) return;
+        this.#awaited.delete(key);
+        this.#join(partition, start, this.#resumedAt[key]);
+      },
+      (error: unknown) => {
+        if (isWanted()) this.#owner.fail(error);
+      },
+    );
+  }
+
   #keepHidden(positions: readonly [key: string, offset: number][]): void {
-    const image = this.#deps.image();
-    this.#hidden = Object.fromEntries(positions.filter(([key]) => isHidden(image, key)));
+    const [image, names] = [this.#deps.image(), new Set(this.#topics)];
+    const kept = positions.filter(([key]) => {
+      const topic = topicAt(image, key);
+      return topic !== undefined && (topic.deletion !== undefined || mayReturn(topic, names));
+    });
+    this.#hidden = Object.fromEntries(kept);
   }
 
   #add(options: StoredSubscription): void {

@@ -22,6 +22,8 @@ import type { LogOffsets } from '../groups/log-offsets.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import type { Relay } from '../relay/relay.ts';
+import type { Mapping } from './mapping.ts';
+import { firstNameOf, mayReturn } from './restored-topics.ts';
 
 const RETRY_MS = 500;
 
@@ -48,6 +50,7 @@ export interface Chunk {
 
 export interface MappedLogsDeps extends RetryDeps, AutoTopicsDeps {
   readonly logger: Logger;
+  readonly mapping: Mapping;
   readonly relay: Relay;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly offsets: LogOffsets;
@@ -68,10 +71,6 @@ export function partitionAt(image: ClusterImage, key: string): Partition | undef
   const number = Number(key.slice(slash + 1));
   return topic?.partitions[number] && { key, topic: topic.name, number };
 }
-
-/** Whether the partition with this key is in a deleted topic that can still be restored. */
-export const isHidden = (image: ClusterImage, key: string): boolean =>
-  image.hiddenTopics.has(key.slice(0, key.lastIndexOf('/')) as Uuid);
 
 export class MappedLogs {
   readonly #deps: MappedLogsDeps;
@@ -111,6 +110,21 @@ export class MappedLogs {
   }
 
   /**
+   * Returns where a session without a position starts in a restored partition. That is the offset
+   * of the restore, unless MQTT has used the topic before, while the session's device was away.
+   */
+  async restoredStart(partition: Partition): Promise<number> {
+    const { image, offsets, mapping } = this.#deps;
+    if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return 0;
+    const topic = await this.open(partition.topic);
+    const epoch = topic.restoredAfterEpochs?.[partition.number] ?? -1;
+    const restoredAt = Math.max(await offsets.epochEnd(topic.name, partition.number, epoch), 0);
+    const firstName = firstNameOf(topic);
+    const wasOfOtherRule = firstName !== topic.name && mapping.isMapped(firstName);
+    return wasOfOtherRule ? restoredAt : Math.min(restoredAt, this.origin(partition));
+  }
+
+  /**
    * Opens the topics, and returns the end offsets of their partitions. A topic that cannot be
    * created now is left out.
    */
@@ -124,17 +138,15 @@ export class MappedLogs {
   }
 
   /**
-   * Returns the end offsets of the deleted topics that had these names and can still be restored.
+   * Returns the end offsets of the topics that had these names and can still get them back.
    * A partition that is offline is left out, because a deleted topic must not prevent subscriptions.
    */
   async hiddenEnds(names: ReadonlySet<string>): Promise<Offsets> {
     const { image, offsets, logger } = this.#deps;
     const ends: Record<string, number> = {};
     if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return ends;
-    const topics = [...image().hiddenTopics.values()].filter(({ deletion }) =>
-      names.has(deletion.name),
-    );
-    const lookUps = topics.flatMap(({ id, deletion, partitions }) =>
+    const topics = [...image().storedTopics.values()].filter((topic) => mayReturn(topic, names));
+    const lookUps = topics.flatMap(({ id, storageName, partitions }) =>
       partitions.map(async (_, number) => {
         try {
           ends[`${id}/${number}`] = await offsets.hiddenEnd(id, number);
@@ -142,7 +154,7 @@ export class MappedLogs {
           logger.warn(
             'if this deleted partition is restored, a new MQTT subscription gets its old messages',
             {
-              partition: partitionName(deletion.name, number),
+              partition: partitionName(storageName, number),
               reason: messageOf(error),
             },
           );

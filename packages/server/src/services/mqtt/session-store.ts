@@ -15,7 +15,9 @@ import type {
   SessionCalls,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
+import type { CallRefusal } from '@relevo/coordination/shard';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
+import { holdOn } from '../../coordinators/held-topics.ts';
 import { retrying } from '../../shares/retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 
@@ -40,6 +42,10 @@ export interface Stateful {
 
 export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
   levelOf(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
+
+/** Says why the sessions of a topic must stand still, if they must. */
+export const sessionHold = (image: ClusterImage, topic: string): CallRefusal | undefined =>
+  holdOn(image, image.topicsByName.get(topic)?.id, 'use or change its MQTT sessions');
 
 export const sessionLost = (): ApiError =>
   new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');

@@ -22,7 +22,7 @@ import type { ConnectRequest, DeviceSession, Farewell, SubscribeRequest } from '
 import { Inbox } from './inbox.ts';
 import { Publisher } from './publisher.ts';
 import type { Publish, PublisherDeps, Release } from './publisher.ts';
-import { SessionStore, callCoordinator, sessionLost } from './session-store.ts';
+import { SessionStore, callCoordinator, sessionHold, sessionLost } from './session-store.ts';
 import type { Stalls } from './stalls.ts';
 import { Subscriptions, isShared } from './subscriptions.ts';
 import type { SubscriptionsDeps } from './subscriptions.ts';
@@ -230,6 +230,15 @@ export class Session implements DeviceSession {
     if (nowMs < this.#saveMs || this.inbox.subscriptions.size === 0) return;
     this.#saveMs = nowMs + IDLE_SAVE_MS;
     this.store();
+  }
+
+  /** Ends the connection if the session is persistent, and reads a topic in which it must stand still. */
+  checkHolds(): void {
+    if (!this.#isPersistent || this.isDetached) return;
+    const [hold] = this.inbox.topics.flatMap(
+      (topic) => sessionHold(this.#deps.image(), topic) ?? [],
+    );
+    if (hold) this.fail(new ApiError(hold.code, hold.message));
   }
 
   close(farewell: Farewell): void {

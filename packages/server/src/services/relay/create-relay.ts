@@ -81,8 +81,13 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
       CLUSTER,
       lookUps.map((at) => ({ ...at, leaderEpoch: -1, upTo })),
     );
+    const byEpoch = lookUps.filter(({ endOfEpoch }) => endOfEpoch !== undefined);
+    const queries = byEpoch.map((at) => ({ ...at, leaderEpoch: -1, epoch: at.endOfEpoch ?? -1 }));
+    const ends = queries.length === 0 ? [] : await offsets.epochEnds(CLUSTER, queries);
     return answers.map((answer, index) => {
       const at = lookUps[index];
+      const end = at && ends[byEpoch.indexOf(at)];
+      if (end) return end.kind === 'found' ? { kind: 'found', offset: end.endOffset } : end;
       const offset = at?.isHidden === true ? offsets.hiddenEnd(at) : undefined;
       return offset === undefined ? answer : { kind: 'found', offset };
     });

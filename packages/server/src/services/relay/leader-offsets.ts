@@ -52,15 +52,15 @@ export class LeaderOffsets {
 
   /** Asks a leader for an offset. If it does not answer, the result is LEADER_NOT_AVAILABLE. */
   lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadEnd): Promise<OffsetAnswer> {
-    // Lookups by timestamp have their own queue. They may wait for the object store, and must not
-    // hold up lookups of the earliest or latest offset.
-    const name = `${leader} ${upTo} ${typeof at.spec}`;
+    // Lookups by timestamp or epoch have their own queue. They may wait for the object store, and
+    // must not hold up lookups of the earliest or latest offset.
+    const name = `${leader} ${upTo} ${typeof (at.endOfEpoch ?? at.spec)}`;
     let lane = this.#lanes.get(name);
     if (lane === undefined) {
       lane = { leader, upTo, queued: new Map(), inFlight: 0, isScheduled: false };
       this.#lanes.set(name, lane);
     }
-    const key = `${at.topicId}/${at.partition}/${at.spec}/${at.isHidden}`;
+    const key = `${at.topicId}/${at.partition}/${at.spec}/${at.isHidden}/${at.endOfEpoch}`;
     const question = lane.queued.get(key) ?? { at, waiters: [] };
     lane.queued.set(key, question);
     this.#schedule(lane);
