@@ -23,10 +23,9 @@ import type { CompactedFile } from '../segment/compacted-file.ts';
 import { CompactionPass } from './compaction-pass.ts';
 import type { CompactionHost, CompactionTools } from './compaction-pass.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
-import { runInSlices } from '../files/steps.ts';
+import { NO_PACE, runInSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
 
-const NO_PACE = { yieldIfDue: (): undefined => undefined };
 
 export class LogCompaction {
   readonly #host: CompactionHost;

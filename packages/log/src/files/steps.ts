@@ -27,6 +27,9 @@ export interface Pace {
   yieldIfDue(): Promise<void> | undefined;
 }
 
+/** The pace of work that is too short to need pauses. */
+export const NO_PACE: Pace = { yieldIfDue: () => undefined };
+
 /** Runs all steps, blocking. */
 export function runNow<Result>(steps: Steps<Result>): Result {
   for (let next = steps.next(); ; next = steps.next()) {

@@ -14,7 +14,7 @@ import type { DiskFile } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { runInSlices } from '../files/steps.ts';
+import { NO_PACE, runInSlices } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { scanSteps } from '../segment/batch-scan.ts';
 import { tryAgain } from '../segment/log-health.ts';
@@ -23,7 +23,6 @@ import type { Segment } from '../segment/segment.ts';
 import type { LogParts } from './log-parts.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
-const NO_PACE = { yieldIfDue: (): undefined => undefined };
 
 /** The members of `PartitionLog` that the check uses. */
 interface QuietFilesOwner {

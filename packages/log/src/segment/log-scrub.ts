@@ -29,7 +29,7 @@ import { LogError, isDiskError } from '../files/log-error.ts';
 import { ReadFault } from './read-plan.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
-import { runInSlices } from '../files/steps.ts';
+import { NO_PACE, runInSlices } from '../files/steps.ts';
 import { validateStoredBatch } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
@@ -95,7 +95,6 @@ interface Place {
 }
 
 const NOTHING_READ: ScrubbedPiece = { bytes: 0, damage: undefined };
-const NO_PACE = { yieldIfDue: (): undefined => undefined };
 
 export class LogScrub {
   readonly #host: ScrubHost;
