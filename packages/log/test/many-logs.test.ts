@@ -156,6 +156,40 @@ test.each(['removed', 'cut'])('many quiet logs survive a journal file that is %s
   expect(await valuesOf(open(restart(life), 1_000))).toBe('a');
 });
 
+/** Many quiet logs, whose journal takes several pieces to read and has an entry larger than a piece. */
+async function withLongJournal(): Promise<Life> {
+  const life = await quiet(1_200, 'journal');
+  const log = open(life, 1_200);
+  for (const value of ['b', 'b'.repeat(200_000), 'b']) appendValues(log, [value]);
+  const last = open(life, 1_201);
+  appendValues(last, ['c']);
+  await last.sync();
+  return life;
+}
+
+async function idle({ directory }: Life, seconds: number): Promise<void> {
+  for (let second = 0; second < seconds; second++) {
+    directory.flushSome();
+    await turn();
+  }
+}
+
+test.each([5, 140_000, -200])(
+  'many quiet logs keep an intact journal, and leave one that changes at byte %i',
+  async (at) => {
+    const life = await withLongJournal();
+    const path = '/data/young-logs.1';
+    const position = at < 0 ? life.disk.contents(path).length + at : at;
+    await idle(life, 10);
+    expect(journalFiles(life.disk)).toEqual(['young-logs.1']);
+    life.disk.flipBit(path, position, 1);
+    await idle(life, 8);
+    expect(journalFiles(life.disk)).not.toContain('young-logs.1');
+    const values = await Promise.all(openAll(cutPower(life), 1_200).map(valuesOf));
+    expect(values.join('')).toBe('a'.repeat(1_200));
+  },
+);
+
 test('a stop does not touch many small, unchanged logs, and is clean', async () => {
   const life = restart(await quiet(300, 'files'));
   openAll(life, 300);

@@ -115,9 +115,10 @@ export class JournalCheckpoints {
     this.#idleWait = Math.min(idleWait, IDLE_WAIT);
     const watched = [...journal.watched];
     this.#materializeSome(watched.some(({ idleSteps }) => idleSteps === 0));
-    // So many logs may depend on the journal for hours, and they have no files of their own to check.
+    // If more than `MANY_LOGS` logs wait for their own files, the journal may be their only copy on
+    // this disk for hours. A scrub of such a log reads its memory, so the journal needs its own check.
     const mayWaitLong = this.#journalBacked.size > MANY_LOGS && journal.files.overdueBelow === 0;
-    if (mayWaitLong && !this.#isFlushing) journal.files.check();
+    if (mayWaitLong && !this.#isFlushing) void journal.files.check();
     const { overdueBelow } = journal.files;
     const isOverdue = ({ neededFrom }: JournalAccount): boolean => neededFrom < overdueBelow;
     if (this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP, () => true);

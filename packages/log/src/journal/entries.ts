@@ -169,6 +169,16 @@ export function scanEntries(file: Uint8Array, crc32c: Crc32c, visitor: EntryVisi
   }
 }
 
+/** The length of the whole, valid entries at the start of `piece`. */
+export function intactBytes(piece: Uint8Array, crc32c: Crc32c): number {
+  let at = 0;
+  for (let found; (found = entryAt(piece, at, crc32c));) at = found.end;
+  return at;
+}
+
+/** The length that the entry at the start of `piece` states, unchecked. */
+export const statedBytes = (piece: Uint8Array): number => uint32At(piece, LENGTH_AT);
+
 interface FoundEntry {
   readonly key: string;
   readonly entry: Entry;

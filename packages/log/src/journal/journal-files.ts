@@ -9,6 +9,7 @@ import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { GroupCommit } from '../files/group-commit.ts';
 import { JournalFile } from './journal-file.ts';
 import type { StoredFile } from './journal-reader.ts';
+import { JournalScrub } from './journal-scrub.ts';
 import { RetainedFiles } from './retained-files.ts';
 import type { OfflineLog } from './retained-files.ts';
 
@@ -46,6 +47,7 @@ export class JournalFiles {
    * logs need.
    */
   #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
+  readonly #scrub: JournalScrub;
   #retained: RetainedFiles | undefined;
   /**
    * The total size of the journal files that are no longer written to. Files that are kept only for
@@ -60,6 +62,7 @@ export class JournalFiles {
 
   constructor(found: readonly StoredFile[], deps: JournalFilesDeps) {
     this.#deps = deps;
+    this.#scrub = new JournalScrub(deps.disk, deps.crc32c);
     this.#sealed = [...found];
     this.#count();
     this.#activeNumber = (found.at(-1)?.number ?? 0) + 1;
@@ -106,14 +109,19 @@ export class JournalFiles {
   }
 
   /**
-   * Retires all files if one is missing or shorter than it was, so that the logs save their records
-   * from memory. Do not call it during a `trim`.
+   * Checks the sizes of all files, and the bytes of one piece. A fault retires all files, so that the
+   * logs save their records from memory. Do not call it during a `trim`.
    */
-  check(): void {
-    const lost = [...this.#sealed, this.#active].find((file) => file && this.#isShort(file));
-    if (lost === undefined) return;
-    const message = 'a file of the journal is missing or cut; its logs now write their own files';
-    this.#deps.logger.error(message, { path: lost.path });
+  async check(): Promise<void> {
+    const files = [...this.#sealed, this.#active];
+    const faulty =
+      files.find((file) => file && this.#isShort(file)) ??
+      (await this.#scrub.next(files.filter((file) => file instanceof JournalFile)));
+    if (faulty === undefined || faulty.number < this.oldestNumber) return;
+    this.#deps.logger.error(
+      'a file of the journal is missing, cut or damaged; its logs now write their own files',
+      { path: faulty.path },
+    );
     this.retire();
   }
 
