@@ -82,7 +82,7 @@ export class RangeWriter {
    * The producer state at the end of the offset range being uploaded. It is rebuilt from the
    * uploaded batches, because the log only knows the producer state at the log end offset.
    */
-  readonly #producers = new ProducerState(Infinity, () => 0);
+  readonly #producers = new ProducerState(Infinity);
 
   /**
    * `before` is the manifest that the new range continues, and `producers` is its encoded producer

@@ -238,7 +238,7 @@ export class ModelLeader {
   }
 
   #newState(): ProducerState {
-    return new ProducerState(EXPIRATION_MS, () => this.#nowMs);
+    return new ProducerState(EXPIRATION_MS, { monotonicMs: () => this.#nowMs });
   }
 }
 

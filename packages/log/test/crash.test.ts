@@ -303,7 +303,7 @@ class History {
   /** Includes batches that retention has deleted. */
   checkProducers(): void {
     if (!this.knowsProducers) return;
-    const state = new ProducerState(DEFAULT_LOG_CONFIG.producerIdExpirationMs, () => 0);
+    const state = new ProducerState(DEFAULT_LOG_CONFIG.producerIdExpirationMs);
     for (const { bytes } of this.batches) state.note(readBatchHeader(bytes));
     expect(this.log.producerSnapshot()).toEqual(encodeSnapshot(state.entries(), crc32c));
   }

@@ -181,7 +181,7 @@ describe('checkpoints', () => {
 
 describe('the producer snapshot', () => {
   const filled = (): ProducerState => {
-    const state = new ProducerState(86_400_000, () => 0);
+    const state = new ProducerState(86_400_000);
     let offset = 0;
     for (let round = 0; round < 7; round++) {
       for (const producer of [3, 9, 4]) {
@@ -196,7 +196,7 @@ describe('the producer snapshot', () => {
   test('restores all five batches of each producer', () => {
     const state = filled();
     const bytes = encodeSnapshot(state.entries(), crc32c);
-    const restored = new ProducerState(86_400_000, () => 0);
+    const restored = new ProducerState(86_400_000);
     restored.restore(decodeSnapshot(bytes, crc32c) ?? []);
     expect(restored.entries()).toEqual(state.entries());
     expect(restored.entries()[0]?.batches.length).toBe(5);

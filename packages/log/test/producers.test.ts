@@ -155,7 +155,7 @@ describe('idempotent producers', () => {
 
   test('sweep removes expired producers', () => {
     let nowMs = 0;
-    const state = new ProducerState(1000, () => nowMs);
+    const state = new ProducerState(1000, { monotonicMs: () => nowMs });
     for (let producer = 0; producer < 100; producer++) {
       state.note(readBatchHeader(batch({ producer, sequence: 0, baseOffset: producer })));
     }

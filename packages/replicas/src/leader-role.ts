@@ -58,7 +58,6 @@ export class LeaderRole {
   readonly subscribers: Set<Subscriber> = new Set();
   /** The durable local log start offset of each follower that has reported one. */
   readonly followerStarts: Map<BrokerId, Offset> = new Map();
-  readonly guards: VerificationGuards = new VerificationGuards();
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
   /** Set while full disks, here or on followers, block writes to the partition. */
@@ -77,6 +76,7 @@ export class LeaderRole {
    */
   #timedEnd = 0;
   #timedMs = 0;
+  #guards: VerificationGuards | undefined;
 
   constructor(partition: Owner, replica: LeaderReplica, deps: LeaderRoleDeps) {
     this.#deps = deps;
@@ -84,6 +84,10 @@ export class LeaderRole {
     this.replica = replica;
     const end = replica.logEndOffset;
     if (end > partition.highWatermark) this.#uncommitted.add(end, Infinity, UNKNOWN_BYTES);
+  }
+
+  get guards(): VerificationGuards {
+    return (this.#guards ??= new VerificationGuards());
   }
 
   /** Whether nothing waits for a timeout, a follower, the controller or free space. */

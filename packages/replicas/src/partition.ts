@@ -121,13 +121,13 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly name: string;
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
-  readonly groupCommit: GroupCommit;
   /** When `Quiescence` first saw the replica without new work; undefined after each piece of work. */
   idleSinceMs: number | undefined;
   /** The high watermark in the last checkpoint of the data directory. */
   checkpointed: Offset | undefined;
   readonly #deps: PartitionDeps;
   #activity: Activity = 'quiet';
+  #groupCommit: GroupCommit | undefined;
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
@@ -147,7 +147,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps = deps;
     this.traffic = deps.trafficOf(topic.id, labelOf(topic));
     this.state = new ReplicaState(deps.leaderOptions.localId, deps);
-    this.groupCommit = new GroupCommit(this, deps);
   }
 
   topicChanged(topic: StoredTopic): void {
@@ -156,6 +155,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.restoredAfterEpoch = topic.restoredAfterEpochs?.[this.number];
   }
 
+  get groupCommit(): GroupCommit {
+    return (this.#groupCommit ??= new GroupCommit(this, this.#deps));
+  }
   get leader(): LeaderRole | undefined {
     return this.#leader;
   }
@@ -292,6 +294,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   quiesce(): void {
     this.#setActivity('quiet');
+    if (this.log.syncedEndOffset === this.logEndOffset) this.#groupCommit = undefined;
     this.log.quiesce();
   }
 

@@ -364,8 +364,7 @@ export class Reconciler {
       topicId,
       config: this.#logConfigOf(stored),
       nowMs: clock.wallMs(),
-      onOffline: (reason: LogError) => partition.fail(reason.message),
-      continuesAfterDamage: (damage: LogError) => partition.damageFound(damage),
+      owner: partition,
     };
     try {
       this.#setForeignAside(partition);

@@ -36,13 +36,14 @@ import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-na
 import { FailedLogs, notTrusted } from './failed-logs.ts';
 import { FreeSpace } from '../files/free-space.ts';
 import { GroupCommit } from '../files/group-commit.ts';
+import { LogDeps } from './log-deps.ts';
+import type { LogOwner, SharedLogDeps } from './log-deps.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
 import { Journal } from '../journal/journal.ts';
 import { endOffsetOf, readJournal } from '../journal/journal-reader.ts';
-import type { JournalAccount } from '../journal/journal-account.ts';
-import type { ClosingFiles, PartitionLogDeps } from '../segment/log-types.ts';
+import type { ClosingFiles } from '../segment/log-types.ts';
 import { JOURNAL_LAYOUT, writeMetaProperties } from './meta-properties.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import { beginIncarnation } from './incarnations.ts';
@@ -54,14 +55,15 @@ import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runInSlices, runNow } from '../files/steps.ts';
-import type { Pace, Step, Steps } from '../files/steps.ts';
+import type { Pace, Steps } from '../files/steps.ts';
 import type { Decompressor } from '../segment/time-lookup.ts';
 import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
  * How many new logs may be created, or synced for the first time, concurrently. The limit keeps
- * disk threads free for other work.
+ * disk threads free, above all for the quorum's log. Finishing a log has priority, so with thousands
+ * of new partitions, the first ones are ready while the last ones still wait.
  */
 const NEW_LOGS_AT_A_TIME = 6;
 
@@ -99,9 +101,7 @@ export interface OpenLogOptions {
   readonly topicId: Uuid;
   readonly config: LogConfig;
   readonly nowMs: number;
-  readonly onOffline?: (reason: LogError) => void;
-  /** Decides whether the log stays online when a read finds damage; see `PartitionLogDeps`. */
-  readonly continuesAfterDamage?: (damage: LogError) => boolean;
+  readonly owner?: LogOwner;
 }
 
 export class LogDirectory {
@@ -134,14 +134,7 @@ export class LogDirectory {
   readonly #durableLogs: DurableLogs;
   readonly #failedLogs: FailedLogs;
   readonly #lock: { release(): void };
-  readonly #cache: SegmentCache;
-  readonly #writes: WriteCount = new WriteCount();
-  /**
-   * Limits how many new logs are created or first synced at once, to keep disk threads free, above
-   * all for the quorum's log. Finishing a log has priority, so with thousands of new partitions,
-   * the first ones are ready while the last ones still wait.
-   */
-  readonly #newLogSlots: Semaphore = new Semaphore(NEW_LOGS_AT_A_TIME);
+  readonly #logDeps: SharedLogDeps;
   readonly #journal: Journal;
   readonly #journalCheckpoints: JournalCheckpoints;
   readonly #removal: LogRemoval;
@@ -154,9 +147,6 @@ export class LogDirectory {
   #properties: FoundProperties;
   #closing = false;
   readonly #unclean: Set<string> = new Set();
-  readonly #syncParent = (): Promise<void> => this.#namesSync.request();
-  readonly #onJournalBacked = (name: string): void =>
-    this.#journalCheckpoints.journalBackedLogBegan(name);
 
   /**
    * Throws a LogError: `locked`, `foreign` if the directory belongs to another cluster or broker,
@@ -187,7 +177,6 @@ export class LogDirectory {
     this.root = root;
     this.#deps = deps;
     this.#lock = lock;
-    this.#cache = new SegmentCache(options.openSegmentsMax);
     this.#namesSync = new GroupCommit(() => disk.syncDirectory(root));
     this.#properties = takeOwnership(options, disk, deps.logger);
     this.clusterId = this.#properties.clusterId;
@@ -239,6 +228,17 @@ export class LogDirectory {
     this.#journalCheckpoints = new JournalCheckpoints(parts);
     this.#removal = new LogRemoval(parts, this.#journalCheckpoints);
     this.#checkpoints = new DirectoryCheckpoints(parts);
+    this.#logDeps = {
+      codecs: undefined,
+      ...deps,
+      parts,
+      cache: new SegmentCache(options.openSegmentsMax),
+      writes: new WriteCount(),
+      space: this.space,
+      newLogSlots: new Semaphore(NEW_LOGS_AT_A_TIME),
+      syncParent: () => this.#namesSync.request(),
+      onJournalBacked: (name) => this.#journalCheckpoints.journalBackedLogBegan(name),
+    };
   }
 
   #rewriteJournalBacked(): void {
@@ -370,7 +370,7 @@ export class LogDirectory {
         localLogStartOffset: this.#offsets.logStarts.get(name),
         startProof: this.#offsets.logStarts.proof(name),
       },
-      this.#depsOf(account, options, acceptsLoss),
+      new LogDeps(this.#logDeps, account, options.owner),
     );
     let log: PartitionLog;
     try {
@@ -381,7 +381,7 @@ export class LogDirectory {
     }
     if (journalBacked !== undefined) {
       this.#journal.opened(name);
-      this.#onJournalBacked(name);
+      this.#journalCheckpoints.journalBackedLogBegan(name);
     }
     this.#unclean.delete(name);
     this.#logs.set(name, log);
@@ -397,45 +397,6 @@ export class LogDirectory {
       });
     }
     return log;
-  }
-
-  /** What one log uses of the data directory. Each log keeps this object, so it should be small. */
-  #depsOf(
-    account: JournalAccount,
-    { onOffline, continuesAfterDamage }: OpenLogOptions,
-    acceptsLoss: boolean,
-  ): PartitionLogDeps {
-    const { name, topicId } = account.log;
-    const { disk, crc32c, logger, clock, codecs } = this.#deps;
-    const { journalBackedMemory, tails } = this.#journal;
-    const beforeTruncation = (): Step => {
-      this.#failedLogs.note(name, topicId, 'cut');
-      return this.#failedLogs.writeStep();
-    };
-    return {
-      disk,
-      crc32c,
-      logger,
-      clock,
-      cache: this.#cache,
-      writes: this.#writes,
-      space: this.space,
-      newLogSlots: this.#newLogSlots,
-      journal: { account, onJournalBacked: this.#onJournalBacked, journalBackedMemory, tails },
-      syncParent: this.#syncParent,
-      holdsRecords: () => this.#durableLogs.note(name, topicId),
-      beginsAt: (start) => {
-        this.#offsets.logStarts.set(name, start);
-        return this.#offsets.logStarts.write();
-      },
-      writeFailed: () => this.#failedLogs.note(name, topicId, 'failed'),
-      // Omit `beforeTruncation` if the operator has accepted data loss. The hook would overwrite the
-      // line in `failed-logs` that records this consent, which must stay until the log is open.
-      ...(!acceptsLoss && { beforeTruncation }),
-      ...(codecs && { codecs }),
-      ...(onOffline && { onOffline }),
-      ...(continuesAfterDamage && { continuesAfterDamage }),
-    };
   }
 
   /**

@@ -23,10 +23,10 @@ export interface TopicPartition {
 }
 
 export class DirectoryNames {
-  /**
-   * The directory names that exist or are reserved by `claim`, grouped by their lower-case form.
-   */
-  readonly #taken: Map<string, readonly string[]> = new Map();
+  /** The directory names that exist or are reserved by `claim`. */
+  readonly #taken: Set<string> = new Set();
+  /** How many of the taken names have capital letters, by their lower-case form. */
+  readonly #withCapitals: Map<string, number> = new Map();
   readonly #ignoresCase: boolean;
   /** Whether any name may have a digest. Computing one for each log would slow a start down. */
   #hasDigests = false;
@@ -44,10 +44,10 @@ export class DirectoryNames {
    */
   of({ topic, partition }: TopicPartition): string {
     const usual = partitionDirectory(topic, partition);
-    if (this.#has(usual) || isMutated('directory-names-collide')) return usual;
+    if (this.#taken.has(usual) || isMutated('directory-names-collide')) return usual;
     if (!this.#hasDigests && this.#isPortable(usual)) return usual;
     const other = digestDirectory(topic, partition);
-    if (this.#has(other)) return other;
+    if (this.#taken.has(other)) return other;
     return this.#isPortable(usual) || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
   }
 
@@ -58,7 +58,7 @@ export class DirectoryNames {
    */
   isProvisional(log: TopicPartition): boolean {
     const directory = this.of(log);
-    return !this.#has(directory) && !this.#isPortable(directory);
+    return !this.#taken.has(directory) && !this.#isPortable(directory);
   }
 
   /**
@@ -76,10 +76,7 @@ export class DirectoryNames {
    * it.
    */
   release(directory: string): void {
-    const key = directory.toLowerCase();
-    const others = this.#taken.get(key)?.filter((each) => each !== directory) ?? [];
-    if (others.length === 0) this.#taken.delete(key);
-    else this.#taken.set(key, others);
+    if (this.#taken.delete(directory)) this.#count(directory, -1);
   }
 
   /**
@@ -92,17 +89,22 @@ export class DirectoryNames {
   }
 
   #isPortable(directory: string): boolean {
-    return !this.#taken.has(directory.toLowerCase()) && !isDeviceName(directory);
-  }
-
-  #has(directory: string): boolean {
-    return this.#taken.get(directory.toLowerCase())?.includes(directory) === true;
+    const key = directory.toLowerCase();
+    return !this.#taken.has(key) && !this.#withCapitals.has(key) && !isDeviceName(directory);
   }
 
   #take(directory: string): void {
-    if (this.#has(directory)) return;
-    const key = directory.toLowerCase();
-    this.#taken.set(key, (this.#taken.get(key) ?? []).concat(directory));
+    if (this.#taken.has(directory)) return;
+    this.#taken.add(directory);
+    this.#count(directory, 1);
     this.#hasDigests ||= hasDigest(directory);
+  }
+
+  #count(directory: string, step: 1 | -1): void {
+    const key = directory.toLowerCase();
+    if (key === directory) return;
+    const count = (this.#withCapitals.get(key) ?? 0) + step;
+    if (count === 0) this.#withCapitals.delete(key);
+    else this.#withCapitals.set(key, count);
   }
 }

@@ -11,6 +11,10 @@ export class GroupCommit {
     this.#run = run;
   }
 
+  get isIdle(): boolean {
+    return this.#running === undefined;
+  }
+
   request(): Promise<void> {
     if (this.#running === undefined) return this.#start();
     const start = (): Promise<void> => this.#start();

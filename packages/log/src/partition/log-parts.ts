@@ -2,8 +2,10 @@
 import { defined } from '@relevo/base/assert';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
+import type { Disk } from '@relevo/base/ports';
 import type { Gaps } from '../files/gaps.ts';
 import { Durability } from '../segment/durability.ts';
+import type { DurabilityDeps } from '../segment/durability.ts';
 import { EpochFile } from './epoch-file.ts';
 import { GapsFile } from '../compaction/gaps-file.ts';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -29,7 +31,7 @@ import { EPOCH_FILE, METADATA_FILE } from '../files/file-names.ts';
 import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
 import type { RecoveryStarts } from '../files/recovery-start.ts';
 
-export class LogParts {
+export class LogParts implements DurabilityDeps {
   config: LogConfig;
   startOffset: Offset;
   endOffset: Offset;
@@ -50,11 +52,12 @@ export class LogParts {
   readonly syncedSegment: SyncedSegment;
   readonly durability: Durability;
   readonly files: LogFiles;
-  readonly recent: RecentWrites;
-  readonly journalChoice: JournalChoice;
-  readonly commit: GroupCommit = new GroupCommit(() => this.#sync());
-  readonly #topicId: Uuid;
-  readonly #topic: string | undefined;
+  readonly topicId: Uuid;
+  readonly topic: string | undefined;
+  // These parts are made at first use, because most logs of a large broker are quiet.
+  #recent: RecentWrites | undefined;
+  #journalChoice: JournalChoice | undefined;
+  #commit: GroupCommit | undefined;
   #gapsFile: GapsFile | undefined;
   #epochFile: EpochFile | undefined;
 
@@ -64,8 +67,8 @@ export class LogParts {
     const { gaps } = recovered;
     this.directory = directory;
     this.gaps = gaps;
-    this.#topicId = topicId;
-    this.#topic = topic;
+    this.topicId = topicId;
+    this.topic = topic;
     this.config = config;
     this.deps = deps;
     this.health = new LogHealth(directory, deps.logger, deps);
@@ -78,31 +81,50 @@ export class LogParts {
     this.endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
     this.startOffset = Math.min(recovered.startOffset, this.endOffset) as Offset;
     this.epochs.advanceStart(this.startOffset);
-    this.durability = new Durability(disk, directory, this.endOffset, {
-      beforeFirst: deps.holdsRecords,
-      syncParent: deps.syncParent,
-      named: () => this.files.named(),
-      newLogSlots: deps.newLogSlots,
-      journal: deps.journal?.account,
-      writeTail: () => this.writeTail(),
-    });
-    const { health, durability } = this;
-    this.segments = new SegmentList(recovered.segments, { disk, directory, durability });
-    if (!recovered.hasNoFiles && !recovered.isDurable) durability.created();
-    this.files = new LogFiles({
-      directory,
-      topicId,
-      topic,
-      deps,
-      health,
-      durability,
-      segments: this.segments,
-      isMade: !recovered.hasNoFiles,
-      journalBacked: options.journalBacked,
-    });
-    const writes = deps.writes ?? new WriteCount();
-    this.recent = new RecentWrites(writes);
-    this.journalChoice = new JournalChoice(writes);
+    this.durability = new Durability(disk, directory, this.endOffset, this);
+    this.segments = new SegmentList(recovered.segments, this);
+    if (!recovered.hasNoFiles && !recovered.isDurable) this.durability.created();
+    this.files = new LogFiles(this, !recovered.hasNoFiles, options.journalBacked);
+  }
+
+  get disk(): Disk {
+    return this.deps.disk;
+  }
+  get journal(): DurabilityDeps['journal'] {
+    return this.deps.journal?.account;
+  }
+  get newLogSlots(): DurabilityDeps['newLogSlots'] {
+    return this.deps.newLogSlots;
+  }
+  get syncParent(): DurabilityDeps['syncParent'] {
+    return this.deps.syncParent;
+  }
+
+  beforeFirst(): Promise<void> {
+    return this.deps.holdsRecords?.() ?? Promise.resolve();
+  }
+
+  named(): void {
+    this.files.named();
+  }
+
+  /** Frees the memory that only a log with appends needs. */
+  quiesce(): void {
+    this.#recent = this.#journalChoice = undefined;
+    if (this.#commit?.isIdle === true) this.#commit = undefined;
+    this.producers.quiesce();
+  }
+
+  get recent(): RecentWrites {
+    return (this.#recent ??= new RecentWrites(this.deps.writes ?? new WriteCount()));
+  }
+
+  get journalChoice(): JournalChoice {
+    return (this.#journalChoice ??= new JournalChoice(this.deps.writes ?? new WriteCount()));
+  }
+
+  get commit(): GroupCommit {
+    return (this.#commit ??= new GroupCommit(this.#sync.bind(this)));
   }
 
   get gapsFile(): GapsFile {
@@ -219,8 +241,8 @@ export class LogParts {
     const { disk, logger } = this.deps;
     const path = `${this.directory}/${METADATA_FILE}`;
     try {
-      if (readTopicId(disk, this.directory) === this.#topicId) return;
-      replaceFileNow(disk, path, encodeMetadata(this.#topicId, this.#topic));
+      if (readTopicId(disk, this.directory) === this.topicId) return;
+      replaceFileNow(disk, path, encodeMetadata(this.topicId, this.topic));
       logger.warn('repaired a damaged file', { path });
     } catch (error) {
       this.#notRepaired(error);

@@ -127,12 +127,11 @@ export class LogRetention {
    * offline.
    */
   #removeBelow(start: Offset): void {
-    const { beginsAt } = this.#log.deps;
-    if (beginsAt === undefined || isMutated('segments-go-before-known')) this.#remove(start);
-    else if (!this.#isWaiting) void this.#removeWhenKnown(start, beginsAt);
+    if (this.#log.deps.beginsAt === undefined || isMutated('segments-go-before-known')) this.#remove(start);
+    else if (!this.#isWaiting) void this.#removeWhenKnown(start);
   }
 
-  async #removeWhenKnown(start: Offset, beginsAt: (start: Offset) => Promise<void>): Promise<void> {
+  async #removeWhenKnown(start: Offset): Promise<void> {
     const { directory, deps, health, generation } = this.#log;
     // Delete only segments before the one that is active now. A segment that is rolled during the
     // awaits below may not be durable yet. If all older segments were deleted, a power cut could
@@ -142,7 +141,7 @@ export class LogRetention {
     try {
       if (!isMutated('segments-go-before-successor')) await this.#log.commit.request();
       // A deletion of records may have saved a later start meanwhile, which must not be undone.
-      await beginsAt(this.#log.startOffset);
+      await deps.beginsAt?.(this.#log.startOffset);
       if (health.state === 'online' && generation === this.#log.generation) {
         this.#remove(Math.min(start, durable) as Offset);
       }

@@ -46,7 +46,6 @@ import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
 import { QuietFiles } from './quiet-files.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
-import { SegmentCache } from '../segment/segment-cache.ts';
 import { runNow, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
@@ -104,9 +103,8 @@ export class PartitionLog {
 
   /** Like `open`, but in steps, so that a long recovery need not block the event loop. */
   static *openSteps(options: PartitionLogOptions, deps: PartitionLogDeps): Steps<PartitionLog> {
-    const cache = deps.cache ?? new SegmentCache();
     try {
-      const recovered = yield* recoverLog(options, { ...deps, cache });
+      const recovered = yield* recoverLog(options, deps);
       if (deps.journal !== undefined)
         yield* settleJournal(deps.journal.account, recovered.segments);
       return new PartitionLog(options, new LogParts(options, deps, recovered));
@@ -344,6 +342,8 @@ export class PartitionLog {
   /** Closes the log's files as soon as they hold all its records. The log stays usable. */
   quiesce(): void {
     this.#madeReads = undefined;
+    this.#writer.quiesce();
+    this.#parts.quiesce();
     this.#quietFiles.quiesce();
   }
 

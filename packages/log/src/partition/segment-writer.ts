@@ -32,6 +32,11 @@ export class SegmentWriter {
     this.#checkpoints = checkpoints;
   }
 
+  /** Frees what only appends need. */
+  quiesce(): void {
+    this.#tailOwner = undefined;
+  }
+
   /**
    * Writes complete batches that fit into one segment, and updates epochs and producer state. Throws
    * a LogError: `diskFull` if nothing was written, or `offline`.
@@ -108,11 +113,11 @@ export class SegmentWriter {
    * segments, because the loss of the first one could otherwise go unnoticed.
    */
   #saveStart(): void {
-    const { beginsAt, logger } = this.#log.deps;
+    const { deps } = this.#log;
     const start = this.#log.startOffset;
-    beginsAt?.(start).catch((error: unknown) => {
+    deps.beginsAt?.(start).catch((error: unknown) => {
       const facts = { start, why: messageOf(error) };
-      logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
+      deps.logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
     });
   }
 

@@ -19,7 +19,7 @@ export interface ProducerEntry {
    * The producer's last batches, up to five, oldest first. Only batches of this epoch that have
    * sequence numbers count.
    */
-  readonly batches: ProducerBatch[];
+  batches: ProducerBatch[];
   marker?: LastMarker | undefined;
   /** When this replica received the last batch, on the monotonic clock. */
   receivedMs: number;

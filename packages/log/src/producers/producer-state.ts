@@ -14,6 +14,7 @@
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import type { Clock } from '@relevo/base/ports';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
 import type { Duplicate } from '../segment/log-types.ts';
@@ -78,14 +79,31 @@ export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 
 export class ProducerState {
   readonly transactions: TransactionState = new TransactionState();
   readonly #expirationMs: number;
-  readonly #monotonicMs: () => number;
-  /** The producers, least recently appended first, so in the order of `receivedMs`. */
-  readonly #entries: Map<ProducerId, ProducerEntry> = new Map();
+  readonly #clock: Pick<Clock, 'monotonicMs'> | undefined;
+  /** The producers. A quiet log keeps them in a list, which is much smaller than a map. */
+  #stored: Map<ProducerId, ProducerEntry> | readonly ProducerEntry[] = [];
   #admitted: ProducerBatchHeader | undefined;
 
-  constructor(expirationMs: number, monotonicMs: () => number) {
+  /** Without a clock, producers never expire. */
+  constructor(expirationMs: number, clock?: Pick<Clock, 'monotonicMs'>) {
     this.#expirationMs = expirationMs;
-    this.#monotonicMs = monotonicMs;
+    this.#clock = clock;
+  }
+
+  /** The producers, least recently appended first, so in the order of `receivedMs`. */
+  get #entries(): Map<ProducerId, ProducerEntry> {
+    if (this.#stored instanceof Map) return this.#stored;
+    return (this.#stored = new Map(this.#stored.map((entry) => [entry.producerId, entry])));
+  }
+
+  #monotonicMs(): number {
+    return this.#clock?.monotonicMs() ?? 0;
+  }
+
+  /** Stores the producers without spare room, until their next use. */
+  quiesce(): void {
+    this.#stored = [...this.#entries.values()];
+    for (const entry of this.#stored) entry.batches = entry.batches.slice();
   }
 
   /** Number of entries. Includes expired ones until the next sweep. */

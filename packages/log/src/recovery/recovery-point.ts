@@ -15,7 +15,6 @@ import type { Disk } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  parentOf,
   readHint,
   replaceFileNow,
 } from '../files/checkpoint-file.ts';
@@ -24,7 +23,7 @@ import { isDiskError, noRoomFor } from '../files/log-error.ts';
 
 export class RecoveryPoint {
   readonly #disk: Disk;
-  readonly #path: string;
+  readonly #directory: string;
   #offset: Offset;
   #isLowered: boolean;
   /** The log was emptied after the last checkpoint. */
@@ -39,7 +38,7 @@ export class RecoveryPoint {
     found: { readonly recoveryPoint: Offset; readonly truncation: Truncation | undefined },
   ) {
     this.#disk = disk;
-    this.#path = `${directory}/${TRUNCATION_FILE}`;
+    this.#directory = directory;
     this.#offset = found.recoveryPoint;
     this.#isLowered = found.truncation !== undefined;
     this.#isEmptied = found.truncation?.isEmptied === true;
@@ -49,6 +48,9 @@ export class RecoveryPoint {
     this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
   }
 
+  get #path(): string {
+    return `${this.#directory}/${TRUNCATION_FILE}`;
+  }
   get offset(): Offset {
     return this.#offset;
   }
@@ -110,7 +112,7 @@ export class RecoveryPoint {
   written(offset: Offset, lowerings: number): void {
     if (lowerings !== this.#lowerings) return;
     if (this.#isLowered) {
-      const directory = parentOf(this.#path);
+      const directory = this.#directory;
       // First make the truncation itself durable, including deleted file names.
       this.#disk.syncDirectoryNow(directory);
       this.#disk.remove(this.#path);

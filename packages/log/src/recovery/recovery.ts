@@ -43,7 +43,7 @@ import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import { ProducerState, WHOLE_LOG } from '../producers/producer-state.ts';
 import type { ReplayStart } from '../producers/producer-state.ts';
-import type { SegmentCache } from '../segment/segment-cache.ts';
+import { SegmentCache } from '../segment/segment-cache.ts';
 import { RecoveryStarts } from '../files/recovery-start.ts';
 import { readTruncation } from './recovery-point.ts';
 import type { Truncation } from './recovery-point.ts';
@@ -60,13 +60,13 @@ export interface RecoveryDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
-  readonly cache: SegmentCache;
+  readonly cache?: SegmentCache;
   /** The clock by which idempotent producers expire. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
   /**
    * Called before recovery truncates invalid data, to record that durably; see `PartitionLogDeps`.
    */
-  readonly beforeTruncation?: () => Step;
+  beforeTruncation?(): Step;
   /** Syncs the data directory, in one call for many logs. */
   readonly syncParent?: () => Promise<void>;
 }
@@ -111,6 +111,7 @@ export const safeSnapshotOffset = (recoveryPoint: Offset, firstBase: Offset): Of
 class Recovery {
   readonly #options: RecoveryOptions;
   readonly #deps: RecoveryDeps;
+  readonly #cache: SegmentCache;
   readonly #producers: ProducerState;
   #epochs: LeaderEpochCache = new LeaderEpochCache();
   #snapshots: ProducerSnapshots;
@@ -132,10 +133,10 @@ class Recovery {
   constructor(options: RecoveryOptions, deps: RecoveryDeps) {
     this.#options = options;
     this.#deps = deps;
-    const { clock } = deps;
+    this.#cache = deps.cache ?? new SegmentCache();
     this.#producers = new ProducerState(
       options.config.producerIdExpirationMs,
-      clock === undefined ? () => 0 : () => clock.monotonicMs(),
+      deps.clock,
     );
     this.#snapshots = new ProducerSnapshots(
       options.directory,
@@ -188,6 +189,15 @@ class Recovery {
     this.#isEmptied = true;
     for (const { name } of disk.list(directory))
       if (name !== REWIND_FILE && name !== METADATA_FILE) disk.remove(`${directory}/${name}`);
+  }
+
+  /**
+   * Records that the log is about to be truncated, unless an operator has accepted data loss. The
+   * note would replace that consent in `failed-logs`, which must stay until the log is open.
+   */
+  *#noteTruncation(): Steps<void> {
+    if (this.#deps.beforeTruncation !== undefined && this.#options.acceptsLoss !== true)
+      yield this.#deps.beforeTruncation();
   }
 
   #extent(): KnownExtent {
@@ -278,7 +288,7 @@ class Recovery {
       );
     }
     if (bases.length > 0) {
-      if (this.#deps.beforeTruncation !== undefined) yield this.#deps.beforeTruncation();
+      yield* this.#noteTruncation();
       logger.warn('removed a log that was never synced', { directory });
     }
     for (const base of bases) disk.remove(`${directory}/${offsetFileName(base, LOG_SUFFIX)}`);
@@ -421,7 +431,7 @@ class Recovery {
     this.#assertEnd(end);
     if (keptBytes < foundBytes) {
       const facts = { directory, fromBytes: foundBytes, toBytes: keptBytes, logEndOffset: end };
-      if (this.#deps.beforeTruncation !== undefined) yield this.#deps.beforeTruncation();
+      yield* this.#noteTruncation();
       logger.warn('removed an incomplete write at the end of a log', facts);
     }
     yield* this.#makeDurable(segments, kept, firstScanned, recoveryPoint);
@@ -622,10 +632,10 @@ class Recovery {
 
   #segment(baseOffset: Offset): Segment {
     const { directory, config } = this.#options;
-    const { disk, cache } = this.#deps;
+    const { disk } = this.#deps;
     const { indexIntervalBytes } = config;
     const gaps = this.#gaps;
-    return new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache, gaps });
+    return new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache: this.#cache, gaps });
   }
 
   #result(segments: Segment[], isDurable: boolean, recoveryPoint: Offset): RecoveredLog {

@@ -54,9 +54,6 @@ export interface LogFilesDeps {
   readonly segments: SegmentList;
   readonly health: LogHealth;
   readonly durability: Durability;
-  readonly isMade: boolean;
-  /** The log's segment, if it was opened from the journal. */
-  readonly journalBacked: JournalBackedFile | undefined;
 }
 
 export interface RemovalSteps {
@@ -89,10 +86,11 @@ export class LogFiles {
   #isBegun = false;
   #isClosed = false;
 
-  constructor(host: LogFilesDeps) {
+  /** `journalBacked` is the log's segment, if it was opened from the journal. */
+  constructor(host: LogFilesDeps, isMade: boolean, journalBacked: JournalBackedFile | undefined) {
     this.#host = host;
-    this.#isMade = host.isMade;
-    this.#journalBacked = host.journalBacked;
+    this.#isMade = isMade;
+    this.#journalBacked = journalBacked;
   }
 
   get isMade(): boolean {

@@ -129,9 +129,8 @@ export class LogHealth {
     );
     this.#state = 'offline';
     this.#reason = reason;
-    const { onOffline } = this.#events;
     // The log's owner reports the failure, because it knows what the operator must do.
-    if (onOffline !== undefined) onOffline(reason);
+    if (this.#events.onOffline !== undefined) this.#events.onOffline(reason);
     else this.#logger.error('log went offline', { reason: reason.message });
     return reason;
   }

@@ -31,7 +31,7 @@ export interface ReadHost {
     readonly disk: Disk;
     readonly crc32c: Crc32c;
     readonly logger: Logger;
-    readonly codecs?: Decompressor;
+    readonly codecs?: Decompressor | undefined;
   };
   /** The leader epoch of the record at `offset`; -1 if unknown. */
   epochAt(offset: number): number;

@@ -75,7 +75,7 @@ export interface PartitionLogDeps {
    * Decompresses batches for look-ups by timestamp. Without it, a look-up finds only the compressed
    * batch, not the record in it.
    */
-  readonly codecs?: Decompressor;
+  readonly codecs?: Decompressor | undefined;
   /** Limits how many new logs are created or first synced at once. Default: no limit. */
   readonly newLogSlots?: Semaphore;
   /**
@@ -89,30 +89,30 @@ export interface PartitionLogDeps {
    * Called after the first sync of new records, before they count as synced. Must record durably
    * that the log has records. Default: nothing.
    */
-  readonly holdsRecords?: () => Promise<void>;
+  holdsRecords?(): Promise<void>;
   /**
    * Called when the log gets a second segment, and before old segments are deleted. Must record
    * durably that the log starts at `start`, so that segments below are not reported as missing.
    * Default: nothing, and old segments are deleted one by one.
    */
-  readonly beginsAt?: (start: Offset) => Promise<void>;
+  beginsAt?(start: Offset): Promise<void>;
   /**
    * Called before recovery truncates invalid data. Returns an I/O step for recovery to run, which
    * must record on disk that the log may now lack synced records. Default: does nothing.
    */
-  readonly beforeTruncation?: () => Step;
+  beforeTruncation?(): Step;
   /**
    * Called after a write or sync of the log has failed. The callback must record on disk that the
    * log has failed. Default: does nothing.
    */
-  readonly writeFailed?: () => void;
+  writeFailed?(): void;
   /**
    * Called whenever a read finds damage. If it returns true, the log stays online, and only reads
    * of damaged data fail. Default: the log goes offline.
    */
-  readonly continuesAfterDamage?: (damage: LogError) => boolean;
+  continuesAfterDamage?(damage: LogError): boolean;
   /** Called once, when the log goes offline. */
-  readonly onOffline?: (reason: LogError) => void;
+  onOffline?(reason: LogError): void;
 }
 
 /** The journal, as one log sees it. */

@@ -1,0 +1,103 @@
+/**
+ * What one log uses of its data directory. Each log keeps such an object, so the callbacks are methods:
+ * closures would cost each log several hundred bytes.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { LogError } from '../files/log-error.ts';
+import type { Step } from '../files/steps.ts';
+import type { JournalAccount } from '../journal/journal-account.ts';
+import type { LogJournal, PartitionLogDeps } from '../segment/log-types.ts';
+import type { DirectoryParts } from './directory-parts.ts';
+
+/** The replica that uses a log, and is told of its faults. */
+export interface LogOwner {
+  /** Called once, when the log goes offline. */
+  fail(reason: string): void;
+  /** Decides whether the log stays online when a read finds damage. */
+  damageFound(damage: LogError): boolean;
+}
+
+type Deps = Required<PartitionLogDeps>;
+
+/** What all logs of a data directory have in common. */
+export interface SharedLogDeps
+  extends Pick<Deps, 'disk' | 'crc32c' | 'logger' | 'clock' | 'cache' | 'writes' | 'space' | 'codecs' | 'newLogSlots' | 'syncParent'>,
+    Pick<LogJournal, 'onJournalBacked'> {
+  readonly parts: DirectoryParts;
+}
+
+export class LogDeps implements PartitionLogDeps {
+  readonly journal: LogJournal;
+  readonly #shared: SharedLogDeps;
+  readonly #owner: LogOwner | undefined;
+
+  constructor(shared: SharedLogDeps, account: JournalAccount, owner: LogOwner | undefined) {
+    const { journalBackedMemory, tails } = shared.parts.journal;
+    this.journal = { account, onJournalBacked: shared.onJournalBacked, journalBackedMemory, tails };
+    this.#shared = shared;
+    this.#owner = owner;
+  }
+
+  get disk(): Deps['disk'] {
+    return this.#shared.disk;
+  }
+  get crc32c(): Deps['crc32c'] {
+    return this.#shared.crc32c;
+  }
+  get logger(): Deps['logger'] {
+    return this.#shared.logger;
+  }
+  get clock(): Deps['clock'] {
+    return this.#shared.clock;
+  }
+  get cache(): Deps['cache'] {
+    return this.#shared.cache;
+  }
+  get writes(): Deps['writes'] {
+    return this.#shared.writes;
+  }
+  get space(): Deps['space'] {
+    return this.#shared.space;
+  }
+  get codecs(): Deps['codecs'] {
+    return this.#shared.codecs;
+  }
+  get newLogSlots(): Deps['newLogSlots'] {
+    return this.#shared.newLogSlots;
+  }
+  get syncParent(): Deps['syncParent'] {
+    return this.#shared.syncParent;
+  }
+
+  holdsRecords(): Promise<void> {
+    const { name, topicId } = this.journal.account.log;
+    return this.#shared.parts.durableLogs.note(name, topicId);
+  }
+
+  beginsAt(start: Offset): Promise<void> {
+    const { logStarts } = this.#shared.parts.offsets;
+    logStarts.set(this.journal.account.log.name, start);
+    return logStarts.write();
+  }
+
+  beforeTruncation(): Step {
+    const { name, topicId } = this.journal.account.log;
+    const { failedLogs } = this.#shared.parts;
+    failedLogs.note(name, topicId, 'cut');
+    return failedLogs.writeStep();
+  }
+
+  writeFailed(): void {
+    const { name, topicId } = this.journal.account.log;
+    this.#shared.parts.failedLogs.note(name, topicId, 'failed');
+  }
+
+  continuesAfterDamage(damage: LogError): boolean {
+    return this.#owner?.damageFound(damage) === true;
+  }
+
+  onOffline({ message }: LogError): void {
+    if (this.#owner !== undefined) this.#owner.fail(message);
+    else this.logger.error('log went offline', { reason: message });
+  }
+}
