@@ -14,12 +14,14 @@ import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
+import { sweep } from './sweep.ts';
+import type { Sweep } from './sweep.ts';
 
-export function decideActivation(
+export function* decideActivation(
   image: ClusterImage,
   command: Activate,
   defaults: ClusterDefaults,
-): Decision<Nothing> {
+): Sweep<Decision<Nothing>> {
   const records: MetadataRecord[] = [];
   if (image.clusterId === undefined) {
     records.push({ kind: 'clusterIdentity', clusterId: command.clusterId });
@@ -42,6 +44,11 @@ export function decideActivation(
   }
   if (firstLevel >= UNDO_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
   const conditions = conditionsOf(image);
+  if (command.mayLackEpochs !== true) {
+    yield* sweep(image, defaults, { conditions, wanted: ({ isr }) => ({ isr }) }, records);
+    return { records, atomic: false, response: {} };
+  }
+  // The jump of the epochs has no pauses, because a successor would not know that it must complete it.
   for (const topic of image.storedTopics.values()) {
     const rules = rulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
@@ -53,12 +60,10 @@ export function decideActivation(
         conditions,
         rules,
       });
-      if (command.mayLackEpochs === true) {
-        records.push({
-          ...(change ?? unchanged(topic.id, number)),
-          ...laterEpoch(partition, change),
-        });
-      } else if (change !== undefined) records.push(change);
+      records.push({
+        ...(change ?? unchanged(topic.id, number)),
+        ...laterEpoch(partition, change),
+      });
     });
   }
   return { records, atomic: false, response: {} };

@@ -48,22 +48,24 @@ import type {
   ShutDownBroker,
   UnfenceBroker,
 } from './commands.ts';
-import { changePartition, conditionsOf, rulesOf } from './elections.ts';
-import type { BrokerCondition, Conditions, PartitionChange } from './elections.ts';
+import { conditionsOf } from './elections.ts';
+import type { BrokerCondition } from './elections.ts';
 import { checkFeatures } from './feature-commands.ts';
-import type { BrokerImage, ClusterImage, PartitionImage } from './image.ts';
-import { isEligible, isNeverLed } from './image.ts';
+import type { BrokerImage, ClusterImage } from './image.ts';
+import { isEligible } from './image.ts';
 import type { BrokerStateRecord } from './parts/brokers.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { withoutReplica } from './partition-commands.ts';
+import type { MetadataRecord } from './records.ts';
+import { sweep } from './sweep.ts';
+import type { Sweep, SweepRule } from './sweep.ts';
 import { topicSettings } from './topic-config.ts';
-import type { TopicSettings } from './topic-config.ts';
 
-export function decideRegistration(
+export function* decideRegistration(
   image: ClusterImage,
   command: RegisterBroker,
   defaults: ClusterDefaults,
-): Decision<RegisterBrokerAnswer> {
+): Sweep<Decision<RegisterBrokerAnswer>> {
   const { brokerId, incarnationId, directoryId } = command;
   checkCluster(image, command);
   checkFeatures(image, brokerId, command.supportedFeatures);
@@ -94,12 +96,17 @@ export function decideRegistration(
   // replicas are preferred.
   const brokers = new Map(image.brokers);
   if (known !== undefined) brokers.set(brokerId, { ...known, rack: command.rack });
-  const changes = returned({ ...image, brokers }, defaults, { brokerId, otherDisk, isCrash });
-  if (isCrash && !otherDisk) changes.push(...doubts(image, brokerId, changes, defaults));
+  const changes = yield* sweep(
+    { ...image, brokers },
+    defaults,
+    returned(image, { brokerId, otherDisk, isCrash }),
+  );
+  const doubted = isCrash && !otherDisk ? doubts(image, brokerId, changes, defaults) : [];
   const { clientAddress, peerAddress, rack, listeners } = command;
   return {
     records: [
       ...changes,
+      ...doubted,
       {
         kind: 'brokerRegistration',
         brokerId,
@@ -125,14 +132,16 @@ export function decideRegistration(
 function doubts(
   image: ClusterImage,
   brokerId: BrokerId,
-  decided: readonly PartitionChangeRecord[],
+  decided: readonly MetadataRecord[],
   defaults: ClusterDefaults,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
   // Partitions in which an unclean election has already chosen another replica.
   const replaced = new Set(
-    decided.flatMap(({ topicId, partition, isr }) =>
-      isr === undefined ? [] : [`${topicId} ${partition}`],
+    decided.flatMap((one) =>
+      one.kind === 'partitionChange' && one.isr !== undefined
+        ? [`${one.topicId} ${one.partition}`]
+        : [],
     ),
   );
   for (const topic of image.storedTopics.values()) {
@@ -183,18 +192,14 @@ function checkCluster(image: ClusterImage, command: RegisterBroker): void {
   );
 }
 
-export function decideFence(
+export function* decideFence(
   image: ClusterImage,
   { brokers }: FenceBrokers,
   defaults: ClusterDefaults,
-): Decision<BrokerStateAnswer> {
+): Sweep<Decision<BrokerStateAnswer>> {
   const known = brokers.flatMap((named) => current(image, named) ?? []);
-  const changes = withdraw(
-    image,
-    defaults,
-    known.map(({ id }) => id),
-    'gone',
-  );
+  const leaving = known.map(({ id }) => id);
+  const changes = yield* sweep(image, defaults, withdraw(image, leaving, 'gone'));
   // Write a fencing record only for brokers that are not fenced yet. A broker that registered and
   // went silent before it was unfenced is still fenced, and only has to leave the ISRs.
   const states = known
@@ -210,61 +215,49 @@ export function decideFence(
   return { records, atomic: false, response: { changed: records.length > 0 } };
 }
 
-export function decideUnfence(
+export function* decideUnfence(
   image: ClusterImage,
   command: UnfenceBroker,
   defaults: ClusterDefaults,
-): Decision<BrokerStateAnswer> {
+): Sweep<Decision<BrokerStateAnswer>> {
   const { brokerId } = command;
   const broker = current(image, command);
   if (broker === undefined || !broker.fenced) return UNCHANGED;
   const conditions = conditionsOf(image, new Map([[brokerId, 'eligible']]));
-  const changes = changeWhere(image, defaults, conditions, (partition) =>
-    partition.replicas.includes(brokerId) &&
-    (conditions(partition.leader) !== 'eligible' || partition.move !== undefined)
-      ? { isr: partition.isr }
-      : undefined,
-  );
-  return {
-    records: [
-      {
-        kind: 'brokerState',
-        brokerId,
-        brokerEpoch: broker.epoch,
-        fenced: false,
-        shuttingDown: false,
-      },
-      ...changes,
-    ],
-    atomic: false,
-    response: { changed: true },
-  };
+  const wanted: SweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
+    replicas.includes(brokerId) && (conditions(leader) !== 'eligible' || move !== undefined)
+      ? { isr }
+      : undefined;
+  const records = yield* sweep(image, defaults, { conditions, wanted }, [
+    {
+      kind: 'brokerState',
+      brokerId,
+      brokerEpoch: broker.epoch,
+      fenced: false,
+      shuttingDown: false,
+    },
+  ]);
+  return { records, atomic: false, response: { changed: true } };
 }
 
-export function decideShutdown(
+export function* decideShutdown(
   image: ClusterImage,
   command: ShutDownBroker,
   defaults: ClusterDefaults,
-): Decision<BrokerStateAnswer> {
+): Sweep<Decision<BrokerStateAnswer>> {
   const { brokerId } = command;
   const broker = current(image, command);
   if (broker === undefined || broker.fenced) return UNCHANGED;
-  const changes = withdraw(image, defaults, [brokerId], 'stopping');
-  if (broker.shuttingDown && changes.length === 0) return UNCHANGED;
-  return {
-    records: [
-      {
-        kind: 'brokerState',
-        brokerId,
-        brokerEpoch: broker.epoch,
-        fenced: false,
-        shuttingDown: true,
-      },
-      ...changes,
-    ],
-    atomic: false,
-    response: { changed: true },
+  const stops: BrokerStateRecord = {
+    kind: 'brokerState',
+    brokerId,
+    brokerEpoch: broker.epoch,
+    fenced: false,
+    shuttingDown: true,
   };
+  const rule = withdraw(image, [brokerId], 'stopping');
+  const records = yield* sweep(image, defaults, rule, broker.shuttingDown ? [] : [stops]);
+  return { records, atomic: false, response: { changed: records.length > 0 } };
 }
 
 /**
@@ -298,21 +291,21 @@ function current(
 }
 
 /**
- * Returns the partition changes that take leadership from the `leaving` brokers and remove them
+ * Returns the rule that takes leadership from the `leaving` brokers and removes them
  * from ISRs. An ISR stays as it is if it has no other live member.
  */
 function withdraw(
   image: ClusterImage,
-  defaults: ClusterDefaults,
   leaving: readonly BrokerId[],
   becomes: BrokerCondition,
-): PartitionChangeRecord[] {
+): SweepRule {
   const conditions = conditionsOf(image, new Map(leaving.map((id) => [id, becomes])));
-  return changeWhere(image, defaults, conditions, ({ isr, leader }) => {
+  const wanted: SweepRule['wanted'] = ({ isr, leader }) => {
     if (!isr.some((id) => leaving.includes(id)) && !leaving.includes(leader)) return undefined;
     const others = isr.filter((id) => !leaving.includes(id));
     return { isr: others.some((id) => conditions(id) !== 'gone') ? others : isr };
-  });
+  };
+  return { conditions, wanted };
 }
 
 /**
@@ -321,12 +314,11 @@ function withdraw(
  */
 function returned(
   image: ClusterImage,
-  defaults: ClusterDefaults,
   how: { readonly brokerId: BrokerId; readonly otherDisk: boolean; readonly isCrash: boolean },
-): PartitionChangeRecord[] {
+): SweepRule {
   const { brokerId, otherDisk, isCrash } = how;
   const conditions = conditionsOf(image, new Map([[brokerId, 'gone']]));
-  return changeWhere(image, defaults, conditions, (partition, { flushMode }) => {
+  const wanted: SweepRule['wanted'] = (partition, { flushMode }) => {
     const { replicas, isr } = partition;
     if (!replicas.includes(brokerId)) return undefined;
     if (otherDisk) {
@@ -338,42 +330,6 @@ function returned(
     // Do not clear `offline` here, because the restarted broker may have forgotten that its replica
     // is damaged. The replica stays offline until the broker reports it as usable.
     return keepsAll ? { isr } : withoutReplica(partition, brokerId);
-  });
-}
-
-/**
- * Returns the change records for all partitions for which the callback `wanted` returns an in-sync
- * set, except changes without effect. Skips partitions that never had a leader: they have no
- * records to lose, and get a leader later (`first-elections.ts`).
- */
-function changeWhere(
-  image: ClusterImage,
-  defaults: ClusterDefaults,
-  conditions: Conditions,
-  wanted: (
-    partition: PartitionImage,
-    settings: TopicSettings,
-  ) => Pick<PartitionChange, 'isr' | 'lost' | 'offline'> | undefined,
-): PartitionChangeRecord[] {
-  const changes: PartitionChangeRecord[] = [];
-  for (const topic of image.storedTopics.values()) {
-    const rules = rulesOf(image, topic.config, defaults.topic);
-    const settings = topicSettings(topic.config, defaults.topic);
-    for (let partition = 0; partition < topic.partitions.length; partition++) {
-      const known = topic.partitions[partition];
-      if (known === undefined || isNeverLed(known)) continue;
-      const want = wanted(known, settings);
-      if (want === undefined) continue;
-      const change = changePartition({
-        topicId: topic.id,
-        partition,
-        image: known,
-        conditions,
-        rules,
-        ...want,
-      });
-      if (change !== undefined) changes.push(change);
-    }
-  }
-  return changes;
+  };
+  return { conditions, wanted };
 }

@@ -33,6 +33,7 @@ import { decideSetReplicationFactor } from './replication-factor.ts';
 import { decideRestoreFromPoint } from './restore-commands.ts';
 import { decideAlterSchemas } from './schemas/schema-commands.ts';
 import { decideAlterSecurity } from './security-commands.ts';
+import type { Sweep } from './sweep.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
@@ -46,7 +47,7 @@ type Deciders = {
     image: ClusterImage,
     command: CommandOf<Kind>,
     defaults: ClusterDefaults,
-  ) => Decision<AnswerOf<Kind>>;
+  ) => Decision<AnswerOf<Kind>> | Sweep<Decision<AnswerOf<Kind>>>;
 };
 
 const DECIDERS: Deciders = {
@@ -95,5 +96,21 @@ export function decide<Kind extends CommandKind>(
   command: CommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
 ): Decision<AnswerOf<Kind>> {
-  return DECIDERS[command.kind](image, command, defaults.at?.(image) ?? defaults);
+  const slices = decideInSlices<Kind>(image, command, defaults);
+  for (;;) {
+    const next = slices.next();
+    if (next.done === true) return next.value;
+  }
+}
+
+/** Like `decide`, but pauses while it visits many partitions; see `sweep.ts`. */
+export function* decideInSlices<Kind extends CommandKind>(
+  image: ClusterImage,
+  command: CommandOf<Kind> & { readonly kind: Kind },
+  defaults: ClusterDefaults,
+): Sweep<Decision<AnswerOf<Kind>>> {
+  const decided: Decision<AnswerOf<Kind>> | Sweep<Decision<AnswerOf<Kind>>> = DECIDERS[
+    command.kind
+  ](image, command, defaults.at?.(image) ?? defaults);
+  return 'records' in decided ? decided : yield* decided;
 }

@@ -142,6 +142,8 @@ export function olderCopy(
 
 const DEFAULT_ELECTION_MS = 500;
 const DEFAULT_HEARTBEAT_MS = 100;
+/** A voter that catches up checks or applies about this much at a time: the changes of 6,000 partitions. */
+export const SLICE_BYTES: number = 256 * 2 ** 10;
 
 /** Options for the Raft core; the rest keeps its defaults. */
 export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
@@ -151,6 +153,8 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
     heartbeatMs: Math.min(options.heartbeatIntervalMs ?? DEFAULT_HEARTBEAT_MS, minMs / 3),
     checkQuorumMs: 2 * minMs,
     transferTimeoutMs: 2 * minMs,
+    appendBytesMax: SLICE_BYTES,
+    committedBytesMax: SLICE_BYTES,
   };
 }
 

@@ -28,7 +28,13 @@ import { Peers } from './peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
 import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
-import { olderCopy, raftOptions, shownMembers, timeoutFactorFor } from './quorum-types.ts';
+import {
+  SLICE_BYTES,
+  olderCopy,
+  raftOptions,
+  shownMembers,
+  timeoutFactorFor,
+} from './quorum-types.ts';
 import type {
   RaftDriverDeps,
   QuorumLeadership,
@@ -408,13 +414,14 @@ export class RaftDriver {
     });
   }
 
-  /** Carries out everything that the core requests. */
+  /** Carries out everything that the core requests. A long backlog takes several turns, so that heartbeats pass. */
   #pump(): void {
     const core = this.#core;
     if (core === undefined || this.#pumping) return;
     this.#pumping = true;
     try {
-      while (this.#state === 'running') {
+      let appliedBytes = 0;
+      while (this.#state === 'running' && appliedBytes < SLICE_BYTES) {
         this.#commitMembers(core);
         const history = this.#storage?.identity.history ?? '';
         if (this.#book.update(core.configuration, history)) this.meetVoters();
@@ -422,7 +429,9 @@ export class RaftDriver {
         const ready = core.ready(this.#nowMs());
         if (ready === undefined) break;
         this.#carryOut(ready);
+        for (const { data } of ready.committed) appliedBytes += data.length;
       }
+      if (appliedBytes >= SLICE_BYTES) this.#schedulePump();
       if (this.#state === 'running') this.#armTimer(core);
     } catch (error) {
       this.#fail(error);

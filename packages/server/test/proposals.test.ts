@@ -79,7 +79,10 @@ class Bench {
 
   async settle(): Promise<void> {
     await this.turn();
-    while (this.underWay.length > 0) await this.commit();
+    while (this.underWay.length > 0) {
+      await this.commit();
+      await this.turn();
+    }
   }
 
   /** Confirms leadership to all that wait; returns how many did. */
@@ -123,14 +126,14 @@ class Bench {
     await Promise.all(all);
   }
 
-  create(name: string, partitions = 1): Promise<unknown> {
+  create(name: string, partitions = 1, replicationFactor = -1): Promise<unknown> {
     return this.proposals.execute({
       kind: 'createTopic',
       internal: false,
       topicId: name.padEnd(22, 'A') as Uuid,
       name,
       partitions,
-      replicationFactor: -1,
+      replicationFactor,
       config: new Map(),
       assignment: [],
       validateOnly: false,
@@ -249,6 +252,39 @@ describe('proposals', () => {
     expect((await again).brokerEpoch).toBe(1);
   });
 
+  test.each(['a commit', 'a pause'])(
+    'a successor completes the elections of a controller that was deposed during %s',
+    async (when) => {
+      const bench = new Bench();
+      const { proposals } = bench;
+      void bench.start();
+      await bench.serve(1);
+      void bench.create('t', 9_000, 1);
+      const broker = { brokerId: brokerId(1), brokerEpoch: 1 as never };
+      void proposals.execute({ kind: 'fenceBrokers', brokers: [broker] });
+      await bench.settle();
+      const led = () =>
+        bench.committed.topicsByName.get('t')?.partitions.filter(({ leader }) => leader === 1)
+          .length;
+      const waiting = [
+        proposals.execute({ kind: 'unfenceBroker', ...broker }),
+        bench.register(2),
+      ].map(outcome);
+      await bench.turn();
+      const committed = bench.commit();
+      await (when === 'a commit' ? committed : Promise.resolve());
+      proposals.end('another leads');
+      bench.underWay.length = 0;
+      expect(led()).toBeLessThan(9_000);
+      proposals.begin(bench.committed);
+      void bench.start();
+      await bench.turn();
+      await bench.settle();
+      expect(await Promise.all(waiting)).toEqual(['NOT_CONTROLLER', 'NOT_CONTROLLER']);
+      expect([led(), bench.committed.brokers.size]).toEqual([9_000, 1]);
+    },
+  );
+
   test('decisions above the size limit are split, but the creation of a topic is not', async () => {
     const bench = new Bench();
     void bench.start();
@@ -272,11 +308,19 @@ describe('proposals', () => {
     } as const;
     const { records } = decide(bench.committed, command, DEFAULTS);
     expect(records.length).toBe(30_001);
+    const expected = replay(bench.committed, records, bench.committed).image.topicsById;
     const fenced = bench.proposals.execute(command);
+    // With two brokers left, this is refused. So it must not be decided between two slices.
+    const late = outcome(bench.create('late', 1, 3));
     await bench.turn();
-    expect(bench.underWay.length).toBeGreaterThan(1);
-    // `commit` checks the invariants after each part.
-    await bench.settle();
+    while (bench.underWay.length > 0) {
+      expect(bench.underWay).toHaveLength(1);
+      // `commit` checks the invariants after each part.
+      expect(await bench.commit()).toBeLessThanOrEqual(4_000);
+      await bench.turn();
+    }
+    expect(await late).toBe('INVALID_REPLICATION_FACTOR');
+    expect(JSON.stringify([...bench.committed.topicsById])).toBe(JSON.stringify([...expected]));
     await fenced;
     expect(imageHash(bench.proposals.speculative())).toBe(imageHash(bench.committed));
     expect(bench.committed.brokers.get(brokerId(1))?.fenced).toBe(true);

@@ -5,6 +5,10 @@
  * (the speculative image). Its answer waits until its records are committed. While an entry is
  * being committed, further decisions collect for the next entry.
  *
+ * A decision about many partitions is made in slices (`controller/src/sweep.ts`). Each slice is committed
+ * before the next is decided, so no node has to handle them all in one turn of its event loop. Other
+ * commands wait meanwhile, in their order, so the log has the same records as without the pauses.
+ *
  * Invariant K3 demands that only a controller whose leadership is confirmed answers. That includes
  * refusals, and decisions that change nothing. So such an answer waits until
  * everything it is based on is committed ("the topic exists" is only true once the topic does), and
@@ -21,13 +25,15 @@ import { isMutated } from '@relevo/base/mutations';
 import type { LogIndex } from '@relevo/base/ids';
 import { logIndex } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import type {
   AnswerOf,
   ClusterDefaults,
   CommandKind,
   CommandOf,
+  Decision,
 } from '@relevo/controller/commands';
-import { decide } from '@relevo/controller/decide';
+import { decideInSlices } from '@relevo/controller/decide';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataRecord } from '@relevo/controller/records';
 import { replay } from '@relevo/controller/replay';
@@ -85,6 +91,9 @@ export class Proposals {
   #open: Batch = { units: [], waiters: [] };
   readonly #inFlight = new Set<Batch>();
   #flushing = false;
+  /** Whether a decision is paused, or the commands that waited for it are taking their turns. */
+  #isBusy = false;
+  readonly #queued: Waiter[] = [];
   /** Rises with each `begin` and `end`, so that late results from an earlier term are ignored. */
   #generation = 0;
 
@@ -120,7 +129,9 @@ export class Proposals {
     this.#inFlight.clear();
     this.#open = { units: [], waiters: [] };
     this.#flushing = false;
+    this.#isBusy = false;
     const error = outcomeUnknown(reason);
+    for (const waiter of this.#queued.splice(0)) waiter.reject(error);
     for (const { waiters } of batches) for (const waiter of waiters) waiter.reject(error);
   }
 
@@ -131,30 +142,60 @@ export class Proposals {
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
   ): Promise<AnswerOf<Kind>> {
-    const image = this.#speculative;
-    if (image === undefined) {
+    if (!this.active) {
       throw new ApiError('NOT_CONTROLLER', 'this node is not the active controller');
     }
-    let decision;
+    const generation = this.#generation;
+    if (this.#isBusy) {
+      await new Promise<void>((resolve, reject) => this.#queued.push({ resolve, reject }));
+      this.#checkGeneration(generation);
+    }
+    const slices = decideInSlices<Kind>(this.speculative(), command, this.#deps.defaults);
+    let next;
+    let proposed = 0;
     try {
-      decision = decide<Kind>(image, command, this.#deps.defaults);
+      for (next = slices.next(); next.done !== true; next = slices.next()) {
+        this.#isBusy = true;
+        const records = next.value.slice(proposed);
+        proposed += records.length;
+        if (records.length > 0) await this.#add({ records, atomic: false });
+        await nextTurn(this.#deps.timers);
+        this.#checkGeneration(generation);
+      }
     } catch (refusal) {
+      if (generation !== this.#generation) throw refusal;
+      this.#admitNext();
       await this.#settled();
       throw refusal;
     }
-    const { records, atomic, splits = [], response } = decision;
-    if (records.length === 0) {
-      // The `activate` command, which a newly elected controller runs, does not wait for the quorum
-      // to confirm its leadership: no caller needs an answer, and waiting would delay the failover.
-      if (command.kind !== 'activate') await this.#settled();
-      return response;
-    }
+    this.#admitNext();
+    const records = next.value.records.slice(proposed);
+    if (records.length > 0) await this.#add({ ...next.value, records });
+    // The `activate` command, which a newly elected controller runs, does not wait for the quorum
+    // to confirm its leadership: no caller needs an answer, and waiting would delay the failover.
+    else if (command.kind !== 'activate') await this.#settled();
+    return next.value.response;
+  }
+
+  /** Applies records to the speculative image at once, and resolves when they are committed. */
+  #add({ records, atomic, splits = [] }: Omit<Decision<unknown>, 'response'>): Promise<void> {
+    const image = this.speculative();
     const at = { index: logIndex(image.index + 1), term: image.term };
     this.#speculative = replay(image, records, at).image;
     for (const [part, from] of [0, ...splits].entries())
       this.#open.units.push({ records: records.slice(from, splits[part]), atomic });
-    await this.#join(this.#open);
-    return response;
+    return this.#join(this.#open);
+  }
+
+  /** Lets the next waiting command be decided. */
+  #admitNext(): void {
+    const waiter = this.#queued.shift();
+    this.#isBusy = waiter !== undefined;
+    waiter?.resolve();
+  }
+
+  #checkGeneration(generation: number): void {
+    if (generation !== this.#generation) throw outcomeUnknown('it lost leadership meanwhile');
   }
 
   /**
@@ -173,7 +214,7 @@ export class Proposals {
     } catch (error) {
       throw error instanceof ApiError ? error : new ApiError('NOT_CONTROLLER', messageOf(error));
     }
-    if (generation !== this.#generation) throw outcomeUnknown('it lost leadership meanwhile');
+    this.#checkGeneration(generation);
   }
 
   /**

@@ -1,0 +1,63 @@
+/**
+ * A sweep is a decision that visits all partitions, such as the fencing of a broker. In a large cluster
+ * it takes longer than an election timeout of the controllers, so it pauses now and then.
+ */
+import type { ClusterDefaults } from './commands.ts';
+import { changePartition, rulesOf } from './elections.ts';
+import type { Conditions, PartitionChange } from './elections.ts';
+import { isNeverLed } from './image.ts';
+import type { ClusterImage, PartitionImage } from './image.ts';
+import type { MetadataRecord } from './records.ts';
+import { topicSettings } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
+
+/** A sweep pauses after this many topics and affected partitions. */
+const SWEEP_SLICE = 4_000;
+
+/** At each pause, a sweep yields all its records so far. They are a prefix of the decision's records. */
+export type Sweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
+
+/** What a sweep does to the partitions. */
+export interface SweepRule {
+  readonly conditions: Conditions;
+  /** Returns the replica sets that a partition should have, or undefined if it is not affected. */
+  readonly wanted: (
+    partition: PartitionImage,
+    settings: TopicSettings,
+  ) => Pick<PartitionChange, 'isr' | 'lost' | 'offline'> | undefined;
+}
+
+/**
+ * Appends the changes of all affected partitions to `records`, and returns that list. Skips partitions
+ * that never had a leader: they have no records to lose, and get a leader later (`first-elections.ts`).
+ */
+export function* sweep(
+  image: ClusterImage,
+  defaults: ClusterDefaults,
+  { conditions, wanted }: SweepRule,
+  records: MetadataRecord[] = [],
+): Sweep<MetadataRecord[]> {
+  let visited = 0;
+  for (const { id: topicId, config, partitions } of image.storedTopics.values()) {
+    if (++visited % SWEEP_SLICE === 0) yield records;
+    const rules = rulesOf(image, config, defaults.topic);
+    const settings = topicSettings(config, defaults.topic);
+    for (let partition = 0; partition < partitions.length; partition++) {
+      const known = partitions[partition];
+      if (known === undefined || isNeverLed(known)) continue;
+      const want = wanted(known, settings);
+      if (want === undefined) continue;
+      if (++visited % SWEEP_SLICE === 0) yield records;
+      const change = changePartition({
+        topicId,
+        partition,
+        image: known,
+        conditions,
+        rules,
+        ...want,
+      });
+      if (change !== undefined) records.push(change);
+    }
+  }
+  return records;
+}
