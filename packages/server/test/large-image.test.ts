@@ -1,15 +1,20 @@
 /** An image that is large enough for layered maps, snapshots in several turns, and the warning about replicas. */
 import { EventLog } from '#compiled/controller/event-log';
+import { MetadataStreams } from '#compiled/controller/metadata-streams';
+import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import {
   decodeSnapshot,
   encodeSnapshot,
   encodeSnapshotInTurns,
+  imageOf,
 } from '#compiled/metadata/record-codec';
 import { brokerId, logIndex, term, uuid, type Uuid } from '@relevo/base/ids';
 import { EMPTY_IMAGE, type ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/image-hash';
 import type { MetadataRecord } from '@relevo/controller/records';
 import { fullDelta, replay } from '@relevo/controller/replay';
+import { followMetadataRequest, type MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
+import { quorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -46,6 +51,39 @@ test('a snapshot that takes several turns has the same bytes, and gives the same
   });
   expect(Buffer.compare(bytes, encodeSnapshot(image))).toBe(0);
   expect(imageHash(decodeSnapshot(bytes))).toBe(imageHash(image));
+});
+
+test.each([
+  [13, 1],
+  [14, 3],
+])('at level %i, a broker gets a large snapshot in %i messages', async (level, count) => {
+  const image = {
+    ...imageAfter(creation(1, 11_000)),
+    features: new Map([['metadata.version', level]]),
+  };
+  const world = new World({ seed: 1 });
+  const parts: MetadataLogPart[] = [];
+  await world.run(async () => {
+    const ports = await world.boot('node');
+    const publisher = new MetadataPublisher(ports);
+    publisher.restoreImage(image);
+    const streams = new MetadataStreams({
+      ...ports,
+      publisher,
+      clusterId: '',
+      members: quorumMembers,
+    });
+    const send = (part: MetadataLogPart): boolean => parts.push(part) > 0;
+    streams.follow(followMetadataRequest(), {
+      send,
+      end: () => undefined,
+      cancel: () => undefined,
+    });
+  });
+  const pieces = parts.slice(1).map((part) => part.snapshot?.records ?? part.snapshotRecords);
+  expect(pieces).toHaveLength(count);
+  const received = imageOf({ index: 1, term: 1, records: pieces.flat(), deletedTopicIds: [] });
+  expect(imageHash(received)).toBe(imageHash(image));
 });
 
 test('new partitions beyond the tested limit cause one warning', async () => {

@@ -239,7 +239,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
   },
 };
 
-/** The records that rebuild the partitions of a topic. */
+/** The records that rebuild the partitions of a topic. Naming each field is faster than a spread. */
 export const partitionRecords = (
   topicId: Uuid,
   partitions: readonly PartitionImage[],
@@ -248,7 +248,15 @@ export const partitionRecords = (
     kind: 'partitionCreation',
     topicId,
     partition,
-    ...image,
+    replicas: image.replicas,
+    isr: image.isr,
+    elr: image.elr,
+    offline: image.offline,
+    leader: image.leader,
+    leaderEpoch: image.leaderEpoch,
+    partitionEpoch: image.partitionEpoch,
+    uncleanEpoch: image.uncleanEpoch,
+    ...((image.move !== undefined || image.placedByHand === true) && assignmentOf(image)),
   }));
 
 /** A partition that has not had a leader yet. It has no records, so every replica is in sync. */

@@ -13,6 +13,8 @@ import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/clu
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { snapshotOf } from '../metadata/record-codec.ts';
+import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
 import { sizeOf } from '@relevo/controller/parts/schemas';
 
 /** The interval at which idle followers get an empty message, as a sign of life. */
@@ -21,6 +23,8 @@ const WINDOW_ENTRIES_MAX = 10_000;
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024;
 /** Limit for the size of the log entries in one message to a follower. */
 const PART_BYTES_MAX = 1024 * 1024;
+/** Limit for the records of a snapshot in one message. A partition takes about 50 bytes. */
+const PART_RECORDS_MAX = 5_000;
 
 type Content = Pick<Partial<MetadataLogPart>, 'snapshot' | 'snapshotRecords' | 'entries'>;
 
@@ -132,7 +136,7 @@ export class MetadataStreams {
       const first = this.#window[0]?.index;
       if (first === undefined || follower.sentIndex + 1 < first) {
         follower.sentIndex = image.index;
-        follower.unsent = piecesOf(snapshotOf(image));
+        follower.unsent = piecesOf(image);
         continue;
       }
       const entries: CommittedEntry[] = [];
@@ -204,11 +208,12 @@ export class MetadataStreams {
 }
 
 /**
- * Splits a metadata snapshot into messages of limited size. Only schema registry records count
- * towards the limit, so a snapshot without them stays one message. Older nodes cannot read a split
- * snapshot, but a cluster that still has such nodes has no registry records either.
+ * Splits the snapshot of an image into messages of limited size. Nodes from before the schema
+ * registry cannot read a split snapshot, so it stays one message while the cluster may have any.
  */
-function piecesOf(snapshot: NonNullable<MetadataLogPart['snapshot']>): Content[] {
+function piecesOf(image: ClusterImage): Content[] {
+  const snapshot = snapshotOf(image);
+  if (levelOf(image.features, METADATA_VERSION) < SCHEMAS_LEVEL) return [{ snapshot }];
   const pieces: Content[] = [];
   let [from, size] = [0, 0];
   for (const [at, { record }] of snapshot.records.entries()) {
@@ -218,7 +223,7 @@ function piecesOf(snapshot: NonNullable<MetadataLogPart['snapshot']>): Content[]
       record.case === 'subjectSetting'
     )
       size += sizeOf(record.value);
-    if (size < PART_BYTES_MAX) continue;
+    if (size < PART_BYTES_MAX && at + 1 - from < PART_RECORDS_MAX) continue;
     pieces.push({ snapshotRecords: snapshot.records.slice(from, at + 1) });
     [from, size] = [at + 1, 0];
   }

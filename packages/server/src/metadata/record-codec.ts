@@ -90,8 +90,14 @@ async function inTurns(
   return concatBytes([...pieces, encode({ deletedTopicIds })]);
 }
 
-export const decodeSnapshot = (bytes: Uint8Array): ClusterImage =>
-  imageOf(MetadataSnapshotCodec.decode(bytes));
+/** The images that `validateSnapshot` has decoded, until their installation takes them. */
+const validated = new WeakMap<Uint8Array, ClusterImage>();
+
+export function decodeSnapshot(bytes: Uint8Array): ClusterImage {
+  const known = validated.get(bytes);
+  validated.delete(bytes);
+  return known ?? imageOf(MetadataSnapshotCodec.decode(bytes));
+}
 
 /** Converts a record to its protobuf message. Asserts that a restarting node could read it back. */
 function validToWire(record: MetadataRecord): WireRecord {
@@ -124,6 +130,7 @@ export const validateSnapshot = (bytes: Uint8Array, index: LogIndex): string | u
   problemOf(() => {
     const image = decodeSnapshot(bytes);
     if (image.index !== index) throw new RangeError(`its index is ${image.index}, not ${index}`);
+    validated.set(bytes, image);
   });
 
 function problemOf(read: () => unknown): string | undefined {
