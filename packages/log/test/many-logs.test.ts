@@ -39,7 +39,10 @@ async function quiet(count: number, where: 'journal' | 'files'): Promise<Life> {
 }
 
 /** Starts again after a kill, and collects the paths of all writes and syncs. */
-function restart(before: Life, monotonicMs = (): number => 0): Life & { changes: string[] } {
+function restart(
+  before: Life,
+  monotonicMs = (): number => 0,
+): Life & { changes: string[]; watched: WatchedDisk } {
   die(before);
   const owner = { ...before.owner, alive: true };
   const disk = new WatchedDisk(before.disk.port(owner));
@@ -49,7 +52,7 @@ function restart(before: Life, monotonicMs = (): number => 0): Life & { changes:
     { root: '/data', brokerId: brokerId(1), newDirectoryId: () => DIRECTORY_ID },
     { disk, crc32c, logger: recordingLogger(), clock: { monotonicMs } },
   );
-  return { directory, owner, disk: before.disk, changes };
+  return { directory, owner, disk: before.disk, changes, watched: disk };
 }
 
 function cutPower(life: Life): Life {
@@ -189,6 +192,23 @@ test.each([5, 140_000, -200])(
     expect(values.join('')).toBe('a'.repeat(1_200));
   },
 );
+
+test('neither a start nor a check keeps a file open for each of many logs', async () => {
+  const life = restart(await quiet(400, 'files'));
+  const logs = openAll(life, 400);
+  expect(life.watched.openFiles).toBeLessThan(270);
+  life.disk.port().removeTree('/data/orders-399');
+  for (const lost of logs.splice(399))
+    expect(() => appendValues(lost, ['b'])).toThrow('orders-399');
+  for (const log of logs) log.quiesce();
+  await turn();
+  expect(logs.every((log) => log.needsCheck)).toBe(true);
+  await Promise.all(logs.map((log) => log.make()));
+  expect(life.watched.openFiles).toBeLessThan(10);
+  for (const log of logs) appendValues(log, ['b']);
+  await Promise.all(logs.map((log) => log.sync()));
+  expect(await valuesOf(open(cutPower(life), 398))).toBe('ab');
+});
 
 test('a stop does not touch many small, unchanged logs, and is clean', async () => {
   const life = restart(await quiet(300, 'files'));

@@ -3,6 +3,7 @@ import type { Disk, DiskFile } from '@relevo/base/ports';
 /** A disk that reports each change before it happens. */
 export class WatchedDisk implements Disk {
   readonly #disk: Disk;
+  openFiles = 0;
   /** May throw a DiskError. */
   onChange: (path: string) => void = () => undefined;
 
@@ -24,6 +25,7 @@ export class WatchedDisk implements Disk {
 
   open(path: string, mode: 'create' | 'existing' | 'readOnly'): DiskFile {
     const file = this.#disk.open(path, mode);
+    this.openFiles++;
     const change = (): void => this.#change(path);
     return {
       path,
@@ -34,7 +36,7 @@ export class WatchedDisk implements Disk {
       datasync: async () => (change(), file.datasync()),
       datasyncNow: () => (change(), file.datasyncNow()),
       truncate: (size) => (change(), file.truncate(size)),
-      close: () => file.close(),
+      close: () => (this.openFiles--, file.close()),
     };
   }
   exists(path: string): boolean {

@@ -26,7 +26,6 @@ import { LOG_SUFFIX } from '../files/file-names.ts';
 import { NO_PACE, runInSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
 
-
 export class LogCompaction {
   readonly #host: CompactionHost;
   /** Segments that were merged into a compacted one, but whose files still exist. */

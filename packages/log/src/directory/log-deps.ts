@@ -21,7 +21,20 @@ type Deps = Required<PartitionLogDeps>;
 
 /** What all logs of a data directory have in common. */
 export interface SharedLogDeps
-  extends Pick<Deps, 'disk' | 'crc32c' | 'logger' | 'clock' | 'cache' | 'writes' | 'space' | 'codecs' | 'newLogSlots' | 'syncParent'>,
+  extends
+    Pick<
+      Deps,
+      | 'disk'
+      | 'crc32c'
+      | 'logger'
+      | 'clock'
+      | 'cache'
+      | 'writes'
+      | 'space'
+      | 'codecs'
+      | 'newLogSlots'
+      | 'syncParent'
+    >,
     Pick<LogJournal, 'onJournalBacked'> {
   readonly parts: DirectoryParts;
 }

@@ -67,7 +67,7 @@ import type { DirectoryParts } from './directory-parts.ts';
  */
 const NEW_LOGS_AT_A_TIME = 6;
 
-/** Up to this many logs are all closed with their indexes, however long that takes. */
+/** Up to this many logs keep their files open after a start, and are all closed with their indexes, however long that takes. */
 const FEW_LOGS = 256;
 /** With more logs, a stop writes indexes only for this long, and leaves the rest to recovery. */
 const CLOSING_FILES_MS = 10_000;
@@ -385,6 +385,7 @@ export class LogDirectory {
     }
     this.#unclean.delete(name);
     this.#logs.set(name, log);
+    if (this.#logs.size > FEW_LOGS) log.releaseFiles();
     if (log.logEndOffset > log.localLogStartOffset) {
       // Add the log to `durable-logs`. That is only needed after an upgrade from an older version.
       // If it fails, the next append retries it.

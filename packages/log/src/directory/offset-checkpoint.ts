@@ -107,6 +107,10 @@ export class OffsetCheckpoint {
 
   /** Reads the file. If it is damaged or lost, returns its path, and the next `write` replaces it. */
   check(): string | undefined {
+    // A matching CRC spares the parsing, which would delay heartbeats on a broker with many logs.
+    const bytes = readHint(this.#disk, this.#path);
+    if (bytes && isOurCheckpoint(bytes) && decodeCheckpoint(bytes)?.[0] !== undefined)
+      return undefined;
     const lines = readLines(this.#disk, this.#path);
     const hasProofs = (): boolean =>
       [...this.names()].some((name) => this.proof(name) !== undefined);

@@ -127,7 +127,8 @@ export class LogRetention {
    * offline.
    */
   #removeBelow(start: Offset): void {
-    if (this.#log.deps.beginsAt === undefined || isMutated('segments-go-before-known')) this.#remove(start);
+    if (this.#log.deps.beginsAt === undefined || isMutated('segments-go-before-known'))
+      this.#remove(start);
     else if (!this.#isWaiting) void this.#removeWhenKnown(start);
   }
 
@@ -157,14 +158,14 @@ export class LogRetention {
 
   #remove(start: Offset): void {
     const { segments, syncedSegment, directory, health } = this.#log;
-    const { logger, beginsAt } = this.#log.deps;
+    const { logger } = this.#log.deps;
     const { all, active, first } = segments;
     const count = all.filter((one) => one !== active && one.nextOffset <= start).length;
     if (count === 0) return;
     const facts = { directory, from: first.baseOffset, to: start, segments: count };
     try {
       syncedSegment.beforeDeletingBelow(defined(all[count], 'a remaining segment').baseOffset);
-      segments.dropOldest(count, beginsAt === undefined);
+      segments.dropOldest(count, this.#log.deps.beginsAt === undefined);
       this.#checkpoints.prune();
       this.#log.syncLater();
     } catch (error) {

@@ -339,6 +339,11 @@ export class PartitionLog {
     return this.#quietFiles.checkProgress;
   }
 
+  /** Frees the file descriptors of a log that was just opened. Unlike `quiesce`, this calls for no new check. */
+  releaseFiles(): void {
+    this.#quietFiles.releaseFiles();
+  }
+
   /** Closes the log's files as soon as they hold all its records. The log stays usable. */
   quiesce(): void {
     this.#madeReads = undefined;

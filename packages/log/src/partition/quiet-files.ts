@@ -7,6 +7,9 @@
  *
  * The log's state stays in memory, so the check knows more than a start does: the exact size and end
  * of every segment. Reads need no check, because they verify each batch that they return.
+ *
+ * After a check, only an append keeps a file open. A failover checks more logs at once than a process
+ * may have open files.
  */
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
@@ -22,7 +25,6 @@ import { ReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { LogParts } from './log-parts.ts';
 import type { SegmentWriter } from './segment-writer.ts';
-
 
 /** The members of `PartitionLog` that the check uses. */
 interface QuietFilesOwner {
@@ -60,6 +62,12 @@ export class QuietFiles {
     else this.synced();
   }
 
+  /** Closes the files of a log that recovery has just checked, until an append needs them. */
+  releaseFiles(): void {
+    const { durability, files, segments } = this.#log;
+    if (files.isMade && durability.isSettled) segments.quiesce();
+  }
+
   synced(): void {
     const { durability, files, health, segments } = this.#log;
     if (this.#state === 'open' || this.#checking !== undefined) return;
@@ -85,6 +93,8 @@ export class QuietFiles {
    */
   wakeNow(): void {
     if (this.needsCheck) runBlocking(this.#checkSteps());
+    const { active } = this.#log.segments;
+    if (active.isQuiet) this.#log.health.reading(active.wake.bind(active));
     this.#state = 'open';
   }
 
@@ -107,7 +117,7 @@ export class QuietFiles {
     health.assertOnline();
     if (!this.needsCheck) return;
     log.repairMetadata();
-    health.reading(() => segments.active.wake());
+    segments.active.quiesce();
     this.#state = 'open';
   }
 

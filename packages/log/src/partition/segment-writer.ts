@@ -117,7 +117,10 @@ export class SegmentWriter {
     const start = this.#log.startOffset;
     deps.beginsAt?.(start).catch((error: unknown) => {
       const facts = { start, why: messageOf(error) };
-      deps.logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
+      deps.logger.warn(
+        'could not save the log start offset; the next checkpoint will save it',
+        facts,
+      );
     });
   }
 

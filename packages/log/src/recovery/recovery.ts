@@ -134,10 +134,7 @@ class Recovery {
     this.#options = options;
     this.#deps = deps;
     this.#cache = deps.cache ?? new SegmentCache();
-    this.#producers = new ProducerState(
-      options.config.producerIdExpirationMs,
-      deps.clock,
-    );
+    this.#producers = new ProducerState(options.config.producerIdExpirationMs, deps.clock);
     this.#snapshots = new ProducerSnapshots(
       options.directory,
       { snapshots: [], indexes: [] },
@@ -635,7 +632,14 @@ class Recovery {
     const { disk } = this.#deps;
     const { indexIntervalBytes } = config;
     const gaps = this.#gaps;
-    return new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache: this.#cache, gaps });
+    return new Segment({
+      disk,
+      directory,
+      baseOffset,
+      indexIntervalBytes,
+      cache: this.#cache,
+      gaps,
+    });
   }
 
   #result(segments: Segment[], isDurable: boolean, recoveryPoint: Offset): RecoveredLog {

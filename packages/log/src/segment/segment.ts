@@ -104,6 +104,9 @@ export class Segment {
   get isActive(): boolean {
     return this.#state === 'active';
   }
+  get isQuiet(): boolean {
+    return this.#isQuiet;
+  }
   get isRemoved(): boolean {
     return this.#state === 'removed';
   }
@@ -537,8 +540,8 @@ export class Segment {
   /** Opens the file anew by its name, and keeps it open for appends. */
   wake(): void {
     this.#cache.evict(this);
+    this.#file ??= this.#disk.open(this.path(LOG_SUFFIX), 'existing');
     this.#isQuiet = false;
-    this.file();
   }
 
   close(): void {
