@@ -72,6 +72,7 @@ export class PartitionTable {
     ofTopic[partition.number] = undefined;
     this.#all.delete(partition);
     this.activityChanged(partition);
-    if (ofTopic.every((other) => other === undefined)) this.#byTopic.delete(partition.topicId);
+    while (ofTopic.length > 0 && ofTopic.at(-1) === undefined) ofTopic.pop();
+    if (ofTopic.length === 0) this.#byTopic.delete(partition.topicId);
   }
 }

@@ -59,6 +59,8 @@ import { Rewinds } from './rewinds.ts';
  * turns.
  */
 const TURN_MS = 10;
+/** A quiet replica checks its files after the reconciler's turn, so `TURN_MS` alone does not limit that work. */
+const PARTITIONS_PER_TURN = 500;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
 /** Delay before the files of a quiet log are checked again, if the check could not be made. */
@@ -281,11 +283,12 @@ export class Reconciler {
     this.#scheduled = false;
     const { clock } = this.#deps;
     const untilMs = clock.monotonicMs() + TURN_MS;
+    let left = PARTITIONS_PER_TURN;
     for (const [id, key] of this.#queue) {
       if (this.#closed) return;
       this.#queue.delete(id);
       this.#reconcileAlone(key);
-      if (clock.monotonicMs() >= untilMs) break;
+      if (--left === 0 || clock.monotonicMs() >= untilMs) break;
     }
     if (this.#queue.size > 0) {
       this.#scheduled = true;

@@ -124,7 +124,8 @@ export class StrayDirectories {
     } finally {
       this.#scanning = false;
     }
-    const nextMs = Math.min(this.#nextMs ?? Infinity, ...this.#due.values());
+    let nextMs = this.#nextMs ?? Infinity;
+    for (const dueMs of this.#due.values()) nextMs = Math.min(nextMs, dueMs);
     this.#nextMs = undefined;
     if (nextMs === Infinity) return;
     this.#scanIn(Math.max(SCAN_INTERVAL_MS, nextMs - clock.monotonicMs()));

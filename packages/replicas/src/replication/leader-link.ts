@@ -72,6 +72,8 @@ const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
  * The most partition positions (subscriptions and acknowledgements) in one message to the leader.
  */
 const POSITIONS_MAX = 1_000;
+/** How many partitions subscribe to a new stream in one turn. Each may have to check its files first. */
+const ATTACHED_PER_TURN = 500;
 /** Limits the rate at which unanswered subscriptions are looked at, because there may be thousands. */
 const UNANSWERED_PER_MS = 100;
 /** Delay before fetching batches again for which the disk had no room. */
@@ -337,11 +339,19 @@ export class LeaderLink {
     );
     this.#lastMessageMs = this.#deps.clock.monotonicMs();
     this.#watchSilence();
-    for (const followed of this.#followed.values()) {
-      if (followed.role.replica.phase === 'detached') {
-        this.#perform(followed, followed.role.replica.attach());
-      }
+    this.#attachSome(stream, this.#followed.values());
+  }
+
+  /** Subscribes to the partitions in `rest` over several turns, as long as `stream` is up. */
+  #attachSome(stream: MessageStream<FollowerMessage>, rest: Iterator<Followed, undefined>): void {
+    if (this.#stream !== stream) return;
+    for (let count = 0; count < ATTACHED_PER_TURN; count++) {
+      const followed = rest.next().value;
+      if (followed === undefined) return;
+      const { replica } = followed.role;
+      if (replica.phase === 'detached') this.#perform(followed, replica.attach());
     }
+    this.#deps.timers.soon(() => this.#attachSome(stream, rest));
   }
 
   #broken(error: RpcError | undefined): void {

@@ -122,3 +122,28 @@ describe('a quiet partition', () => {
       await inSync(world, ALL);
     }));
 });
+
+test('a follower subscribes to more partitions than fit in one turn when its stream comes back', () => {
+  const world = new PartitionWorld();
+  return world.run(async () => {
+    await world.boot(1, 2);
+    world.createTopic(
+      'orders',
+      Array.from({ length: 520 }, () => [1, 2]),
+    );
+    const following = (count: number): Promise<void> =>
+      world.world.until(
+        `${count} replicas follow`,
+        () =>
+          [...world.broker(2).manager.replicas.values()].filter(
+            (one) => one.follower?.replica.hasAnswer,
+          ).length === count,
+        30_000,
+      );
+    await following(520);
+    const repair = world.world.cut('broker-1', ['broker-2']);
+    await following(0);
+    repair();
+    await following(520);
+  });
+});
