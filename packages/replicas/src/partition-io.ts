@@ -10,7 +10,10 @@ import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ProducerKind } from '@relevo/log/producers/batch-decision';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { RecordCursor } from '@relevo/record/records';
-import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
+import type {
+  ReportFloorsRequest,
+  ReportFloorsResponse,
+} from '@relevo/rpc/gen/cluster/group-floors';
 import type { SkippedEmpty } from './empty-batches.ts';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
@@ -561,7 +564,7 @@ export interface PartitionIo {
    * Passes the lowest committed offsets of the groups that this broker coordinates to the
    * partitions that it leads.
    */
-  reportMinCommittedOffsets(report: ReportFloorsRequest): void;
+  reportMinCommittedOffsets(report: ReportFloorsRequest): ReportFloorsResponse;
 
   /** Notifies `watcher` about all partitions. Call the returned function to stop. */
   watch(watcher: PartitionWatcher): () => void;

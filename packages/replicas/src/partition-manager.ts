@@ -31,7 +31,10 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
+import type {
+  ReportFloorsRequest,
+  ReportFloorsResponse,
+} from '@relevo/rpc/gen/cluster/group-floors';
 import { Appends } from './appends.ts';
 import type { ArchiveOptions } from './archive/archive-parts.ts';
 import { BrokerArchive } from './archive/broker-archive.ts';
@@ -383,8 +386,8 @@ export class PartitionManager implements PartitionIo {
     ];
   }
 
-  reportMinCommittedOffsets(report: ReportFloorsRequest): void {
-    this.#minOffsets.report(report);
+  reportMinCommittedOffsets(report: ReportFloorsRequest): ReportFloorsResponse {
+    return this.#minOffsets.report(report);
   }
 
   /**
@@ -650,7 +653,10 @@ export class PartitionManager implements PartitionIo {
         if (partition.leader !== undefined) this.#reviewIsr(partition);
         this.#reports.review(partition);
       },
-      activityChanged: (partition) => this.#table.activityChanged(partition),
+      activityChanged: (partition) => {
+        this.#table.activityChanged(partition);
+        this.#minOffsets.activityChanged(partition);
+      },
       ineligible: (partition) => this.#reports.review(partition),
       caughtUp: (partition) => this.#reconciler.review(partition),
       repairs: (partition, damage) => this.#repairs.take(partition, damage),

@@ -238,3 +238,55 @@ test('a mirrored topic with expired records is quiet, and loses them after its p
     },
     { source: { 'log.retention.check.interval.ms': '3600000' }, target: QUIET },
   ));
+
+/** Collects the topic ids in the reports of minimum committed offsets that broker 0 sends itself. */
+function reportedTopics(stage: Stage): string[] {
+  const { io } = stage.led('t');
+  const receive = io.reportMinCommittedOffsets.bind(io);
+  const ids: string[] = [];
+  io.reportMinCommittedOffsets = (report) => {
+    ids.push(...report.topics.map(({ topicId }) => topicId));
+    return receive(report);
+  };
+  return ids;
+}
+
+test('the coordinators of queues report on a quiet partition only when its retention comes due', () =>
+  withQuiet(
+    async (stage) => {
+      const [{ topicId }] = replicas(stage);
+      const reported = reportedTopics(stage);
+      await stage.create('jobs', {});
+      void stage.relevo.queue({ group: 'q', topics: ['jobs'] }).run(() => undefined);
+      await staysQuiet(stage, 16_000);
+      expect(reported).not.toContain(topicId);
+      await emptied(stage);
+      expect(reported).toContain(topicId);
+    },
+    { config: { 'retention.ms': 24_000 } },
+  ));
+
+test('a group that is reset while its partition is quiet keeps its unread records', () =>
+  withQuiet(
+    async (stage) => {
+      const reset = (offset: number) =>
+        stage.admin.resetGroupOffsets({
+          group: 'g',
+          to: { offsets: [{ topic: 't', partition: 0, offset }] },
+          execute: true,
+        });
+      await reset(10);
+      const [leader] = replicas(stage);
+      for (let ms = 0; ms < 6000; ms += 250) {
+        leader.wake();
+        await stage.world.sleep(250);
+      }
+      await quiet(stage);
+      await reset(0);
+      await stage.world.sleep(20_000);
+      expect(await stage.read('t')).toEqual(numbers(0, 10));
+      await reset(10);
+      await emptied(stage);
+    },
+    { config: { 'retention.ms': 21_000, 'group.protects.retention': true } },
+  ));

@@ -1,7 +1,7 @@
 /**
  * Receives the reports of group coordinators about the partitions led here: which records their
  * groups have not read yet. Retention asks for the result. A new leader knows nothing until all
- * coordinators have reported.
+ * coordinators have reported. Nor does one that has been quiet, because it gets no reports meanwhile.
  */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { ApiError } from '@relevo/base/errors';
@@ -21,11 +21,13 @@ import {
   reportFloorsResponse,
   type PartitionFloor,
   type ReportFloorsRequest,
+  type ReportFloorsResponse,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import { checkSpeaksFor } from '@relevo/base/node-caller';
 import type { LeaderRole } from '../leader-role.ts';
 import { MIN_OFFSETS_PER_REPORT_MAX } from '../partition-io.ts';
 import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
 
 type CoordinatorTopic = typeof GROUPS_TOPIC | typeof SHARE_STATE_TOPIC;
 
@@ -52,8 +54,7 @@ export class MinOffsetReports {
       route(methods.reportFloors, async (request, caller) => {
         await Promise.resolve();
         checkSpeaksFor(caller, request.brokerId);
-        this.report(request);
-        return reportFloorsResponse();
+        return this.report(request);
       }),
     ];
   }
@@ -94,8 +95,26 @@ export class MinOffsetReports {
     return minOffsets[name];
   }
 
-  report(request: ReportFloorsRequest): void {
+  /** Forgets the reports about a replica that falls quiet, because they would miss later groups. */
+  activityChanged({ isAwake, leader }: Partition): void {
+    if (!isAwake && leader !== undefined) this.#minOffsets.delete(leader);
+  }
+
+  #wanted(): ReportFloorsResponse {
+    const byTopic = new Map<string, { topicId: string; partitions: number[] }>();
+    for (const { leader, topicId, number } of this.#deps.table.awake()) {
+      if (leader === undefined) continue;
+      const topic = byTopic.get(topicId) ?? { topicId, partitions: [] };
+      topic.partitions.push(number);
+      byTopic.set(topicId, topic);
+    }
+    return { listsWanted: true, wanted: [...byTopic.values()] };
+  }
+
+  /** Takes a report. The answer to an empty one names the partitions that need reports. */
+  report(request: ReportFloorsRequest): ReportFloorsResponse {
     check(request);
+    if (request.topics.length === 0) return this.#wanted();
     const { clock, table } = this.#deps;
     const nowMs = clock.monotonicMs();
     const from = brokerId(request.brokerId);
@@ -114,7 +133,8 @@ export class MinOffsetReports {
       for (const stated of partitions) {
         // Skip partitions that are not led here. The sender learns of the new leader from its own
         // image.
-        const role = table.find(topicId, stated.partition)?.leader;
+        const partition = table.find(topicId, stated.partition);
+        const role = partition?.isAwake === true ? partition.leader : undefined;
         if (role === undefined) continue;
         this.#minOffsetsOf(role, name).heard(
           from,
@@ -123,6 +143,7 @@ export class MinOffsetReports {
         );
       }
     }
+    return reportFloorsResponse();
   }
 }
 

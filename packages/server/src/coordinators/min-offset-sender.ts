@@ -2,13 +2,14 @@
  * Reports the minimum committed offsets of this broker's groups to the partition leaders, so that
  * retention keeps unread records. Group coordinators report only on topics with
  * `group.protects.retention`. Share coordinators report on all topics, because retention always
- * waits for delayed jobs.
+ * waits for delayed jobs. Each round first asks the leaders which partitions are awake, and reports
+ * only on those.
  *
  * Only fully replicated offset commits are reported. One that a failover could undo would let
  * retention delete too much.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import type { BrokerEpoch, BrokerId, LeaderEpoch } from '@relevo/base/ids';
+import type { BrokerEpoch, BrokerId, LeaderEpoch, Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
@@ -20,8 +21,10 @@ import {
   coordinatorEpoch,
   partitionFloor,
   reportFloorsRequest,
-  type PartitionFloor,
+  type ReportFloorsRequest,
+  type ReportFloorsResponse,
   type TopicFloors,
+  type WantedFloors,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
@@ -47,6 +50,8 @@ export interface CoordinatorOffsets {
   readonly leaderEpoch: LeaderEpoch;
   readonly lowest: readonly LowestOffset[];
 }
+
+type Topics = ClusterImage['topicsById'];
 
 type GroupOffset = Omit<LowestOffset, 'group'>;
 
@@ -98,6 +103,8 @@ export interface MinOffsetSenderDeps {
 export class MinOffsetSender {
   readonly #deps: MinOffsetSenderDeps;
   readonly #protects = new WeakMap<LiveTopic, boolean>();
+  /** The names of the protected topics, for each version of the image's topics. */
+  readonly #protectedNames = new WeakMap<Topics, ReadonlySet<string>>();
   #sequence = 0;
   /** The minimum committed offsets that were last reported to the leaders. */
   #told: Lowest = new Map();
@@ -171,47 +178,76 @@ export class MinOffsetSender {
   }
 
   async #report(): Promise<void> {
-    const { image, brokerEpoch, localId, lowestOffsets } = this.#deps;
-    const all = [...image().topicsById.values()].filter(({ internal }) => !internal);
-    const protectedTopics = all.filter((topic) => this.#isProtected(topic));
-    const topics = this.#deps.isOfShareGroups === true ? all : protectedTopics;
+    const { image, brokerEpoch, localId, lowestOffsets, isOfShareGroups = false } = this.#deps;
+    const { topicsById: before, brokers } = image();
+    const names = this.#protectedIn(before);
     const epoch = brokerEpoch();
-    if (topics.length === 0 || epoch === undefined) return;
-    const offsets = await lowestOffsets(new Set(protectedTopics.map(({ name }) => name)));
+    if ((names.size === 0 && !isOfShareGroups) || epoch === undefined) return;
+    const offsets = await lowestOffsets(names);
     if (offsets.length === 0 || this.#closed) return;
     const common = {
       brokerId: localId,
       brokerEpoch: epoch,
-      isOfShareGroups: this.#deps.isOfShareGroups === true,
+      isOfShareGroups,
       coordinators: offsets.map(({ partition, leaderEpoch }) =>
         coordinatorEpoch({ partition, leaderEpoch }),
       ),
     };
     this.#told = lowestOf(offsets);
-    // Skip topics that were deleted (hidden) meanwhile: the coordinators have left out their
-    // offsets.
-    const live = topics.filter(({ id, name }) => image().topicsById.get(id)?.name === name);
-    const byLeader = minOffsetsByLeader(live, this.#told);
+    const { topicsById: after } = image();
+    const floorsOf = ({ topicId, partitions }: WantedFloors): TopicFloors[] => {
+      // The cast is safe: an invalid id is just not found.
+      const topic = before.get(topicId as Uuid);
+      // Skip topics that were deleted (hidden) meanwhile: the coordinators have left out their
+      // offsets.
+      if (topic === undefined || after.get(topic.id)?.name !== topic.name) return [];
+      if (isOfShareGroups ? topic.internal : !names.has(topic.name)) return [];
+      const lowest = this.#told.get(topic.name);
+      // Partitions that no group reads get -1, because their leaders must know that too.
+      const floors = partitions.map((partition) => {
+        const { offset = -1, group = '' } = lowest?.get(partition) ?? {};
+        return partitionFloor({ partition, offset, group });
+      });
+      return [{ topicId, partitions: floors }];
+    };
+    const reportTo = async (leader: BrokerId): Promise<void> => {
+      const send = (topics: readonly TopicFloors[]): Promise<ReportFloorsResponse | undefined> =>
+        this.#send(leader, reportFloorsRequest({ ...common, sequence: ++this.#sequence, topics }));
+      const answer = await send([]);
+      if (answer === undefined) return;
+      const wanted = answer.listsWanted ? answer.wanted : ledBy(leader, before);
+      for (const part of inParts(wanted.flatMap(floorsOf))) await send(part);
+    };
     await Promise.all(
-      [...byLeader].map(async ([leader, minOffsets]) => {
-        for (const part of inParts(minOffsets)) {
-          const request = { ...common, sequence: ++this.#sequence, topics: part };
-          await this.#send(leader, reportFloorsRequest(request));
-        }
-      }),
+      [...brokers.values()].filter(({ fenced }) => !fenced).map(({ id }) => reportTo(id)),
     );
   }
 
-  async #send(leader: BrokerId, request: ReturnType<typeof reportFloorsRequest>): Promise<void> {
+  async #send(
+    leader: BrokerId,
+    request: ReportFloorsRequest,
+  ): Promise<ReportFloorsResponse | undefined> {
     if (leader === this.#deps.localId)
       return this.#deps.partitions.reportMinCommittedOffsets(request);
     try {
-      await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
+      return await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
     } catch (error) {
       // A lost report of minimum offsets is safe: the leader keeps all records until it gets one,
       // and the next report may reach it.
       this.#deps.logger.debug('a report to a leader failed', { leader, why: messageOf(error) });
+      return undefined;
     }
+  }
+
+  #protectedIn(topics: Topics): ReadonlySet<string> {
+    let names = this.#protectedNames.get(topics);
+    if (names === undefined) {
+      names = new Set(
+        [...topics.values()].filter((one) => this.#isProtected(one)).map(({ name }) => name),
+      );
+      this.#protectedNames.set(topics, names);
+    }
+    return names;
   }
 
   #isProtected(topic: LiveTopic): boolean {
@@ -240,31 +276,11 @@ function lowestOf(offsets: readonly CoordinatorOffsets[]): Lowest {
   return all;
 }
 
-/**
- * Groups the minimum committed offsets by partition leader. Partitions that no group reads get -1,
- * because their leaders must know that too.
- */
-function minOffsetsByLeader(
-  topics: readonly LiveTopic[],
-  lowest: Lowest,
-): ReadonlyMap<BrokerId, readonly TopicFloors[]> {
-  const byLeader = new Map<BrokerId, TopicFloors[]>();
-  for (const { id, name, partitions } of topics) {
-    const ofTopic = new Map<BrokerId, PartitionFloor[]>();
-    for (const [partition, { leader }] of partitions.entries()) {
-      const { offset = -1, group = '' } = lowest.get(name)?.get(partition) ?? {};
-      const minOffsets = ofTopic.get(leader) ?? [];
-      minOffsets.push(partitionFloor({ partition, offset, group }));
-      ofTopic.set(leader, minOffsets);
-    }
-    for (const [leader, minOffsets] of ofTopic) {
-      const others = byLeader.get(leader) ?? [];
-      others.push({ topicId: id, partitions: minOffsets });
-      byLeader.set(leader, others);
-    }
-  }
-  return byLeader;
-}
+const ledBy = (broker: BrokerId, topics: Topics): WantedFloors[] =>
+  [...topics.values()].map(({ id, partitions }) => ({
+    topicId: id,
+    partitions: partitions.flatMap(({ leader }, number) => (leader === broker ? [number] : [])),
+  }));
 
 /** Splits a report into requests of at most `MIN_OFFSETS_PER_REPORT_MAX` partitions. */
 function* inParts(topics: readonly TopicFloors[]): Generator<readonly TopicFloors[]> {

@@ -313,10 +313,23 @@ function readPartitionFloor(decoder: Decoder, end: number): PartitionFloor {
   return { partition, offset, group };
 }
 
-export interface ReportFloorsResponse {}
+/** The fields are set only in the answer to a request without topics. */
+export interface ReportFloorsResponse {
+  /** False from older brokers, which need reports about all partitions that they lead. */
+  readonly listsWanted: boolean;
+  /**
+   * The partitions that the receiver needs reports about: those that it leads and that are not quiet.
+   */
+  readonly wanted: readonly WantedFloors[];
+}
 
 /** Creates a ReportFloorsResponse. Missing fields get proto3's default. */
-export const reportFloorsResponse = (): ReportFloorsResponse => ({});
+export const reportFloorsResponse = (
+  init: Partial<ReportFloorsResponse> = {},
+): ReportFloorsResponse => ({
+  listsWanted: init.listsWanted ?? false,
+  wanted: init.wanted ?? [],
+});
 
 export const ReportFloorsResponseCodec: MessageCodec<ReportFloorsResponse> = messageCodec(
   sizeReportFloorsResponse,
@@ -324,22 +337,108 @@ export const ReportFloorsResponseCodec: MessageCodec<ReportFloorsResponse> = mes
   readReportFloorsResponse,
 );
 
-function sizeReportFloorsResponse(_message: ReportFloorsResponse, _encoder: Encoder): number {
-  return 0;
+function sizeReportFloorsResponse(message: ReportFloorsResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.listsWanted) size += 1 + 1;
+  for (const item of message.wanted)
+    size += 1 + encoder.close(encoder.open(), sizeWantedFloors(item, encoder));
+  return size;
 }
 
-function writeReportFloorsResponse(_message: ReportFloorsResponse, _encoder: Encoder): void {}
+function writeReportFloorsResponse(message: ReportFloorsResponse, encoder: Encoder): void {
+  if (message.listsWanted) {
+    encoder.byte(8);
+    encoder.bool(message.listsWanted);
+  }
+  for (const item of message.wanted) {
+    encoder.byte(18);
+    encoder.nested();
+    writeWantedFloors(item, encoder);
+  }
+}
 
 function readReportFloorsResponse(decoder: Decoder, end: number): ReportFloorsResponse {
+  let listsWanted: boolean = false;
+  const wanted: WantedFloors[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
+      case 8:
+        listsWanted = decoder.bool();
+        break;
+      case 18:
+        wanted.push(readWantedFloors(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return {};
+  return { listsWanted, wanted };
+}
+
+export interface WantedFloors {
+  readonly topicId: string;
+  readonly partitions: readonly number[];
+}
+
+/** Creates a WantedFloors. Missing fields get proto3's default. */
+export const wantedFloors = (init: Partial<WantedFloors> = {}): WantedFloors => ({
+  topicId: init.topicId ?? '',
+  partitions: init.partitions ?? [],
+});
+
+export const WantedFloorsCodec: MessageCodec<WantedFloors> = messageCodec(
+  sizeWantedFloors,
+  writeWantedFloors,
+  readWantedFloors,
+);
+
+function sizeWantedFloors(message: WantedFloors, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partitions.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.partitions) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeWantedFloors(message: WantedFloors, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partitions.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.partitions) encoder.int32(item);
+  }
+}
+
+function readWantedFloors(decoder: Decoder, end: number): WantedFloors {
+  let topicId: string = '';
+  const partitions: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partitions.push(decoder.int32());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) partitions.push(decoder.int32());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partitions };
 }
 
 export interface GroupFloorsService {
