@@ -242,7 +242,9 @@ export async function planPromotion(
     const isLeftOut = mirrored.has(name) ? isFollowed(deps, name) : true;
     if (!planned.has(name) && isLeftOut)
       blockers.push(
-        isOwn ? notAdopted(name) : `topic "${name}" is new at the source: try again shortly`,
+        isOwn
+          ? notAdopted(name)
+          : `topic "${name}" is new at the source: try again shortly, or see "relevo mirror status" for what keeps it out`,
       );
   }
   const earlier = new Map(

@@ -366,3 +366,30 @@ test('a restore starts a timeline that leaves the old one at the point', () =>
     expect(configOf(fresh, 'frozen')).toEqual({ 'topic.frozen': 'true' });
     expect(configOf(old, 'frozen-copy')).toEqual({});
   }));
+
+test('a restore beyond max.broker.partitions changes nothing, and works once the limit is raised', () =>
+  staged({}, async (stage) => {
+    const limit = ({ admin }: Stage, value: number) =>
+      admin.alterBrokerSettings({ set: { 'max.broker.partitions': value } });
+    const refusal = {
+      code: 'POLICY_VIOLATION',
+      message: expect.stringContaining('max.broker.partitions'),
+    };
+    for (const topic of ['t', 'u']) await stage.create(topic, {}, 2);
+    await stage.write('t', 0, 5);
+    await limit(stage, 5);
+    const { id } = await stage.backups.create();
+    const copy = () => stage.backups.restoreTopic(id, { topic: 't', as: 'copy' });
+    await expect(copy()).rejects.toMatchObject(refusal);
+    await limit(stage, 6);
+    await copy();
+    expect(await stage.read('copy')).toEqual(numbers(0, 5));
+
+    // Each topic would fit alone.
+    const next = await stage.another('next', 3, { 'max.broker.partitions': '3' });
+    await expect(next.backups.restoreCluster(id)).rejects.toMatchObject(refusal);
+    expect(next.cluster.parts(0).image().storedTopics.size).toBe(0);
+    await limit(next, 4);
+    await next.backups.restoreCluster(id);
+    expect(await next.read('t')).toEqual(numbers(0, 5));
+  }));

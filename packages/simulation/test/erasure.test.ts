@@ -2,6 +2,7 @@
 import { crc32c } from '@relevo/record/crc32c';
 import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
 import { expect, test } from 'vitest';
+import { hasClosedFiles, replicasOn } from '#compiled/checkers/quiet-checker';
 import { TIERED, numbers, staged } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
 import { MirrorStage } from './mirrors-stage.ts';
@@ -353,3 +354,42 @@ test('an older metadata.version is named', () =>
       'erasure: it needs metadata.version 16',
     );
   }));
+
+test.each(['without', 'with'])(
+  'quiet replicas keep the deadline, in a cluster %s queues',
+  (queues) =>
+    staged(
+      { ...OFF, 'erasure.deadline.ms': `${3 * DEADLINE_MS}`, 'replica.quiet.ms': '500' },
+      async (stage) => {
+        const { admin, cluster, world } = stage;
+        const topics = { compacted: COMPACTED, deleted: {}, expired: { 'retention.ms': HOUR_MS } };
+        const quiet = async () => {
+          for (const one of cluster.ids.flatMap((id) => replicasOn(cluster, id)))
+            if (one.topic in topics)
+              await world.until(`${one.name} is quiet`, () => hasClosedFiles(one), 15_000);
+        };
+        const timestamp = (await nowMs(stage)) - HOUR_MS + 20_000;
+        const expiry = world.sleep(20_000);
+        if (queues === 'with')
+          void stage.relevo.queue({ group: 'q', topics: ['clock'] }).run(() => undefined);
+        for (const [topic, config] of Object.entries(topics)) {
+          await stage.create(topic, config);
+          await stage.write(topic, 0, 10, secret(topic, { key: 'k', timestamp }));
+          await stage.write(topic, 10, 20, (value) => ({ key: `${value}` }));
+        }
+        await quiet();
+        expect(onDisks(stage)).toEqual(Object.keys(topics));
+        await admin.deleteRecords({ topic: 'deleted', before: 10 });
+        await stage.producer.send({ topic: 'compacted', key: 'k', value: null });
+        const gone = (topic: string) => !onDisks(stage).includes(topic);
+        const deadline = expiry.then(() => world.sleep(3 * DISKS_MS));
+        await world.sleep(3 * DISKS_MS);
+        expect([gone('compacted'), gone('deleted')]).toEqual([true, true]);
+        await deadline;
+        expect(onDisks(stage)).toEqual([]);
+        await quiet();
+        await expectIntact(stage, 'deleted');
+        expect(await stage.read('expired')).toEqual(numbers(10, 20));
+      },
+    ),
+);

@@ -127,6 +127,37 @@ test.each([
   ),
 );
 
+test.each([
+  ['healthy', 0, SENT_BACK],
+  ['overloaded', 250, KEPT],
+])(
+  'a quiet, %s follower that is cut off keeps its clients as long as a failover may take',
+  (_, stallMs, answer) =>
+    inZones(
+      async ({ world, stage, fetch }) => {
+        const follower = stage.cluster.process(1);
+        const run = async (seconds: number) => {
+          for (let second = 0; second < seconds; second++) {
+            follower.pause();
+            await world.sleep(stallMs);
+            follower.resume();
+            await world.sleep(1000 - stallMs);
+          }
+        };
+        await run(12);
+        stage.cluster.cut(1, { out: true, into: true }, []);
+        await run(6);
+        expect(await fetch(1)).toMatchObject(KEPT);
+        await run(10);
+        expect(await fetch(1)).toMatchObject(answer);
+        await run(25);
+        expect(await fetch(1)).toMatchObject(SENT_BACK);
+      },
+      {},
+      () => ({ 'replica.quiet.ms': '500' }),
+    ),
+);
+
 /** Broker 2 is the only voter, so that no cut here changes the controller. */
 const distant = (id: number) => ({
   'cluster.round.trip.ms': '400',

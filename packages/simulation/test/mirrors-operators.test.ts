@@ -476,3 +476,37 @@ test('a switch with a backlog is refused, and the source keeps taking writes', (
     },
     { options: { bytesPerSecond: 2048 } },
   ));
+
+test('a mirror names the topics and partitions that max.broker.partitions keeps out, and copies them later', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    const limit = (value: number) =>
+      target.admin.alterBrokerSettings({ set: { 'max.broker.partitions': value } });
+    const expectRefused = async (topic: string) => {
+      await world.sleep(4000);
+      const { problems } = await stage.mirrors.status('old');
+      expect(problems.join()).toMatch(new RegExp(`"${topic}".*max.broker.partitions`));
+    };
+    await limit(20);
+    await source.create('big', {}, 21);
+    await source.create('small', {});
+    await source.write('small', 0, 5);
+    await expect(stage.create()).rejects.toMatchObject({ code: 'POLICY_VIOLATION' });
+    await source.admin.deleteTopic('big');
+    await stage.create();
+    await source.create('big', {}, 21);
+    await source.write('big', 0, 5);
+    await stage.untilCopied('small');
+    await expectRefused('big');
+    await source.admin.createPartitions('small', 21);
+    await source.producer.send({ topic: 'small', partition: 20, value: '5' });
+    await expectRefused('small');
+    await expect(stage.mirrors.promote('old', { execute: true, quietMs: 1 })).rejects.toThrow(
+      'nothing was changed',
+    );
+    await limit(100);
+    for (const topic of ['big', 'small']) {
+      await stage.untilCopied(topic);
+      await stage.expectEqual(topic);
+    }
+  }));

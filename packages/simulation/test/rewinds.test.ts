@@ -1,6 +1,7 @@
 /** Rewinds of replicated logs (X4 to X6). The model is the list of acknowledged values, by offset. */
 import { expect, test } from 'vitest';
 import { Prng } from '@relevo/simulation/prng';
+import { hasClosedFiles, replicasOn } from '#compiled/checkers/quiet-checker';
 import { compareReplicas, storedBatches } from '#compiled/checkers/replica-checker';
 import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { TIERED, numbers } from './archive-stage.ts';
@@ -200,4 +201,45 @@ test('a dead replica that has compacted beyond the fork blocks nothing, and is r
     expect(compareReplicas(cluster.replicas(), 't', 0, 20)).toEqual([]);
     expect([...cluster.monitor.lines.kept]).toEqual([expect.stringContaining('site-2 ')]);
   }),
+);
+
+test.each([
+  ['intact', 0, 10],
+  ['intact', 0, 0],
+  ['cut', 0, 10],
+  ['cut', 1, 10],
+  ['lost', 0, 10],
+] as const)(
+  'quiet replicas, with a file that is %s on broker %i, are rewound to %i',
+  SLOW,
+  (file, id, end) =>
+    rewinding(
+      async (stage) => {
+        const { cluster, world } = stage;
+        const replicas = () =>
+          cluster.ids
+            .flatMap((one) => replicasOn(cluster, one))
+            .filter(({ name }) => name === 't-0');
+        const quiet = () =>
+          world.until('the replicas are quiet', () => replicas().every(hasClosedFiles), 30_000);
+        await stage.create('t', { 'min.insync.replicas': 2 });
+        await stage.write('t', 0, 30);
+        await quiet();
+        const { disk } = cluster.process(id);
+        const path = `${replicas()[id].log.directory}/${'0'.repeat(20)}.log`;
+        if (file !== 'intact') cluster.damage.injure(id);
+        if (file === 'cut') disk.shorten(path, 100);
+        if (file === 'lost') disk.port().remove(path);
+        expect(await stage.rewind(end)).toBe(end);
+        await stage.reopen();
+        await stage.write('t', 100, 105);
+        await stage.untilInSync();
+        await quiet();
+        await stage.restart();
+        expect(await stage.read('t')).toEqual([...numbers(0, end), ...numbers(100, 105)]);
+        expect(compareReplicas(cluster.replicas(), 't', 0, end + 5, 0)).toEqual([]);
+      },
+      1,
+      { 'replica.quiet.ms': '500', 'log.scrub.interval.ms': '0' },
+    ),
 );
