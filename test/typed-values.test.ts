@@ -217,6 +217,17 @@ describe('a transform is applied once', () => {
           .toStream(),
     ],
     [
+      'a store',
+      (s) =>
+        s
+          .map((order) => ({ order }))
+          .flatMap((each) => [each, each])
+          .groupByKey()
+          .reduce('r', (first) => ({ ...first, isStored: true }))
+          .toStream()
+          .flatMap(({ order, isStored }) => (isStored ? [order] : [])),
+    ],
+    [
       'a wrapper in a repartition topic',
       (s) =>
         s

@@ -1,6 +1,7 @@
 /**
  * Steps compare keys as text, so equal objects differ if their properties are in another order. Sorting them would move the keys
- * of existing stores and repartition topics, so an application is warned when it has the same properties in two orders.
+ * of existing stores and repartition topics, so an application is warned when it has the same properties in two orders,
+ * or with and without spaces.
  */
 import { emitWarning } from '@relevo/client/internal';
 import type { Settings } from './options.ts';
@@ -13,22 +14,23 @@ const applications = new WeakMap<Settings, Map<string, string> | 'warned'>();
 export function checkKeyOrder(settings: Settings, key: string): void {
   if (key[0] !== '{' && key[0] !== '[') return;
   const orders = applications.get(settings) ?? new Map<string, string>();
-  if (orders === 'warned' || !key.includes('{"')) return;
+  if (orders === 'warned' || !/\{\s*"/.test(key)) return;
   applications.set(settings, orders);
+  const spacing = /\s/.test(key.replace(/"(?:[^"\\]|\\.)*"?/g, '')) ? ' (with spaces)' : '';
   const values = [parsed(key)];
   for (const value of values) {
     if (typeof value !== 'object' || value === null) continue;
     for (const member of Object.values(value)) values.push(member);
     if (Array.isArray(value)) continue;
     const names = Object.keys(value);
-    const order = names.join(', ');
+    const order = `{ ${names.join(', ')} }${spacing}`;
     const sorted = names.sort().join();
     const first = orders.get(sorted) ?? order;
     if (orders.size < ORDERS_MAX) orders.set(sorted, first);
     if (first === order) continue;
     applications.set(settings, 'warned');
     return emitWarning(
-      `application "${settings.id}" has keys with { ${first} } and with { ${order} }, which never join or group together; declare the properties in one order, or make the key's text with keyBy, and rebuild the state with relevo streams reset`,
+      `application "${settings.id}" has keys with ${first} and with ${order}, which never join or group together; write them in one form, or make the key's text with keyBy, and rebuild the state with relevo streams reset`,
     );
   }
 }

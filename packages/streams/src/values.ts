@@ -1,12 +1,16 @@
 /**
  * Keys and values as text. In stores and repartition topics, a value is JSON if that keeps all of it, and otherwise `!` and
  * the format of the library devalue. Steps always get a decoded copy, so they see the same before and after a restart.
+ *
+ * An object that a definition has converted is stored with its input, or the next topic would convert it again. Such a text
+ * begins with `! `. Devalue's format is a list whose first entry is the root. Here the last entry is a second root, which holds
+ * the value and the inputs. Older instances do not look at it, so they can still read the value.
  */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
 import { messageOf } from '@relevo/base/errors';
 import { invalid, noteReading, readingOf } from '@relevo/client/internal';
-import { parse, stringify } from 'devalue';
+import { stringify, unflatten } from 'devalue';
 
 export const VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
 const KEY_LENGTH_MAX = 1024 * 1024;
@@ -33,19 +37,11 @@ const REDUCERS = {
   Uint8Array: (value: unknown): ArrayBufferLike | false =>
     types.isUint8Array(value) && value.slice().buffer,
   Serialized: (value: unknown): string[] | false => value instanceof Serialized && [value.base64],
-  // Without its input, a converted value would be converted again by the topic that it is written to.
-  Read(value: unknown): unknown[] | false {
-    const reading = readingOf(value);
-    if (!reading?.keepsType) return false;
-    if (Array.isArray(value)) return [[...value], reading.input];
-    return isPlain(Object(value)) && [Object.assign({}, value), reading.input];
-  },
   Avro: (value: unknown): object | false => isAvroRecord(value) && Object.assign({}, value),
 };
 const REVIVERS = {
   Buffer: ([text]: [string]): Buffer => Buffer.from(text, 'base64'),
   Serialized: ([text]: [string]): Serialized => new Serialized(text),
-  Read: ([value, input]: unknown[]): unknown => noteReading(value, input)?.output ?? value,
   Avro: (fields: object): object => fields,
 };
 
@@ -59,7 +55,7 @@ export function encode(value: unknown): string {
 }
 
 export const decode = (text: string): unknown =>
-  text === 'null' ? null : text[0] === '!' ? parse(text.slice(1), REVIVERS) : JSON.parse(text);
+  text === 'null' ? null : text[0] === '!' ? richValue(text.slice(1)) : JSON.parse(text);
 
 /** Also true of the plain objects of another realm, as in Jest. */
 export function isPlain(value: object): boolean {
@@ -114,9 +110,25 @@ export function checkedTime(name: string, time: unknown): number {
   throw invalid(name, 'a Date or a number of ms, since 1970', time);
 }
 
+function richValue(text: string): unknown {
+  const entries: unknown[] = JSON.parse(text);
+  if (text[0] !== ' ') return unflatten(entries, REVIVERS);
+  const [value, ...readings] = unflatten(entries.with(0, entries.at(-1)), REVIVERS);
+  for (const [output, input] of readings) noteReading(output, input);
+  return value;
+}
+
 function richText(value: unknown): string {
+  const readings: [output: unknown, input: unknown][] = [];
+  const collect = (part: unknown): void => {
+    const reading = readingOf(part);
+    if (reading?.keepsType) readings.push([part, reading.input]);
+  };
   try {
-    return stringify(value, REDUCERS);
+    const text = stringify(value, { ...REDUCERS, collect });
+    if (readings.length === 0) return text;
+    const [root, ...entries]: unknown[] = JSON.parse(stringify([value, ...readings], REDUCERS));
+    return ` ${JSON.stringify([entries[0], ...entries, root])}`;
   } catch (cause) {
     throw new TypeError(
       `a value cannot be stored (${messageOf(cause)}); use plain objects, arrays, Map, Set, Date, bigint and bytes, or give storedAs a serializer`,

@@ -1,4 +1,7 @@
 /** Serializers, and values that JSON cannot hold. */
+import { decode, encode } from '#compiled/values';
+import { noteReading, readingOf } from '@relevo/client/internal';
+import { parse } from 'devalue';
 import { setImmediate } from 'node:timers/promises';
 import { serializers } from '@relevo/client';
 import { session, tumbling, within } from '@relevo/streams';
@@ -199,3 +202,16 @@ test.each([
     expect([values(driver), values(driver, 'dead')]).toEqual([sums, [{}]]);
   },
 );
+
+test('a converted value is stored with its input, and an older instance can still read it', () => {
+  const order = { amount: 19.99, at: new Date(5) };
+  const input = { amount: 1999, at: 5 };
+  noteReading(order, input);
+  expect(readingOf(decode(encode(order)))?.input).toEqual(input);
+  for (const value of [order, [order, order], { all: new Map([['k', order]]) }]) {
+    const text = encode(value);
+    // Release cb5b4500 gives the text after the `!` to devalue.
+    expect([parse(text.slice(1)), decode(text)]).toEqual([value, value]);
+    expect(encode(decode(text))).toBe(text);
+  }
+});

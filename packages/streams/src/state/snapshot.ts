@@ -2,6 +2,7 @@
  * A private copy of a small JSON value. Copying is several times faster than writing and parsing text, and gives the same result.
  * So a value that changes with each record becomes text only once for each checkpoint.
  */
+import { readingOf } from '@relevo/client/internal';
 
 /** Also ends the copying of a cycle. */
 const BYTES_MAX = 2048;
@@ -35,7 +36,8 @@ export class Snapshot {
     if (typeof value === 'number')
       return value === 0 ? 0 : Number.isFinite(value) ? value : undefined;
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
-    if (typeof value !== 'object') return undefined;
+    // A converted object is stored with its input, which a copy would lose.
+    if (typeof value !== 'object' || readingOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype
       ? this.#copyObject(value as Record<string, unknown>)

@@ -38,6 +38,7 @@ export class StepNode implements OperatorContext {
   readonly #children: { readonly node: StepNode; readonly side: number }[] = [];
   #emittedMs = NO_TIME;
   #isBehind = false;
+  #hasSampledKey = false;
 
   constructor(step: Step, task: TaskState, parents: readonly StepNode[], store: Store | undefined) {
     this.step = step;
@@ -111,19 +112,32 @@ export class StepNode implements OperatorContext {
   }
 
   lookUp(side: number, key: string): unknown {
-    checkKeyOrder(this.task.settings, key);
     const table = this.#parents[side];
+    if (table) table.#checkKey(key);
     return table && table.#operator.lookUp?.(key);
   }
 
   hasKey(event: Event): event is Event<string> {
     if (event.key !== null) {
-      checkKeyOrder(this.task.settings, event.key);
+      this.#checkKey(event.key);
       return true;
     }
     this.task.counters.recordsWithoutKey++;
     this.task.host.warn('leaving out records without a key', { step: this.#name });
     return false;
+  }
+
+  /** Rows may come from an earlier run or another instance, so the first key that is an object is also compared with a stored one. */
+  #checkKey(key: string): void {
+    const { settings } = this.task;
+    checkKeyOrder(settings, key);
+    if (key[0] !== '{' || this.#hasSampledKey || this.step.layout?.kind !== 'rows') return;
+    this.#hasSampledKey = true;
+    const { prefix } = this.step.layout;
+    this.store.local.keys({ after: `${prefix}{`, before: `${prefix}|` }, 1).then(
+      ([stored = '']) => checkKeyOrder(settings, stored.slice(prefix.length)),
+      (error: unknown) => this.task.stop(error),
+    );
   }
 
   late(event: Event): void {
