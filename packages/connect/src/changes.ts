@@ -88,6 +88,24 @@ export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boo
   return exceeds(columns, names) && exceeds(names, columns);
 }
 
+export const STAND_IN =
+  'a deletion has 0 or an empty value in "before" for a column of the target\'s key, which Debezium also writes if PostgreSQL has not logged the column; make sure that the source table has REPLICA IDENTITY FULL';
+/** Matches the JSON that Debezium gives a NOT NULL column without a value: zero, also as a decimal's bytes or as a time. */
+const ZERO = /^(0|false|""|"(0\.?0*|AA==|1970-01-01T00:00:00[.0]*Z)")$/;
+
+/** Whether a deletion from Debezium, whose `source` has a version, may have a stand-in for one of these columns. */
+export function mayHaveStandIn(
+  { record, op, before }: Change,
+  columns: readonly string[],
+): boolean {
+  if (op !== 'd' || !isObject(before)) return false;
+  const zeros = columns.filter((name) => ZERO.test(jsonOf(before[name] ?? null)));
+  const source = exceeds(zeros, keyNames(record))
+    ? envelopeOf(decode(record.value))?.source
+    : undefined;
+  return source?.['connector'] === 'postgresql' && source['version'] !== undefined;
+}
+
 /**
  * Finds the key that a row had before a change, where the target's key has columns that the record's lacks. A key without the
  * record's columns may by now belong to a row from another partition, so it only counts if the sink `knowsOwners` of its keys.
@@ -95,16 +113,18 @@ export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boo
 export class EarlierKeys {
   readonly #logger: ClientLogger;
   #hasWarned = false;
+  #hasSeenStandIn = false;
 
   constructor(logger: ClientLogger) {
     this.#logger = logger;
   }
 
   of(
-    { record, op, before }: Change,
+    change: Change,
     columns: readonly string[],
     { knowsOwners }: { readonly knowsOwners?: boolean } = {},
   ): Fields | undefined {
+    const { record, op, before } = change;
     if (op !== 'u' && op !== 'd') return undefined;
     const names = keyNames(record);
     const fillsColumn = record.key !== null && names.length === 0 && columns.length === 1;
@@ -116,6 +136,11 @@ export class EarlierKeys {
         "made of other columns than the records'",
         "add those of the records' key to it",
       );
+    // Only the owners of keys tell a real 0 from a stand-in.
+    if (!isOther && !this.#hasSeenStandIn && mayHaveStandIn(change, columns)) {
+      this.#hasSeenStandIn = true;
+      this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });
+    }
     const old = new Map(Object.entries(isObject(before) ? before : {}));
     if (columns.every((name) => (old.get(name) ?? UNAVAILABLE) !== UNAVAILABLE))
       return Object.fromEntries(columns.map((name) => [name, old.get(name)]));

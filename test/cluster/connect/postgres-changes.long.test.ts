@@ -315,6 +315,46 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     },
   );
 
+  test.each([
+    ['other', 'badge'],
+    ['wider', 'id, badge'],
+  ])(
+    "Debezium's 0 for a column that was not logged is noticed in the %s key",
+    async (kind, key) => {
+      const name = `${kind}_badges`;
+      await sql(`CREATE TABLE ${name} (id int, badge int, PRIMARY KEY (${key}))`);
+      const connector = await connectorOf(sink(name));
+      const { signal } = new AbortController();
+      const opened = await connector.open({
+        topic: 't',
+        topicId: 'id',
+        partition: 0,
+        offset: 0,
+        signal,
+      });
+      let lsn = 0;
+      const changeOf = (op: string, id: number, badge: number) => {
+        const [before, after] = op === 'd' ? [{ id, badge }, null] : [null, { id, badge }];
+        const origin = { version: '3.0.0.Final', connector: 'postgresql', lsn: ++lsn };
+        const value = encode({ op, before, after, source: origin });
+        return connector.convert({ key: encode({ id }), value });
+      };
+      const write = (op, id, badge) => opened.write([changeOf(op, id, badge)], lsn);
+      await write('c', 1, 7);
+      await write('c', 2, 0);
+      if (kind === 'other') {
+        await expect(write('d', 1, 0)).rejects.toThrow(/Debezium.*FULL/);
+        const id = crypto.randomUUID();
+        await opened.deferred.write([], [{ id, bytes: Buffer.of(1) }], ++lsn);
+        const groups = [{ ids: [id], rows: [changeOf('d', 1, 0)] }];
+        expect([...(await opened.deferred.apply(groups, { vacate: false })).keys()]).toEqual([0]);
+      }
+      await write('d', 2, 0);
+      expect(await rowsOf(name)).toEqual([{ id: 1, badge: 7 }]);
+      if (kind === 'wider') expect(stage.lines.join()).toMatch(/Debezium.*FULL/);
+    },
+  );
+
   test('with onAlter: ignore, it only warns', async () => {
     const read = await (await altered('DROP TABLE @2')).resume({ onAlter: 'ignore' });
     expect((await replayed(read)).map(({ id }) => id)).toEqual([1, 9, 11]);

@@ -10,8 +10,8 @@ export interface Edit {
   readonly isDeletion: boolean;
   /** It is a change that a source database has made. */
   readonly isCaptured?: boolean;
-  /** The record's key and LSN, if the target has another key. */
-  readonly owner?: { readonly key: string; readonly lsn: bigint };
+  /** The record's key and LSN, if the target has another key. With `mustOwn`, the key in `texts` is in doubt. */
+  readonly owner?: { readonly key: string; readonly lsn: bigint; readonly mustOwn: boolean };
   /** For each column of the table. Undefined: it keeps its value, or gets its default. */
   readonly texts: readonly (string | null | undefined)[];
 }

@@ -11,7 +11,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { ClientLogger } from '@relevo/client';
-import { hasOtherKey } from '../../changes.ts';
+import { STAND_IN, hasOtherKey, mayHaveStandIn } from '../../changes.ts';
 import type { Change } from '../../changes.ts';
 import { RefusedError } from '../../errors.ts';
 import type { Column, Table } from './catalog.ts';
@@ -31,10 +31,11 @@ const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
 /** Undefined: the record's partition orders all changes of the target's key, or the record has no LSN. */
-export function ownerOf({ key }: Table, { record, lsn }: Change): Edit['owner'] {
+export function ownerOf({ key }: Table, change: Change): Edit['owner'] {
+  const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
   if (!hasLsn || !hasOtherKey(record, key)) return undefined;
-  return { key: hashOf(record.key ?? ''), lsn: BigInt(lsn) };
+  return { key: hashOf(record.key ?? ''), lsn: BigInt(lsn), mustOwn: mayHaveStandIn(change, key) };
 }
 
 export class KeyOwners {
@@ -95,8 +96,16 @@ export class KeyOwners {
     });
   }
 
-  /** Returns the groups without the edits that are out of date. Call it in the transaction that writes them. */
-  async admit(session: Session, table: Table, groups: Edit[][]): Promise<Edit[][]> {
+  /**
+   * Returns the groups without the edits that are out of date. Call it in the transaction that writes them. A refusal is thrown,
+   * or put into `refused` under the index of its group.
+   */
+  async admit(
+    session: Session,
+    table: Table,
+    groups: Edit[][],
+    refused?: Map<number, unknown>,
+  ): Promise<Edit[][]> {
     const owned = groups.flatMap((edits) => edits.filter(({ owner }) => owner));
     if (owned.length === 0) return groups;
     await session.query(
@@ -116,10 +125,14 @@ export class KeyOwners {
       ...given.values(),
     ]);
     const owners = new Map(stored.map((entry) => [ids.get(entry), entry]));
-    const admitted = (edit: Edit): Edit[] => {
+    const admitted = (edit: Edit, group: number): Edit[] => {
       const [entry, { isDeletion, texts }] = [given.get(edit), edit];
       if (entry === undefined) return [edit];
       const id = ids.get(entry);
+      if (edit.owner?.mustOwn && owners.get(id)?.owner !== entry.owner) {
+        if (refused === undefined) throw new RefusedError(STAND_IN);
+        refused.set(group, new RefusedError(STAND_IN));
+      }
       const last = owners.get(id) ?? entry;
       const isForeign = last.owner !== entry.owner;
       if (isForeign && (isDeletion || BigInt(entry.lsn) < BigInt(last.lsn))) return [];
@@ -129,7 +142,7 @@ export class KeyOwners {
       const replaces = isForeign && table.columns.some(({ isFixed }, at) => isFixed && texts[at]);
       return replaces ? [{ ...edit, isDeletion: true }, edit] : [edit];
     };
-    const result = groups.map((edits) => edits.flatMap(admitted));
+    const result = groups.map((edits, at) => edits.flatMap((edit) => admitted(edit, at)));
     await session.query(
       `INSERT INTO ${this.#table} SELECT $1, $2, * FROM unnest($3::text[], $4::text[], $5::text[], $6::numeric[]) WITH ORDINALITY`,
       ...this.#scope,

@@ -172,13 +172,11 @@ class PostgresSink implements TableSink {
             } catch (error) {
               if (!(error instanceof RefusedError)) throw error;
               refused = new Map([[edits.length, error]]);
+              return false;
             }
-            refused ??= await applyGroups(
-              session,
-              table,
-              await owners.admit(session, table, edits),
-              options,
-            );
+            refused = new Map();
+            const admitted = await owners.admit(session, table, edits, refused);
+            if (refused.size === 0) refused = await applyGroups(session, table, admitted, options);
             return refused.size === 0;
           });
           return refused;
