@@ -1,4 +1,6 @@
 /** `relevo schema import`, from a cluster with TLS and logins. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
 import { Relevo } from '@relevo/client';
 import { readRegistry } from '@relevo/schema/remote-registry';
 import { startCluster } from '@relevo/testing';
@@ -59,7 +61,7 @@ async function target() {
     relevo(['schema', 'import', source.httpUrl, ...more], { env, signal });
   const run = (more = [], signal?) =>
     bare(['--source-ca', source.caFile, '--source-user', 'admin', ...more], signal);
-  return { schemas: client.admin.schemas, bare, run };
+  return { schemas: client.admin.schemas, bare, run, env };
 }
 
 async function contentOf(schemas) {
@@ -133,4 +135,59 @@ test('what only other registries have is named', async () => {
   ]);
   answers['/subjects/a/versions'] = [1, 2];
   await expect(read()).rejects.toThrow('GET /subjects/a/versions/2');
+});
+
+/** Imports from a registry that has one version of each subject, also such as Relevo would not serve. */
+async function importOf(versions: Record<string, object>) {
+  const answers: Record<string, unknown> = { '/subjects': Object.keys(versions) };
+  for (const [at, [subject, version]] of Object.entries(versions).entries()) {
+    answers[`/subjects/${subject}/versions`] = [1];
+    answers[`/subjects/${subject}/versions/1`] = { id: at + 1, ...version };
+  }
+  const server = createServer(({ url = '' }, response) =>
+    response.end(JSON.stringify(answers[decodeURIComponent(url.split('?')[0])] ?? {})),
+  ).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const { schemas, env } = await target();
+  const { exitCode, stdout } = await relevo(
+    ['schema', 'import', `http://127.0.0.1:${server.address().port}`],
+    { env: { RELEVO_BOOTSTRAP: env.RELEVO_BOOTSTRAP } },
+  );
+  return { exitCode, stdout, subjects: (await schemas.list()).map(({ subject }) => subject) };
+}
+
+const withOption = (option: string) => ({
+  schemaType: 'PROTOBUF',
+  schema: `syntax = "proto3"; message M { int32 n = 1 [${option}]; }`,
+});
+
+test("an import takes Confluent's built-in options, unchecked schemas and contexts", async () => {
+  const versions = {
+    ':.prod:orders-value': { schema: '"int"' },
+    connect: withOption('(confluent.field_meta) = { doc: "a" }'),
+    java: { schemaType: 'JSON', schema: '{"pattern":"(?i)a++"}' },
+    pii: withOption('(acme.pii) = true'),
+  };
+  const { stdout, subjects } = await importOf(versions);
+  expect(subjects.sort(), stdout).toEqual(Object.keys(versions));
+  expect(stdout.match(/(?<=^unchecked: )\w+/gm)).toEqual(['java', 'pii']);
+});
+
+test('an import names each schema that it cannot take, and changes nothing', async () => {
+  const { exitCode, stdout, subjects } = await importOf({
+    custom: { schemaType: 'XML', schema: '<a/>' },
+    good: { schema: '"int"' },
+    large: { schemaType: 'JSON', schema: JSON.stringify({ title: 'a'.repeat(2 ** 20) }) },
+    orphan: { schema: '"M"', references: [{ name: 'M', subject: 'gone', version: 1 }] },
+  });
+  expect([exitCode, subjects]).toEqual([3, []]);
+  expect(stdout.trim().split('\n')).toEqual(
+    [
+      /custom version 1: .*XML/,
+      /large version 1: .*bytes/,
+      /orphan version 1: .*gone/,
+      /--exclude/,
+    ].map((line) => expect.stringMatching(line)),
+  );
 });

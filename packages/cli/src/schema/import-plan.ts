@@ -51,10 +51,10 @@ export async function planImport(
       sources.set(name, source);
       const type = SCHEMA_TYPES.find((each) => each === remote.type);
       if (type === undefined) throw new SchemaError(`the type ${remote.type} is not supported`);
+      checkLimits(remote, source);
       const schema = parseImported(type, source);
       if (schema.unchecked) unchecked.push(`${name}: ${schema.unchecked.reason}`);
       const identity = identityOf({ ...remote, text: schema.canonical });
-      checkLimits(remote, source);
       if (!identities.has(context + id)) await checkId(schemas, remote, identity);
       else if (identities.get(context + id) !== identity)
         throw new SchemaError(`another schema there has its id ${id}`);
