@@ -57,6 +57,11 @@ describe("a library's update", () => {
     }
   });
 
+  test("each version's datetime can follow that of the version before", () => {
+    const texts = ZODS.map(([, zod]) => textOf(zod.object({ field: zod.iso.datetime() })));
+    expect(texts.flatMap((text, at) => refusals(text, texts[at - 1] ?? text))).toEqual([]);
+  });
+
   test('a pattern of a version to come is known by its note', () => {
     const next = textOf(z.object({ field: z.uuid() })).replaceAll('0-9a-fA-F', 'a-fA-F0-9');
     expect(refusals(next, RECORDED['uuid']?.['4.2'] ?? '')).toEqual([]);
@@ -136,7 +141,6 @@ describe('a change of a definition', () => {
       one.extend({ kind: z.literal('a') }),
       payment.extend({ kind: z.literal('b') }),
     ]);
-  const part = z.object({ id: z.int() }).describe('What all events have');
 
   test.each<[string, z.ZodType, z.ZodType]>([
     ['removing an optional field', noted, payment],
@@ -145,10 +149,19 @@ describe('a change of a definition', () => {
     ['allowing offsets', z.iso.datetime(), z.iso.datetime({ offset: true })],
     ['allowing any precision', z.iso.time({ precision: 0 }), z.iso.time()],
     ['allowing any UUID', z.uuidv4(), z.guid()],
-    ['adding a field beside a described part', part.and(payment), part.and(noted)],
   ])('%s is accepted', (_, old, next) => {
     expect(refusals(next, old)).toEqual([]);
     expect(isSame(next, old)).toBe(false);
+  });
+
+  test.each(ZODS)('a field can be added beside a described part in zod %s', (_, zod) => {
+    const part = zod.object({ id: zod.int() }).describe('What all events have');
+    const old = zod.object({ cents: zod.int() });
+    const next = old.extend({ note: zod.string().optional() });
+    expect(refusals(part.and(next), part.and(old))).toEqual([]);
+    expect(
+      refusals(old.and(part.extend({ at: zod.int().optional() }).describe('New')), old.and(part)),
+    ).toEqual([]);
   });
 
   test("hand-written schemas keep JSON Schema's verdicts", () => {

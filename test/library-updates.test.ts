@@ -76,3 +76,15 @@ test(
     });
   }, 1),
 );
+
+test(
+  "a description of a key's field stops no producer",
+  queueScenario(async ({ client }) => {
+    await client.admin.createTopic({ topic: 'visits', partitions: 1, config });
+    for (const field of [z.string(), z.string().describe('The visitor')]) {
+      const topic = defineTopic('visits', { key: z.object({ field }), value: z.any() });
+      await client.producer().send({ topic, key, value });
+    }
+    expect(await client.admin.schemas.get({ subject: 'visits-key' })).toMatchObject({ version: 1 });
+  }, 1),
+);

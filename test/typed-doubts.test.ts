@@ -1,12 +1,14 @@
 /** Where a typed topic cannot know what is right, it stops or warns. */
 import { defineTopic } from '@relevo/client';
-import { encodeRecord } from '@relevo/client/internal';
+import { encodeRecord, partDecoder } from '@relevo/client/internal';
+import { jsonSchema } from '@relevo/schema/json/typed';
 import { streams, testDriver } from '@relevo/streams';
 import { toStandardJsonSchema } from '@valibot/to-json-schema';
 import { type } from 'arktype';
 import * as v from 'valibot';
 import { beforeEach, expect, test, vi } from 'vitest';
 import { z } from 'zod';
+import { parsed as registered } from '../packages/schema/test/json-generators.ts';
 
 let warnings: string[];
 beforeEach(() => {
@@ -139,4 +141,88 @@ test('a writer warns of a default that it cannot store, before that has varied',
   const topic = defineTopic('t', { value });
   for (const empty of [{}, {}]) write(topic, empty);
   expect(warnings).toEqual(once(/"t".*year: .*prefault/));
+});
+
+test('a join warns of keys with and without spaces', async () => {
+  const driver = driverOf((app) => app.stream('a').join(app.table('b'), Math.max).to('c'));
+  const row = { key: '{"id":1,"tenant":2}', value: 1 };
+  await driver.send('b', row);
+  expect(warnings).toEqual([]);
+  await driver.send('a', { key: '{"id": 1, "tenant": 2}', value: 1 });
+  expect(warnings.join()).toMatch(/never join/);
+});
+
+test.each([
+  z.object({ cents: z.int() }),
+  jsonSchema({ properties: { cents: {} }, additionalProperties: false }),
+])('a reader warns when it drops a property of a record without a schema id: %#', (value) => {
+  const topic = defineTopic('a', { value });
+  const decode = (json: object) => {
+    const record = { key: null, value: Buffer.from(JSON.stringify(json)), headers: [] };
+    expect(partDecoder(topic.value, record, undefined, 'a')()).toEqual({ cents: 1 });
+  };
+  decode({ cents: 1 });
+  expect(warnings).toEqual([]);
+  for (const reason of ['lost', 'late']) decode({ cents: 1, reason });
+  expect(warnings).toEqual(once(/"a".*reason: .*branch/));
+});
+
+const now = () => new Date().toJSON();
+const withDefault = (at) => z.object({ n: z.int().default(1), at });
+
+test.each([
+  [withDefault(z.iso.datetime().default(now).transform(Date.parse))],
+  [
+    withDefault(
+      z
+        .string()
+        .prefault(() => crypto.randomUUID())
+        .optional(),
+    ),
+  ],
+  [withDefault(z.any().default(() => Math.floor(Date.now() / 1000)))],
+  [withDefault(z.string().default(now)).and(z.object({ more: z.int().optional() }))],
+  [
+    toStandardJsonSchema(
+      v.object({ n: v.optional(v.number(), 1), at: v.optional(v.string(), now) }),
+    ),
+  ],
+  [type({ n: 'number = 1', at: ['string', '=', now] })],
+])('a writer without the definition must give a field whose default is computed: %#', (value) => {
+  const schema = registered(defineTopic('t', { value }).value.schema.definition.text);
+  expect(() => schema.fromJson('{}')).toThrow(/^at: .*computed/);
+  expect(schema.check(schema.fromJson(`{"at":"${now()}"}`))).toBeUndefined();
+});
+
+test('a number is refused if it could be a known input or the one that was read', async () => {
+  const [a, b] = [defineTopic('a', { value: euros }), defineTopic('b', { value: euros })];
+  const driver = driverOf((app) =>
+    app
+      .stream(a)
+      .map(() => 500)
+      .to(b),
+  );
+  await driver.send(a, { value: 1999 });
+  await expect(driver.send(a, { value: 50_000 })).rejects.toThrow(/was read.*takes/);
+});
+
+test("a computed default in a whole object's transform is stored or refused", () => {
+  const topicOf = (convert) => {
+    const fields = z.object({ at: z.iso.datetime().optional() });
+    const value = fields.transform(({ at = new Date(Math.random() * 1e12).toJSON() }) => ({
+      at: convert(at),
+    }));
+    return defineTopic('t', { value });
+  };
+  expect(
+    String(
+      Buffer.from(
+        write(
+          topicOf((at) => new Date(at)),
+          {},
+        ).value,
+      ),
+    ),
+  ).toContain('"at"');
+  expect(() => write(topicOf(Date.parse), {})).toThrow('computed default');
 });

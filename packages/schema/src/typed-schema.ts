@@ -1,5 +1,5 @@
 /** A schema in a user's program. It gives the static types, what is registered, and the bytes. */
-import type { Payload, SchemaSource, SchemaType } from './schema.ts';
+import type { Finding, Payload, SchemaSource, SchemaType } from './schema.ts';
 
 /** A schema with all that must be registered before it. */
 export interface SchemaDefinition {
@@ -46,9 +46,12 @@ export interface TypedSchema<In, Out = In> {
   readonly hasMaps?: boolean;
   /**
    * A function that reads payloads of `writer` into this schema, or throws a `PayloadError`. For Protobuf, the texts are
-   * serialized descriptors. Plain JSON has no writer.
+   * serialized descriptors. Plain JSON has no writer, and `onDropped` hears of the first property that is dropped from it.
    */
-  readonly reader: (writer: SchemaSource | undefined) => (payload: Payload) => Out;
+  readonly reader: (
+    writer: SchemaSource | undefined,
+    onDropped?: (finding: Finding) => void,
+  ) => (payload: Payload) => Out;
 }
 
 /** Source code that makes a `TypedSchema`, for `relevo schema types`. */

@@ -5,7 +5,7 @@ import { protobuf } from '@relevo/client/protobuf';
 import { encoderOf } from '@relevo/schema/json-records';
 import { streams } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
 import { LONG_TIMEOUTS } from '../../lib/cluster.ts';
 import {
@@ -176,3 +176,37 @@ test.each(['registered', 'deleted', 'header'])(
     for (const each of await keysOf(name, 2)) expect(each).toContain(JSON.stringify(key));
   },
 );
+
+test('HTTP encodes no record that leaves a computed default to its readers', async () => {
+  const value = z.object({ at: z.number().default(Date.now), n: z.int().default(1) });
+  const topic = defineTopic('stamped', { value });
+  await admin.createTopic({ topic, partitions: 1 });
+  const post = (given: object) =>
+    api.ok('POST /v1/topics/stamped/records?encode', { records: [{ value: given }] });
+  await expect(post({})).rejects.toThrow(/at: .*computed/);
+  await post({ at: 5 });
+  expect(await read(topic, 1)).toMatchObject([{ value: { at: 5, n: 1 } }]);
+});
+
+test("a join warns of a key in another order than a stored row's, also after a restart", async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  for (const topic of ['rows', 'events', 'seen']) await admin.createTopic({ topic, partitions: 1 });
+  for (const [topic, key, count] of [
+    ['rows', KEY, 1],
+    ['events', reordered(KEY), 2],
+  ] as const) {
+    await producer.send({ topic, key: JSON.stringify(key), value: '1' });
+    const app = streams({ id: 'restarted', state: 'memory', commitInterval: 10 });
+    const rows = app.table('rows');
+    rows.toStream().to('seen');
+    app
+      .stream('events')
+      .leftJoin(rows, () => 0)
+      .to('seen');
+    const running = app.run(relevo);
+    await Promise.race([read('seen', count), running]);
+    await Promise.all([app.close(), running]);
+  }
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining('never join'), 'RelevoWarning');
+});

@@ -4,13 +4,14 @@
  */
 import type { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
-import type { Payload, SchemaSource } from '@relevo/schema/schema';
+import type { Finding, Payload, SchemaSource } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
 import { RelevoError } from '../errors.ts';
 import { SchemaPending } from './registry.ts';
 import type { Registry } from './registry.ts';
 import { TOMBSTONE_HINT } from './topic.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
+import { warnerOf } from './warnings.ts';
 
 /** Gets a record as it is in the log. */
 export type DecoderOf<Decoded = Fields> = (
@@ -59,7 +60,8 @@ export function partDecoder(
   const id = schemaIdOf(bytes, header);
   if (id === undefined) {
     if (type !== 'JSON') return failing(`the ${name} has no schema id`);
-    return () => readerOf(schema, PLAIN_JSON)({ bytes, message: [] });
+    const warn = (finding: Finding): void => warnerOf(topic, name)(finding);
+    return () => readerOf(schema, PLAIN_JSON, warn)({ bytes, message: [] });
   }
   const writer = registry === undefined ? schema.definition : registry.writer(id, topic, subject);
   if (writer === undefined) return failing(`the ${name} names schema ${id}, which does not exist`);
@@ -82,11 +84,11 @@ const failing = (message: string) => (): never => {
   throw new RelevoError('SERIALIZATION_FAILED', message);
 };
 
-function readerOf(schema: AnySchema, writer: Writer): Reader {
+function readerOf(schema: AnySchema, writer: Writer, warn?: (finding: Finding) => void): Reader {
   const known = readers.get(schema)?.get(writer);
   if (known !== undefined) return known;
   const source = 'imports' in writer ? writer : { text: writer.text, imports: importsOf(writer) };
-  const read = schema.reader(writer === PLAIN_JSON ? undefined : source);
+  const read = schema.reader(writer === PLAIN_JSON ? undefined : source, warn);
   const reader: Reader = (payload) => {
     try {
       return read(payload);

@@ -28,7 +28,7 @@ export function asSent(whole: Part, root: Node, value: unknown, output: unknown)
 }
 
 /** Adds to the input what only the output has. With `cleaned`, strings are taken from the output too. */
-function filled(input: unknown, output: unknown, cleaned = false): unknown {
+export function filled(input: unknown, output: unknown, cleaned = false): unknown {
   if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
   if (input === undefined || input === output) return output;
   if (Array.isArray(input) && Array.isArray(output))

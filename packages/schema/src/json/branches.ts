@@ -5,10 +5,10 @@
 import { isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { SchemaSource } from '../schema.ts';
+import type { Finding, SchemaSource } from '../schema.ts';
 import { Budget } from './budget.ts';
 import { compile } from './compile.ts';
-import { own, propertySchemas } from './node.ts';
+import { own, pathText, propertySchemas } from './node.ts';
 import type { Node } from './node.ts';
 import { compilePattern } from './pattern.ts';
 import { findingOf, inside, mayMatch, tooComplex, validate, violation } from './validate.ts';
@@ -18,12 +18,8 @@ import type { Violation } from './validate.ts';
 type Guard = (value: Json, kept: Json) => void;
 
 /** The result is undefined if the writer has no union that the reader could mistake. */
-export function branchGuard(
-  writer: SchemaSource | undefined,
-  readerText: string,
-): Guard | undefined {
-  if (writer === undefined || (writer.text === readerText && writer.imports.length === 0))
-    return undefined;
+export function branchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
+  if (writer.text === readerText && writer.imports.length === 0) return undefined;
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
   let root: Node;
   try {
@@ -44,9 +40,24 @@ export function branchGuard(
   };
 }
 
+/** Without a schema id, a new branch has the same bytes as a new optional field, which must be read. So this can only warn. */
+export function dropWarner(warn: (finding: Finding) => void): Guard {
+  let hasWarned = false;
+  return (value, kept) => {
+    const path = hasWarned ? undefined : lostName(value, kept);
+    if (path === undefined) return;
+    hasWarned = true;
+    warn({
+      path,
+      message:
+        'the definition lacks it, so it is dropped from a record without a schema id; if it marks another branch of a union, that record is misread; declare it, or let the writers add schema ids',
+    });
+  };
+}
+
 function mistaken(node: Node, value: Json, kept: Json, budget: Budget): Violation | undefined {
   budget.spend(1);
-  if (!hasLost(value, kept)) return undefined;
+  if (lostName(value, kept) === undefined) return undefined;
   const applied = [...node.allOf];
   for (const { branches } of node.unions) {
     const possible = branches.filter((branch) => mayMatch(branch, kept, budget));
@@ -77,9 +88,14 @@ function mistaken(node: Node, value: Json, kept: Json, budget: Budget): Violatio
   return found;
 }
 
-const hasLost = (value: Json, kept: Json | undefined): boolean =>
-  kept === undefined ||
-  (value !== kept && pairsOf(value, kept).some(([, item, keptItem]) => hasLost(item, keptItem)));
+/** Finds a property that the reader has dropped, and returns its name. */
+function lostName(value: Json, kept: Json): string | undefined {
+  for (const [step, item, keptItem] of value === kept ? [] : pairsOf(value, kept)) {
+    const name = keptItem === undefined ? pathText([step]) : lostName(item, keptItem);
+    if (name !== undefined) return name;
+  }
+  return undefined;
+}
 
 function pairsOf(value: Json, kept: Json): [string | number, Json, Json | undefined][] {
   if (Array.isArray(value) && Array.isArray(kept))

@@ -14,6 +14,7 @@ import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import type { Finding } from '../schema.ts';
 import { Budget, BudgetError } from './budget.ts';
+import { notesOf } from './derived/notes.ts';
 import { Equivalence } from './equivalence.ts';
 import {
   ALL_TYPES,
@@ -82,6 +83,8 @@ const opened = (node: Node): Node =>
   node.additionalProperties === NEVER && node.bounds.length === 0
     ? Object.assign(new Node(), node, { additionalProperties: undefined })
     : node;
+
+const isStrict = ({ raw }: Node): boolean => notesOf(raw, 'strict').length > 0;
 
 class Proof {
   readonly #reading: Reading;
@@ -554,14 +557,31 @@ class Proof {
       .sort((a, b) => a.properties.size - b.properties.size);
     // The writer has sent no object that one of its own earlier branches would have taken.
     const takesMore = (branch: Node): boolean =>
+      this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>
-        this.#holds(this.#and(writer, [opened(branch)]), opened(each)),
+        this.#holds(this.#and(writer, [opened(branch)]), isStrict(each) ? each : opened(each)),
       );
     if (own && possible.slice(0, possible.indexOf(own)).some(takesMore)) {
       yield violation(
         "an earlier branch of the reader's union would take the objects of a later one; keep the order, and add new branches at the end, or give each branch a required literal",
       );
     }
+  }
+
+  /** Says whether a branch that takes an object of the writer might leave out a part of it. */
+  #mayDrop(writer: Writer, branch: Node): boolean {
+    const closed = writer.parts.find(
+      (part) => part.additionalProperties === NEVER && part.patternProperties.length === 0,
+    );
+    if (closed === undefined || branch.inPlace.length > 0) return true;
+    return [...closed.properties.keys()].some((name) =>
+      propertySchemas(branch, name, this.#budget).some((each) =>
+        each === NEVER
+          ? !isStrict(branch)
+          : this.#containers([each]).length > 0 &&
+            this.#descend(name, this.#property(writer, name), each).length > 0,
+      ),
+    );
   }
 
   /** The properties that have the same value in every object of the writer. */

@@ -19,6 +19,7 @@ import { VALIBOT_OPTIONS } from './derived/valibot.ts';
 import { plainDigestOf } from './derived/versions.ts';
 import { isPreprocess, overrideZod } from './derived/zod.ts';
 import type { ZodOverride } from './derived/zod.ts';
+import { NEVER } from './node.ts';
 import type { Matcher, Node } from './node.ts';
 import type { StandardSchema } from './standard-schema.ts';
 
@@ -54,7 +55,7 @@ export function derive(schema: StandardSchema): Derived {
     vendor === 'arktype'
       ? withOpenObjects(compileOwn(jsonSchemaOf(schema, ARKTYPE_CORRECTIONS)))
       : jsonSchemaOf(schema, { zod: { override }, valibot: VALIBOT_OPTIONS }[vendor]);
-  const closed = closedForm(given, compileOwn);
+  const closed = closedForm(withStrictBranches(given), compileOwn);
   const nodes = reachable([closed]);
   if (vendor === 'arktype' && 'select' in schema) noteArkType(schema as unknown as ArkType, nodes);
   for (const { raw, pattern, multipleOf = 1 } of nodes) {
@@ -70,6 +71,18 @@ export function derive(schema: StandardSchema): Derived {
   const root = compileOwn(text);
   // Zod's `preprocess` may need unknown properties, such as an old name. Only strict objects lose them then.
   return { text, root, known: preprocesses ? compileOwn(given) : root };
+}
+
+/** Notes the branches that the library itself has closed, which no longer shows once all objects are closed. */
+function withStrictBranches(text: string): string {
+  if (!text.includes('"anyOf"')) return text;
+  const root = compileOwn(text);
+  for (const { unions } of reachable([root]))
+    for (const branch of unions.flatMap(({ branches }) => branches)) {
+      const { raw, additionalProperties } = ('$ref' in branch.raw && branch.allOf[0]) || branch;
+      if (additionalProperties === NEVER) addNote(raw, 'strict', 'true');
+    }
+  return exactJsonText(root.raw);
 }
 
 function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {

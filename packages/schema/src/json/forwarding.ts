@@ -10,10 +10,23 @@ import { isRecord } from './payload.ts';
 import { readingOf } from './readings.ts';
 import { same } from './same.ts';
 
+const INPUTS_MAX = 1_000;
+const INPUT_LENGTH_MAX = 200;
+const AMBIGUOUS =
+  "has the value that was read, which its transform would convert a second time; define the topic with { takes: 'output' } to keep the value, or with { takes: 'input' } to convert it";
+
+interface Origin extends Forwarding {
+  /**
+   * The fields and values that handlers have written to this topic, and that were no copies. A flat fee of 500 cents is among
+   * them, so it is not taken for a copy when an order of 500 euros comes by.
+   */
+  readonly inputs?: Set<string>;
+}
+
 /** Throws a `PayloadError` if a field could be an input or an output, or is an output without a known input. */
-export function inputOf(part: Part, value: unknown, given: Forwarding, path: Path = []): unknown {
+export function inputOf(part: Part, value: unknown, given: Origin, path: Path = []): unknown {
   const reading = readingOf(value);
-  const from: Forwarding = reading
+  const from: Origin = reading
     ? { source: reading.input, kind: given.kind === 'output' ? 'output' : 'read' }
     : given;
   if (value === undefined || (from.kind === 'input' && typeof value !== 'object')) return value;
@@ -29,6 +42,12 @@ export function inputOf(part: Part, value: unknown, given: Forwarding, path: Pat
 
   const asInput = part.run(value);
   if (same(asInput, value)) return value;
+  const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
+  if (entry && from.inputs?.has(entry)) {
+    if (from.kind === 'derived') return value;
+    // A value that is no object counts as read merely because it is equal.
+    if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
+  }
   // Without a source, the value may have come from a default. Its text is exact, whereas the default may be computed.
   const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
   const reversed = mayReverse ? part.inputFor(value) : INVALID;
@@ -44,11 +63,10 @@ export function inputOf(part: Part, value: unknown, given: Forwarding, path: Pat
     const output = part.run(inside);
     if (from.kind !== 'derived' || output === INVALID) return restored;
     if (same(part.run(restored), output)) return inside;
-    throw refusal(
-      path,
-      "has the value that was read, which its transform would convert a second time; define the topic with { takes: 'output' } to keep the value, or with { takes: 'input' } to convert it",
-    );
+    throw refusal(path, AMBIGUOUS);
   }
+  if (entry && from.kind === 'derived' && from.inputs && from.inputs.size < INPUTS_MAX)
+    from.inputs.add(entry);
   if (from.kind !== 'output' && part.run(inside) !== INVALID) return inside;
   const input = part.inputFor(value);
   if (input !== INVALID) return input;
@@ -59,6 +77,11 @@ export function inputOf(part: Part, value: unknown, given: Forwarding, path: Pat
     "no input is known that is read as this value; use a codec such as z.codec() in place of the transform, or send inputs to a definition with { takes: 'input' }",
   );
 }
+
+const entryOf = (path: Path, value: unknown): string | false => {
+  const entry = typeof value !== 'object' && `${path.join()} ${String(value as string)}`;
+  return entry && entry.length <= INPUT_LENGTH_MAX && entry;
+};
 
 /** Finds a field that readers convert from the given value into another one of the same type. */
 export function conversionIn(
@@ -80,7 +103,7 @@ export function conversionIn(
 }
 
 /** Turns the members into inputs that lie below a wrapper, a union or a transform. */
-function fromInside(part: Part, value: unknown, from: Forwarding, path: Path): unknown {
+function fromInside(part: Part, value: unknown, from: Origin, path: Path): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
     return shape.intercepts?.(value) ? value : inputOf(shape.inner, value, from, path);

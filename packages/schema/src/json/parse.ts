@@ -4,6 +4,8 @@ import { canonicalJsonKey } from '../key-form.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
 import { compile } from './compile.ts';
+import { reachable } from './derived/closed-form.ts';
+import { notesOf } from './derived/notes.ts';
 import { compareVersions } from './derived/versions.ts';
 import { titleOf } from './node.ts';
 import type { Node } from './node.ts';
@@ -13,10 +15,27 @@ import { isSurelyValid } from './scan.ts';
 import { check } from './validate.ts';
 import { warnings } from './warnings.ts';
 
+const COMPUTED =
+  "the topic's definition has a computed default, so each reader would get another value; give the field, or send with the definition";
+
 /** Throws a `SchemaError`. */
 export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): Schema {
   const { root, json } = compile(source, { ...options, compilePattern });
-  return new JsonSchema(root, json);
+  return new JsonSchema(
+    root,
+    json,
+    source.text.includes('relevo:computed=') ? withoutComputedDefaults(source) : undefined,
+  );
+}
+
+/** Compiles the schema so that each property with a computed default is required. */
+function withoutComputedDefaults(source: SchemaSource): Node {
+  const { root } = compile(source, { compilePattern });
+  for (const node of reachable([root])) {
+    const names = notesOf(node.raw, 'computed');
+    if (names.length > 0) node.required = [...new Set([...node.required, ...names])];
+  }
+  return root;
 }
 
 class JsonSchema implements Schema {
@@ -24,8 +43,11 @@ class JsonSchema implements Schema {
   readonly canonical: string;
   readonly #root: Node;
   readonly #json: Json;
+  /** What a writer without the definition must satisfy, if that is more than the schema. */
+  readonly #complete: Node | undefined;
 
-  constructor(root: Node, json: Json) {
+  constructor(root: Node, json: Json, complete: Node | undefined) {
+    this.#complete = complete;
     this.#root = root;
     this.#json = json;
     this.canonical = exactJsonText(json);
@@ -73,6 +95,8 @@ class JsonSchema implements Schema {
       .replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
     const finding = this.check(payloadOfText(text));
     if (finding) throw new PayloadError(finding);
+    const lacking = this.#complete && check(this.#complete, decode(payloadOfText(text)).value);
+    if (lacking) throw new PayloadError({ ...lacking, message: `${lacking.message}: ${COMPUTED}` });
     return payloadOfText(oneLine(text));
   }
 

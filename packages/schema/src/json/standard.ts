@@ -8,8 +8,8 @@ import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, Payload } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
-import { asSent } from './as-sent.ts';
-import { branchGuard } from './branches.ts';
+import { asSent, filled } from './as-sent.ts';
+import { branchGuard, dropWarner } from './branches.ts';
 import { derive } from './derive.ts';
 import { ASYNC, UNDECLARED } from './derived/refusals.ts';
 import { conversionIn, inputOf } from './forwarding.ts';
@@ -17,7 +17,7 @@ import { pathText, titleOf } from './node.ts';
 import type { Node } from './node.ts';
 import { arkPart } from './parts/arktype.ts';
 import type { ArkNode } from './parts/arktype.ts';
-import { INVALID, Part, refusal } from './parts/part.ts';
+import { INVALID, Part, asJson, attempt, refusal } from './parts/part.ts';
 import type { Path } from './parts/part.ts';
 import { valibotPart } from './parts/valibot.ts';
 import { zodPart } from './parts/zod.ts';
@@ -54,22 +54,51 @@ export function standardSchema<In, Out>(
   };
   const parts = partsOf(schema);
   const whole = parts ?? new Part({ run: parse, shape: () => ({ kind: 'leaf' }) });
+  const inputs = new Set<string>();
   let computed: Path | undefined;
   const onUnstored = (path: Path): void =>
     warn?.({ path: pathText(path), message: UNSTORED_DEFAULT });
+  /** Whether a record can hold the form, leaves no default to its readers, and is read as `output`. */
+  const isFaithful = (form: unknown, output: unknown): boolean =>
+    form !== INVALID &&
+    !checkValue(root, form) &&
+    same(whole.run(form), output) &&
+    attempt((each) => withDefaults(whole, each), form) === form;
+  const defaulted = (given: unknown): unknown => {
+    try {
+      return withDefaults(whole, given, { onUnstored });
+    } catch (error) {
+      // A later transform may turn a default that cannot be stored into an input.
+      const output = parse(given);
+      const form = asSent(whole, root, given, output);
+      if (isFaithful(form, output)) return form;
+      throw error;
+    }
+  };
+  /** Adds the defaults and clean-ups that a transform of a whole object makes, which only its output shows. */
+  const completed = (stored: unknown, output: unknown): unknown => {
+    for (const withStrings of [true, false]) {
+      const full = filled(stored, output, withStrings);
+      const form = same(full, stored) ? stored : attempt(asJson, pruned(root, full));
+      if (same(form, stored) || checkValue(root, stored)) return stored;
+      if (isFaithful(form, output)) return form;
+    }
+    return same(whole.run(stored), output) ? stored : INVALID;
+  };
   const storedForm = (value: unknown): unknown => {
     const given = hasReadings(value) ? inputOf(whole, value, { kind: 'input' }) : value;
-    const input = withDefaults(whole, given, { onUnstored });
+    const input = defaulted(given);
     const output = parse(input);
     if (parts === undefined) return asSent(whole, root, input, output);
     if (same(input, output) && isJsonValue(input)) return input;
     const stored = cleaned(whole, input, output);
-    if (stored === input && !checkValue(root, input)) return input;
+    if (stored === input && !checkValue(root, input)) return completed(input, output);
     // ArkType hands undeclared properties to a transform. They can go if they make no difference.
     const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
     if (declared !== stored && checkValue(root, declared)) return input;
     // Clean-ups must not change what is read, unless they fix what differs in each run, as a computed fallback does.
-    return same(whole.run(declared), output) || !same(whole.run(input), output) ? declared : input;
+    const isSafe = same(whole.run(declared), output) || !same(whole.run(input), output);
+    return completed(isSafe ? declared : input, output);
   };
   const checked = (stored: unknown): Payload => {
     if (stored === INVALID) throw refusal([], COMPUTED_DEFAULT);
@@ -88,7 +117,7 @@ export function standardSchema<In, Out>(
       const stored = asSent(whole, root, input, parse(input));
       return checkValue(root, stored) ? checked(storedForm(input)) : encode(stored);
     },
-    inputOf: (value, from) => inputOf(whole, value, from),
+    inputOf: (value, from) => inputOf(whole, value, { ...from, inputs }),
     conversionOf(value, payload) {
       const stored = payload ? withDoubles(decode(payload).value) : value;
       const output = whole.run(stored);
@@ -96,12 +125,12 @@ export function standardSchema<In, Out>(
       // Only the stored form tells a clean-up from a conversion.
       return found && !payload ? conversionIn(value, storedForm(value), output) : found;
     },
-    reader(writer) {
-      const guard = branchGuard(writer, text);
+    reader(writer, onDropped) {
+      const guard = writer ? branchGuard(writer, text) : onDropped && dropWarner(onDropped);
       return (payload) => {
         const { value, exact } = decode(payload);
         const kept = pruned(known, value);
-        guard?.(value, known === root ? kept : pruned(root, value));
+        guard?.(value, known === root || !writer ? kept : pruned(root, value));
         const input = exact ? withDoubles(kept) : kept;
         const output = parse(input);
         if (noteReading(output, input)?.isFilled && warn && !computed) {

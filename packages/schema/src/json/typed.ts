@@ -2,7 +2,7 @@
 import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { branchGuard } from './branches.ts';
+import { branchGuard, dropWarner } from './branches.ts';
 import { compile, sourceOf } from './compile.ts';
 import { titleOf } from './node.ts';
 import { compilePattern } from './pattern.ts';
@@ -49,12 +49,14 @@ export function jsonSchema<T = unknown>(
       if (finding) throw new PayloadError(finding);
       return encode(value);
     },
-    reader(writer) {
-      const guard = branchGuard(writer, definition.text);
+    reader(writer, onDropped) {
+      const guard = writer
+        ? branchGuard(writer, definition.text)
+        : onDropped && dropWarner(onDropped);
       return (payload) => {
         const { value } = decode(payload);
-        guard?.(value, project(root, value, { defaults: false }));
         const filled = project(root, value, { defaults: true });
+        guard?.(value, writer ? project(root, value, { defaults: false }) : filled);
         const finding = check(root, filled);
         if (!finding) return withDoubles(filled) as T;
         // A default can break a rule of its object, such as "oneOf" or "maxProperties".

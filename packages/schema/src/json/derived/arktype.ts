@@ -4,11 +4,13 @@ import type { JsonObject } from '../../exact-json.ts';
 import { ALL_TYPES, ANY } from '../node.ts';
 import type { Node } from '../node.ts';
 import { closableObjects } from './closed-form.ts';
+import { noteDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { notJson } from './refusals.ts';
 
 interface Property {
   readonly key: string;
+  readonly default?: unknown;
   readonly required: boolean;
   readonly value: { allows(value: unknown): boolean };
 }
@@ -56,15 +58,26 @@ export function withOpenObjects(root: Node): string {
   return exactJsonText(root.raw);
 }
 
-export function noteArkType({ in: input }: ArkType, nodes: Iterable<Node>): void {
+export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
+  const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');
+  // The structures of the input have no defaults.
+  const defaulted = type.select('structure');
   for (const { raw, pattern, properties } of nodes) {
     const keyword = pattern && keywords.get(pattern.source);
     if (keyword) addNote(raw, 'format', keyword);
-    for (const { props } of structures) {
-      if (props.length !== properties.size || !props.every(({ key }) => properties.has(key)))
-        continue;
+    const isThis = ({ props }: (typeof structures)[number]): boolean =>
+      props.length === properties.size && props.every(({ key }) => properties.has(key));
+    const alike = defaulted.filter(isThis).flatMap(({ props }) => props);
+    for (const key of properties.keys()) {
+      // Objects with the same names cannot be told apart here, so they must agree on the default.
+      const defaults = new Set(
+        alike.filter((each) => each.key === key).map((each) => each.default),
+      );
+      if (defaults.size === 1) noteDefault(raw, key, [...defaults][0]);
+    }
+    for (const { props } of structures.filter(isThis)) {
       for (const { key, required, value } of props) {
         // ArkType also lists copies of a union's branches in which the tag may be anything.
         const { types, values, inPlace } = properties.get(key) ?? ANY;

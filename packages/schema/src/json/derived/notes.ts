@@ -16,6 +16,10 @@ type Note =
   | 'varies'
   /** A property that the definition wants as `undefined` if a record lacks it. */
   | 'undefined'
+  /** A property whose default is computed, so that readers would disagree on a record without it. */
+  | 'computed'
+  /** With the value `true`: an object in a union that refuses unknown properties, and so leaves them to later branches. */
+  | 'strict'
   /** A keyword that the library checks in UTF-16 units or in floating point. */
   | 'inexact';
 

@@ -1,6 +1,7 @@
 /** Options for Valibot's converter, which by itself refuses all that JSON Schema cannot say. */
 import { types } from 'node:util';
 import type { JsonObject } from '../../exact-json.ts';
+import { noteDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { notJson } from './refusals.ts';
 
@@ -9,6 +10,7 @@ interface Valibot {
   readonly type: string;
   readonly requirement?: unknown;
   readonly key?: string;
+  readonly default?: unknown;
   readonly literal?: unknown;
   readonly entries?: Record<string, Valibot>;
   readonly options?: readonly Valibot[];
@@ -46,9 +48,11 @@ export const VALIBOT_OPTIONS: Record<string, unknown> = {
       delete json['oneOf'];
       addNote(json, 'varies', 'oneOf');
     }
-    for (const [name, entry] of Object.entries(entries))
+    for (const [name, entry] of Object.entries(entries)) {
+      noteDefault(json, name, entry.default);
       if ([json['required']].flat().includes(name) && takesUndefined(entry))
         allowUndefined(json, name);
+    }
     return json;
   },
 };

@@ -48,7 +48,8 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
   const [plain] = notesOf(own.raw, 'plain');
   const reads = (reader: Node, writer: Node): boolean =>
     compareVersions(reader, writer, false).length === 0;
-  // Of several such versions, a program keeps the one that it has used with an earlier SDK.
+  // A subject can hold one definition in several versions. The version that an SDK without notes
+  // would have registered is preferred, so that an upgrade keeps the schema id in a key's bytes.
   const found =
     all.find(({ root }) => plainDigestOf(root) === plain) ??
     all.find(({ root }) => reads(own, root) && reads(root, own));

@@ -4,6 +4,7 @@ import { isJsonObject } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
 import { pathText } from '../node.ts';
+import { noteDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { ASYNC, notJson } from './refusals.ts';
 
@@ -27,6 +28,7 @@ interface Definition
     Partial<Record<'fn' | 'transform' | 'coerce' | 'inclusive' | 'position' | 'value', unknown>> {
   readonly shape?: Record<string, Zod>;
   readonly pattern?: RegExp;
+  readonly defaultValue?: unknown;
   readonly partial?: boolean;
   readonly values?: readonly unknown[];
 }
@@ -125,6 +127,7 @@ function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
   const required = fields.filter(([, field]) => !isOptional(field)).map(([name]) => name);
   if (required.length > 0 || 'required' in json) json['required'] = required;
   for (const [name, field] of fields) {
+    noteDefault(json, name, () => defaultOf(field));
     if (takesUndefined(field)) allowUndefined(json, name);
     else if (layersOf(field).some((each) => isPreprocess(each) || each._zod.def.type === 'catch'))
       addNote(json, 'varies', `required.${name}`);
@@ -166,6 +169,12 @@ function layersOf(type: Zod): Zod[] {
   if (!/^(catch|pipe|nullable|readonly|union)$/.test(def.type ?? '')) return [type];
   const inner = def.options ?? def.innerType ?? (isPreprocess(type) ? def.out : def.in) ?? [];
   return [type, ...[inner].flat().flatMap(layersOf)];
+}
+
+function defaultOf({ _zod: { def } }: Zod): unknown {
+  if ('defaultValue' in def) return def.defaultValue;
+  const inner = def.innerType ?? def.in;
+  return inner ? defaultOf(inner) : null;
 }
 
 const isOptional = (type: Zod): boolean =>

@@ -123,10 +123,10 @@ export const memberOf = (value: unknown, step: Step): unknown =>
 export const refusal = (path: Path, message: string): PayloadError =>
   new PayloadError({ path: pathText(path), message });
 
-const asJson = (value: unknown): unknown =>
+export const asJson = (value: unknown): unknown =>
   JSON.parse(JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item)));
 
-function attempt(convert: (value: unknown) => unknown, value: unknown): unknown {
+export function attempt(convert: (value: unknown) => unknown, value: unknown): unknown {
   try {
     return convert(value);
   } catch {

@@ -1,0 +1,21 @@
+/** Libraries do not say whether a default is computed. It counts as such if two calls differ, or if it gives the present time. */
+import type { JsonObject } from '../../exact-json.ts';
+import { asJson, attempt } from '../parts/part.ts';
+import { same } from '../same.ts';
+import { addNote } from './notes.ts';
+
+const PRESENT_MS = 5_000;
+
+/** `make` is the default of the property `name`. A value that is no function is a constant. */
+export function noteDefault(object: JsonObject, name: string, make: unknown): void {
+  if (typeof make !== 'function') return;
+  const [first, second] = [0, 1].map(() => attempt(() => asJson(make()), undefined));
+  if (!same(first, second) || isPresent(first)) addNote(object, 'computed', name);
+}
+
+function isPresent(value: unknown): boolean {
+  if (typeof value === 'object') return Object.values(value ?? {}).some(isPresent);
+  const times =
+    typeof value === 'number' ? [value, value * 1000] : [Date.parse(String(value as string))];
+  return times.some((ms) => Math.abs(ms - Date.now()) < PRESENT_MS);
+}
