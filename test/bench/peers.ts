@@ -22,6 +22,7 @@ import { buildCommit } from './other-commit.ts';
 import { BEFORE_ROWS, TRANSACTION_ROWS } from './peers/before-rows.ts';
 import { JAVA_ROWS } from './peers/java-rows.ts';
 import { KAFKA_ROWS } from './peers/kafka-rows.ts';
+import { LIBRDKAFKA_ROWS } from './peers/librdkafka-rows.ts';
 import { LIMIT_ROWS, ONE_BROKER_ROWS } from './peers/limit-rows.ts';
 import { NODE_ROWS } from './peers/node-rows.ts';
 import { options, rounds, storedGib, warmUps } from './peers/options.ts';
@@ -29,7 +30,7 @@ import { Stage, type Plan } from './peers/stage.ts';
 import { FEW_PARTITIONS, STEADY_ROWS } from './peers/steady-rows.ts';
 import { STORED_ROWS } from './peers/stored-rows.ts';
 
-const HEADLINE_ROWS = { ...JAVA_ROWS, ...NODE_ROWS };
+const HEADLINE_ROWS = { ...JAVA_ROWS, ...NODE_ROWS, ...LIBRDKAFKA_ROWS };
 /** The rows of a plan share their clusters. */
 const PLANS = [
   HEADLINE_ROWS,

@@ -140,7 +140,7 @@ export const warmKafka = shared(async (stage) => {
 });
 
 /** A JVM compiles again when its load changes. Such a run would flatter Relevo, so it is repeated. */
-async function whenWarm(run: () => Promise<Figures>): Promise<Figures> {
+export async function whenWarm(run: () => Promise<Figures>): Promise<Figures> {
   for (let left = COLD_RUNS_MAX; ; left--) {
     const figures = await run();
     if (left === 0 || !(figures.jitS > JIT_SHARE_MAX * figures.cpuS)) return figures;

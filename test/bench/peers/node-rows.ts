@@ -35,7 +35,9 @@ type Client = (request: object) => Promise<Figures>;
 async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promise<PreparedRow> {
   const all = await clients(stage);
   const topic = randomUUID();
-  const clusters = [...new Set([(await warmVersions(stage)).Relevo, await theirBrokers(stage)])];
+  const clusters = [
+    ...new Set([...Object.values(await warmVersions(stage)), await theirBrokers(stage)]),
+  ];
   for (const { kafka } of clusters)
     await createTopic(kafka, {
       name: topic,
@@ -44,13 +46,13 @@ async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promi
       configs: [],
     });
   const isReadOnly = load.action === 'read';
-  for (const writer of isReadOnly ? [all.Relevo, all.kafkajs] : [])
-    await writer({ ...ARRAYS, topic, records: load.records });
+  for (const writer of isReadOnly ? [all.Relevo, all.before, all.kafkajs] : [])
+    await writer?.({ ...ARRAYS, topic, records: load.records });
   return {
     isReadOnly,
     keepsTopics: true,
     runs: eachOf(all, (client) => client({ ...load, topic })),
-    bars: Object.keys(VERSIONS).map((name) => shown('recordsPerS', name)),
+    bars: [...Object.keys(VERSIONS), 'before'].map((name) => shown('recordsPerS', name)),
     end: () => Promise.all(clusters.map(({ kafka }) => deleteTopic(kafka, topic))),
   };
 }
@@ -60,11 +62,13 @@ const theirBrokers = async (stage: Stage) =>
   options.quick && !systems.has('Kafka') ? (await warmVersions(stage)).Relevo : warmKafka(stage);
 
 const clients = shared(async (stage) => {
-  const { cluster } = (await warmVersions(stage)).Relevo;
+  const { Relevo: own, before } = await warmVersions(stage);
   const { kafka } = await theirBrokers(stage);
   const all: Record<string, Client> = {
-    Relevo: start(stage, ROOT, '@relevo/client', String(cluster.bootstrap)),
+    Relevo: start(stage, ROOT, '@relevo/client', String(own.cluster.bootstrap)),
   };
+  if (stage.beforeRoot !== undefined)
+    all.before = start(stage, stage.beforeRoot, '@relevo/client', String(before.cluster.bootstrap));
   for (const [name, version] of Object.entries(VERSIONS)) {
     const found = installed(`bench/${name}`, {
       ...fromNpm('', `${name}@${version}`),

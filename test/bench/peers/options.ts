@@ -11,13 +11,14 @@ const SYSTEMS = { sdk: 'Relevo', java: JAVA, os: NO_FSYNC, kafka: 'Kafka', fsync
 const HEADLINE = [
   ...['--rounds', '3', '--warm-ups', '1', '--only'],
   'java-defaults,java-followed,java-1k,java-100b,java-consume,java-end-to-end,java-300-partitions,' +
-    'node-arrays,node-200-callers,node-consume',
+    'node-arrays,node-200-callers,node-consume,' +
+    'librdkafka,librdkafka-300,librdkafka-300-idempotent,librdkafka-300-steady',
 ];
 
 /** What `--quick` starts with: at least one row of each plan, and no broker of Kafka. */
 const QUICK = [
   ...['--warm-tools', '--systems', 'sdk,java', '--only'],
-  'java-end-to-end,java-followed,node-consume,produce-1k-rf3,commits,one-broker,limit,steady-3',
+  'java-end-to-end,java-followed,node-consume,librdkafka,produce-1k-rf3,commits,one-broker,limit,steady-3',
 ];
 const given = process.argv.slice(2);
 

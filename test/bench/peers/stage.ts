@@ -58,20 +58,20 @@ export class Stage {
   async startJava(main: string, ...args: string[]): Promise<LineProcess> {
     this.#classPath ??= await this.kafka.compile(...JAVA_SOURCES.map((file) => join(ROOT, file)));
     const jvm = [...JAVA_OPTIONS, ...(this.kafka.isQuick ? QUICK_JVM : [])];
-    return this.#start('java', [...jvm, '-cp', this.#classPath, main, ...args]);
+    return this.start('java', [...jvm, '-cp', this.#classPath, main, ...args]);
   }
 
   /** The program uses the built packages, as an application does. */
   startNode(file: string, ...args: string[]): LineProcess {
     const loader = file.endsWith('.ts') ? ['--import', 'tsx'] : [];
-    return this.#start(process.execPath, [...loader, file, ...args]);
+    return this.start(process.execPath, [...loader, file, ...args]);
   }
 
   async end(): Promise<void> {
     for (const end of this.#ends.toReversed()) await end();
   }
 
-  #start(program: string, args: readonly string[]): LineProcess {
+  start(program: string, args: readonly string[]): LineProcess {
     const started = new LineProcess(program, args);
     this.#ends.push(() => {
       started.signal('SIGKILL');

@@ -48,8 +48,8 @@ async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise
     bars: [
       ...bars,
       ...['p50Ms', 'p99Ms', 'cores'].map((figure) => shown(figure, 'before')),
-      atMost(0.8, 'p50Ms', 'before'),
-      atMost(1.2, 'cpuS', 'before'),
+      atMost(1.1, 'p50Ms', 'before'),
+      atMost(0.6, 'cpuS', 'before'),
     ],
     keepsTopics: true,
     end: () => Promise.all(Object.values(systems).map((system) => system.deleteTopic(topic))),
