@@ -84,6 +84,24 @@ describe('an array of records', () => {
   );
 
   test(
+    'an abort ends the wait for all records, which may still be written',
+    scenario(async (cluster) => {
+      const client = await cluster.connect();
+      const producer = client.producer();
+      const abort = new AbortController();
+      const sent = producer.send(numbered(2), { signal: abort.signal });
+      abort.abort();
+      await expect(sent).rejects.toMatchObject({
+        code: 'ABORTED',
+        outcomeUnknown: true,
+        message: expect.stringMatching(/^2 of 2 records/),
+      });
+      await client.close();
+      expect(cluster.values('orders', 0)).toEqual(['v0', 'v1']);
+    }),
+  );
+
+  test(
     'rejects after each record has an outcome, and says that others are written',
     scenario(async (cluster) => {
       const client = await cluster.connect();

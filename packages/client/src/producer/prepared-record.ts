@@ -82,7 +82,8 @@ export function checkedRecord(
     throw tooLargeError(`topic "${topic}"`, maxRecordBytes);
   }
   if (view === undefined) return record;
-  return { ...record, partition: namedPartition(view, record), choose: undefined };
+  const partition = namedPartition(view, record);
+  return record.choose === undefined ? record : { ...record, partition, choose: undefined };
 }
 
 export const tooLargeError = (target: string, maxRecordBytes: number): RelevoError =>

@@ -93,7 +93,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
       const records = prepareAll(input, (record) =>
         this.#accumulator.checked(this.#prepare(record)),
       );
-      return allWritten(records.map((record) => this.#send(record, signal)));
+      return allWritten(records, (record, handle) => this.#submit(record, handle, signal));
     } catch (error) {
       return Promise.reject(asClientError(error));
     }
@@ -189,14 +189,17 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
 
   #send(record: PreparedRecord, signal: AbortSignal | undefined): Promise<Receipt> {
     return new Promise<Receipt>((resolve, reject) => {
-      const handle: SendHandle = { resolve, reject, timestamp: 0 };
-      if (signal !== undefined) followSignal(handle, signal);
-      try {
-        this.#accumulator.submit(record, handle);
-      } catch (error) {
-        handle.reject(asClientError(error));
-      }
+      this.#submit(record, { resolve, reject, timestamp: 0 }, signal);
     });
+  }
+
+  #submit(record: PreparedRecord, handle: SendHandle, signal: AbortSignal | undefined): void {
+    if (signal !== undefined) followSignal(handle, signal);
+    try {
+      this.#accumulator.submit(record, handle);
+    } catch (error) {
+      handle.reject(asClientError(error));
+    }
   }
 }
 

@@ -1,21 +1,51 @@
 /** The common outcome of several records that were sent with one call. */
+import { assert } from '@relevo/base/assert';
 import { RelevoError, callError } from '../errors.ts';
+import type { SendHandle } from './producer-batch.ts';
 import type { Receipt } from './producer-options.ts';
 
-/** Resolves when all are written. Otherwise rejects, after every record has an outcome. */
-export async function allWritten(sends: readonly Promise<Receipt>[]): Promise<Receipt[]> {
-  const outcomes = await Promise.allSettled(sends);
-  const receipts: Receipt[] = [];
-  const errors: RelevoError[] = [];
-  for (const outcome of outcomes) {
-    if (outcome.status === 'fulfilled') receipts.push(outcome.value);
-    else errors.push(callError('sending records', outcome.reason));
-  }
+/**
+ * Submits each record with a handle of its own, and resolves when all are written. Otherwise rejects, after every record has
+ * an outcome. The records share one promise, because a promise for each would cost more than encoding them.
+ */
+export function allWritten<Prepared>(
+  records: readonly Prepared[],
+  submit: (record: Prepared, handle: SendHandle) => void,
+): Promise<Receipt[]> {
+  return new Promise((resolve, reject) => {
+    const outcomes = records.map((): Outcome => undefined);
+    let left = records.length;
+    if (left === 0) resolve([]);
+    records.forEach((record, index) => {
+      const settle = (outcome: Outcome): void => {
+        // A record whose wait was aborted gets a second outcome from its batch.
+        if (outcomes[index] !== undefined) return;
+        outcomes[index] = outcome;
+        if (--left > 0) return;
+        if (outcomes.every(isReceipt)) resolve(outcomes);
+        else reject(commonError(outcomes));
+      };
+      submit(record, { resolve: settle, reject: settle, timestamp: 0 });
+    });
+  });
+}
+
+/** Undefined until the record is settled. */
+type Outcome = Receipt | RelevoError | undefined;
+
+const isReceipt = (outcome: Outcome): outcome is Receipt =>
+  outcome !== undefined && 'syncedOn' in outcome;
+
+function commonError(outcomes: readonly Outcome[]): RelevoError {
+  const errors = outcomes
+    .filter((outcome) => !isReceipt(outcome))
+    .map((error) => callError('sending records', error));
   const [first] = errors;
-  if (first === undefined) return receipts;
-  const outcomeUnknown = receipts.length > 0 || errors.some((error) => error.outcomeUnknown);
-  const message = `${errors.length} of ${sends.length} records were not acknowledged: ${first.message}`;
-  throw new RelevoError(first.code, message, { cause: first, outcomeUnknown });
+  assert(first !== undefined, 'a failed call has a failed record');
+  const outcomeUnknown =
+    errors.length < outcomes.length || errors.some((error) => error.outcomeUnknown);
+  const message = `${errors.length} of ${outcomes.length} records were not acknowledged: ${first.message}`;
+  return new RelevoError(first.code, message, { cause: first, outcomeUnknown });
 }
 
 /** Prepares all records before the first is sent, so that an invalid one does not leave half of them written. */
