@@ -28,6 +28,7 @@ import type {
   UnaryHandler,
 } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
+import { CallQueue } from './delivery-turn.ts';
 import {
   http2StreamOf,
   watchConnections,
@@ -82,6 +83,7 @@ export class GrpcListener implements Listener {
   readonly #calls: Set<ServerCall> = new Set();
   /** Clients may wait for other nodes, so these never wait for clients. */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
+  readonly #newCalls = { client: new CallQueue(), cluster: new CallQueue() };
   readonly #shared: SharedPort | undefined;
   #address: string;
   /** Closes the port for new connections, if others serve it too. */
@@ -208,7 +210,7 @@ export class GrpcListener implements Listener {
         },
       });
       this.#calls.add(taken);
-      taken.start(this.#arrivals[audience]);
+      taken.start(this.#arrivals[audience], this.#newCalls[audience]);
     });
   }
 
@@ -303,7 +305,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#disconnect = disconnect;
   }
 
-  start(arrivals: RequestMemoryPool): void {
+  start(arrivals: RequestMemoryPool, queue: CallQueue): void {
     withoutHeaders(this.#call);
     this.#takeTurns(arrivals);
     this.#call.start({
@@ -311,9 +313,8 @@ class ServerCall extends GrpcStream<unknown, unknown> {
         const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
         this.#userAgent = header('user-agent');
         const told = { authorization: header('authorization'), clientId: header('client-id') };
-        this.#guard(() =>
-          this.#admit({ ...this.#context, ...told, isCancelled: () => this.finished }),
-        );
+        const context = { ...this.#context, ...told, isCancelled: () => this.finished };
+        queue.add(() => this.#guard(() => this.#admit(context)));
       },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveHalfClose: () => this.onPeerEnd(),
@@ -377,6 +378,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   #admit(context: CallContext): void {
+    if (this.finished) return;
     const admitted = this.#route.admit?.(context) ?? context;
     if (!(admitted instanceof Promise)) return this.#attachHandler(admitted);
     admitted
