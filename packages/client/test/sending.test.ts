@@ -83,6 +83,28 @@ describe('an array of records', () => {
     }),
   );
 
+  test.each([
+    ['share a large batch', {}, Infinity, 1],
+    ['keep to a given batchBytes', { batchBytes: 64 * 1024 }, Infinity, 4],
+    ['keep to the default size without idempotence', { idempotent: false }, Infinity, 4],
+    ['keep to it after the leader has refused a larger one', {}, 70_000, 4],
+  ])('its records %s', (_, options, leaderBytesMax, requests) =>
+    scenario(async (cluster) => {
+      cluster.maxMessageBytes = leaderBytesMax;
+      const client = await cluster.connect();
+      const producer = client.producer(options);
+      const values = Array.from({ length: 200 }, (__, at) => String(at).padEnd(1024));
+      const send = () => producer.send(values.map((value) => ({ topic: 'orders', value })));
+      await send();
+      await send();
+      const before = cluster.produceRequests.length;
+      await send();
+      expect(cluster.produceRequests.length - before).toBe(requests);
+      expect(cluster.values('orders', 0)).toEqual([...values, ...values, ...values]);
+      await client.close();
+    })(),
+  );
+
   test(
     'an abort ends the wait for all records, which may still be written',
     scenario(async (cluster) => {

@@ -77,6 +77,7 @@ export class Accumulator {
   /** Writers that got records while others waited for memory. */
   readonly #grown = new Set<PartitionWriter>();
   #wasShort = false;
+  #isInArray = false;
   #bufferedBytes = 0;
   #flushing = 0;
   #drained: Deferred<void> | undefined;
@@ -175,6 +176,16 @@ export class Accumulator {
   checked(record: PreparedRecord): PreparedRecord {
     const view = this.#topics.get(record.topic)?.view ?? this.#metadata.view.topic(record.topic);
     return checkedRecord(record, view, this.#settings.maxRecordBytes);
+  }
+
+  /** The records that `submitAll` submits may share larger batches. */
+  asArray<Result>(submitAll: () => Result): Result {
+    this.#isInArray = true;
+    try {
+      return submitAll();
+    } finally {
+      this.#isInArray = false;
+    }
   }
 
   /** Throws if the record is rejected. */
@@ -478,6 +489,7 @@ export class Accumulator {
         return channel;
       },
       isHurried: () => this.#flushing > 0 || this.#waiting.isShortOfMemory,
+      isInArray: () => this.#isInArray,
       onOpened: (writer, batch) => {
         this.#active.add(writer);
         this.#expireAt(batch.deadlineMs);

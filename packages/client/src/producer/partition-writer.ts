@@ -57,6 +57,8 @@ export interface WriterContext {
   channel(address: string): ProduceChannel;
   /** Whether open batches must be sent without waiting for more records. */
   isHurried(): boolean;
+  /** Whether the records of an array are being added. */
+  isInArray(): boolean;
   /** A new batch was opened. */
   onOpened(writer: PartitionWriter, batch: ProducerBatch): void;
   /** A batch was closed for new records, so records without a key may switch to another partition. */
@@ -127,6 +129,8 @@ export class PartitionWriter implements ChannelUser {
   #writtenMs = -Infinity;
   #retryTimer: TimerHandle | undefined;
   #capacity = CAPACITY_MIN;
+  /** The leader has refused a batch for its size. */
+  #wasTooLarge = false;
   #closed = false;
 
   constructor(topic: string, topicId: string, partition: number, context: WriterContext) {
@@ -138,7 +142,10 @@ export class PartitionWriter implements ChannelUser {
       maxInFlight: context.settings.maxInFlight,
       isIdempotent: context.identity !== undefined,
       isTransactional: context.transactionalId !== undefined,
-      split: (batch, code) => batch.split() ?? this.#compressOversized(batch, code),
+      split: (batch, code) => {
+        this.#wasTooLarge = true;
+        return batch.split() ?? this.#compressOversized(batch, code);
+      },
       reduce: (batch, errors, isInDoubt) => void this.#reduce(batch, errors, isInDoubt),
     });
   }
@@ -327,11 +334,15 @@ export class PartitionWriter implements ChannelUser {
     return open.due || this.#context.isHurried() || open.sizeInBytes >= settings.batchBytes;
   }
 
-  /** If earlier batches are still waiting, the open one may grow: slower answers lead to larger batches. */
+  /**
+   * If earlier batches are still waiting, the open one may grow: slower answers lead to larger batches. It also grows
+   * for an array, whose records would leave together anyway. Fewer batches need fewer syncs.
+   */
   #batchLimit(): number {
     const { settings } = this.#context;
     const isBacklogged = this.#producer.queue.length >= settings.maxInFlight;
-    return isBacklogged ? grownBatchBytes(settings) : settings.batchBytes;
+    const takesArray = settings.growsForArrays && !this.#wasTooLarge && this.#context.isInArray();
+    return isBacklogged || takesArray ? grownBatchBytes(settings) : settings.batchBytes;
   }
 
   #seal(batch: ProducerBatch): void {

@@ -95,7 +95,8 @@ export interface ProducerOptions<Key, Value> {
   readonly lingerMs?: number;
   /**
    * A batch is sent when it reaches this size, in bytes, 1 KiB to 32 MiB. While it waits for earlier batches it
-   * can grow to four times that size, unless compression is on. Default: 64 KiB.
+   * can grow to four times that size, unless compression is on. Default: 64 KiB, and with the default `lingerMs` the
+   * batches of an array grow likewise, because fewer batches need fewer syncs.
    */
   readonly batchBytes?: number;
   /** Maximum size of a record including the batch header, like the broker's message.max.bytes, up to 32 MiB. Default: 1 MiB. */
@@ -146,6 +147,8 @@ export interface ProducerSettings {
   readonly idempotent: boolean;
   readonly lingerMs: number;
   readonly isLingerAdaptive: boolean;
+  /** The records of an array may fill a batch beyond `batchBytes`. Only an idempotent producer keeps their order if it is split. */
+  readonly growsForArrays: boolean;
   readonly batchBytes: number;
   readonly maxRecordBytes: number;
   readonly bufferBytes: number;
@@ -218,6 +221,8 @@ export function producerSettings<Key, Value>(
     receiptTokens,
     lingerMs: within('lingerMs', options.lingerMs ?? (acks === 'none' ? 5 : 15), 0, 60_000),
     isLingerAdaptive: options.lingerMs === undefined && acks !== 'none',
+    growsForArrays:
+      idempotent && options.lingerMs === undefined && options.batchBytes === undefined,
     batchBytes,
     maxRecordBytes: wholeWithin('maxRecordBytes', maxRecordBytes, batchBytes, BATCH_BYTES_MAX),
     bufferBytes: wholeWithin('bufferBytes', bufferBytes, batchBytes, 2 ** 36),

@@ -93,7 +93,9 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
       const records = prepareAll(input, (record) =>
         this.#accumulator.checked(this.#prepare(record)),
       );
-      return allWritten(records, (record, handle) => this.#submit(record, handle, signal));
+      return this.#accumulator.asArray(() =>
+        allWritten(records, (record, handle) => this.#submit(record, handle, signal)),
+      );
     } catch (error) {
       return Promise.reject(asClientError(error));
     }
