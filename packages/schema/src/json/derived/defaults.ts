@@ -5,6 +5,8 @@ import { same } from '../same.ts';
 import { addNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;
+/** A value below this cannot be the present time, so ordinary defaults need no clock, which simulations forbid. */
+const PAST_MS = Date.UTC(2025, 0);
 
 /** `make` is the default of the property `name`. A value that is no function is a constant. */
 export function noteDefault(object: JsonObject, name: string, make: unknown): void {
@@ -17,5 +19,5 @@ function isPresent(value: unknown): boolean {
   if (typeof value === 'object') return Object.values(value ?? {}).some(isPresent);
   const times =
     typeof value === 'number' ? [value, value * 1000] : [Date.parse(String(value as string))];
-  return times.some((ms) => Math.abs(ms - Date.now()) < PRESENT_MS);
+  return times.some((ms) => ms > PAST_MS && Math.abs(ms - Date.now()) < PRESENT_MS);
 }
