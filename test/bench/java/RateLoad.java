@@ -132,9 +132,12 @@ class RateLoad {
   }
 
   static void read(KafkaConsumer<byte[], byte[]> consumer, AtomicLong records) {
-    long endMs = System.currentTimeMillis() + 120_000;
-    for (long count = 0; count < records.get(); count += consumer.poll(Duration.ofMillis(10)).count()) {
-      if (System.currentTimeMillis() > endMs) throw new IllegalStateException("only " + count + " records arrived");
+    long arrivedMs = System.currentTimeMillis();
+    for (long count = 0; count < records.get(); ) {
+      int arrived = consumer.poll(Duration.ofMillis(10)).count();
+      count += arrived;
+      if (arrived > 0) arrivedMs = System.currentTimeMillis();
+      else if (System.currentTimeMillis() - arrivedMs > 120_000) throw new IllegalStateException("only " + count + " records arrived");
     }
   }
 }
