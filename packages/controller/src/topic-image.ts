@@ -44,6 +44,8 @@ interface TopicFields {
   readonly storageName: string;
   /** The leader epoch of each partition just before the topic was last restored; absent if it never was. */
   readonly restoredAfterEpochs?: readonly number[] | undefined;
+  /** The `restoredAfterEpochs` of the first restore under the present name; absent if that was the last one. */
+  readonly firstRestoredAfterEpochs?: readonly number[] | undefined;
   /** Absent while the topic is on its first timeline. Read it with `timelineOf`. */
   readonly timeline?: Timeline | undefined;
   /** Whether `timeline` began with a restore, and does not come from a mirror. */

@@ -109,3 +109,39 @@ test('a session misses nothing that was published under its name while it was aw
     await write(stage, 'second');
     expect(await visit(stage, 'away')).toEqual(['resumed', 'first', 'second']);
   }));
+
+test.each([
+  ['creation', 'other'],
+  ['undo', 'other'],
+  ['undo', 'sensors'],
+  ['backup', 'other'],
+])('absent sessions miss nothing of a topic that took the name by %s (%s)', (how, topic) =>
+  staged(MQTT, async (stage) => {
+    const { admin, backups } = stage;
+    const original = await stage.create('mqtt', {});
+    await stage.create(topic, {});
+    await visit(stage, 'reader', subscribe('sensors/#'));
+    await write(stage, 'old', topic);
+    for (const id of ['away', 'longer']) await visit(stage, id, subscribe('door'));
+    await visit(stage, 'member', subscribe('$share/all/door'));
+    await write(stage, 'unread');
+    if (how === 'backup') await backups.create();
+    for (const name of ['mqtt', topic]) await admin.deleteTopic(name);
+    if (how === 'creation') await stage.create('mqtt', {});
+    else if (how === 'undo') await admin.restoreTopic(topic, { as: 'mqtt' });
+    else await backups.restoreTopic('latest', { topic, as: 'mqtt' });
+    const { topicId } = await admin.describeTopic('mqtt');
+    for (const value of ['first', 'second']) {
+      await write(stage, value);
+      await admin.deleteTopic('mqtt');
+      await admin.restoreTopic('mqtt', { topicId });
+    }
+    for (const id of ['away', 'member'])
+      expect(await visit(stage, id)).toEqual(['resumed', 'first', 'second']);
+
+    await admin.deleteTopic('mqtt');
+    await admin.restoreTopic('mqtt', { topicId: original.topicId });
+    for (const id of ['away', 'longer', 'member'])
+      expect(await visit(stage, id)).toEqual(['resumed', 'unread']);
+  }),
+);

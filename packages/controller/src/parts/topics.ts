@@ -262,6 +262,7 @@ interface TopicDraft extends EditedPartitions {
   /** The wall time of the topic's deletion; undefined while it is live. */
   deletedMs?: number | undefined;
   restoredAfterEpochs?: readonly number[] | undefined;
+  firstRestoredAfterEpochs?: readonly number[] | undefined;
   timeline?: Timeline | undefined;
   isFromRestore?: boolean | undefined;
   rewinds?: readonly Rewind[] | undefined;
@@ -309,6 +310,7 @@ export class TopicsDraft {
       touched: new Set(),
       deletedMs: before.deletion?.deletedMs,
       restoredAfterEpochs,
+      firstRestoredAfterEpochs: before.firstRestoredAfterEpochs,
       timeline,
       isFromRestore,
       rewinds,
@@ -354,6 +356,8 @@ export class TopicsDraft {
     const topic = this.edit(topicId);
     if (topic.deletedMs === undefined) this.#names.set(topic.name, false);
     this.#takeName(name);
+    if (name === topic.name) topic.firstRestoredAfterEpochs ??= topic.restoredAfterEpochs;
+    else topic.firstRestoredAfterEpochs = undefined;
     topic.name = name;
     topic.deletedMs = undefined;
     topic.restoredAfterEpochs = afterEpochs;
@@ -420,12 +424,15 @@ export class TopicsDraft {
 /** Names each field, because a failover changes all topics, and `...rest` takes several times as long. */
 function topicOf(draft: TopicDraft): StoredTopic {
   const { id, name, storageName, internal, config, partitions, deletedMs } = draft;
-  const { restoredAfterEpochs, timeline, isFromRestore, rewinds } = draft;
+  const { restoredAfterEpochs, firstRestoredAfterEpochs, timeline, isFromRestore, rewinds } = draft;
   return Object.assign(
     deletedMs === undefined
       ? { id, storageName, internal, config, partitions, name }
       : { id, storageName, internal, config, partitions, deletion: { name, deletedMs } },
-    restoredAfterEpochs && { restoredAfterEpochs },
+    restoredAfterEpochs && {
+      restoredAfterEpochs,
+      ...(firstRestoredAfterEpochs && { firstRestoredAfterEpochs }),
+    },
     timeline && { timeline, isFromRestore },
     rewinds && { rewinds },
   );
@@ -509,8 +516,8 @@ function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
     })),
     ...partitionRecords(topicId, partitions),
   ];
-  const afterEpochs = topic.restoredAfterEpochs;
-  if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  for (const afterEpochs of [topic.firstRestoredAfterEpochs, topic.restoredAfterEpochs])
+    if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
   const { timeline, isFromRestore } = topic;
   if (timeline) records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore });
   for (const rewind of topic.rewinds ?? [])

@@ -111,15 +111,17 @@ export class MappedLogs {
 
   /**
    * Returns where a session without a position starts in a restored partition. That is the offset
-   * of the restore, unless MQTT has used the topic before, while the session's device was away.
+   * at which the topic took its name, unless MQTT has used the topic before that.
    */
   async restoredStart(partition: Partition): Promise<number> {
     const { image, offsets, mapping } = this.#deps;
     if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return 0;
     const topic = await this.open(partition.topic);
-    const epoch = topic.restoredAfterEpochs?.[partition.number] ?? -1;
-    const restoredAt = Math.max(await offsets.epochEnd(topic.name, partition.number, epoch), 0);
     const firstName = firstNameOf(topic);
+    if (firstName === topic.name && topic.timeline === undefined) return 0;
+    const epochs = topic.firstRestoredAfterEpochs ?? topic.restoredAfterEpochs;
+    const epoch = epochs?.[partition.number] ?? -1;
+    const restoredAt = Math.max(await offsets.epochEnd(topic.name, partition.number, epoch), 0);
     const wasOfOtherRule = firstName !== topic.name && mapping.isMapped(firstName);
     return wasOfOtherRule ? restoredAt : Math.min(restoredAt, this.origin(partition));
   }
