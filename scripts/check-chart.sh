@@ -93,11 +93,11 @@ done
 check bare --set podDisruptionBudget.enabled=false --set serviceAccount.create=false --set antiAffinity=none
 check secret --set clusterSecret.existing=orders-secret
 has_none secret 'randAlphaNum|helm.sh/resource-policy'
-has_none five 'kind: Job'
+has_none five 'scale-down|pre-upgrade'
 check fewer --set replicas=4 --set scaleDownFrom=6
-has fewer 'kind: Job'
+has fewer 'name: orders-scale-down'
 # As after --reuse-values from a chart without these values.
-check reused --set archive=null,mqtt=null --set tls=null --set auth=null --set scaleDownFrom=4 \
+check reused --set archive=null,mqtt=null,zones=null,upgrade=null,workers=null --set tls=null --set auth=null --set scaleDownFrom=4 \
   --set podSecurityContext=null,startupProbe=null,scaleDownJob=null,ipFamilies=null,ipFamilyPolicy=null
 has reused 'fsGroup: 1000' 'runAsNonRoot: true' 'failureThreshold: 150'
 has_none reused 'relevo-tls|SSL'
@@ -129,6 +129,24 @@ has_none openshift '(runAsUser|runAsGroup|fsGroup):'
 check ipv6 --set 'ipFamilies={IPv6,IPv4},mqtt.enabled=true,external.enabled=true,external.host=2001:db8::7'
 has ipv6 'listener.http=[::]:9094' 'outside://[2001:db8::7]:' 'ipFamilyPolicy: RequireDualStack'
 has_none ipv6 '0\.0\.0\.0'
+has plain 'whenUnsatisfiable: ScheduleAnyway'
+has_none plain 'ClusterRole|initContainers|RACK'
+check zones --set zones.rackFrom=node,zones.spread=hard,upgrade.checkVersion=false
+has zones 'kind: ClusterRoleBinding' 'cat /tmp/zone' DoNotSchedule
+has_none zones 'kind: Job'
+balanced=(--set external.enabled=true,external.type=LoadBalancer)
+check balanced "${balanced[@]}" --set 'external.host=b{id}.example.org,external.annotations.dns=b{id}' \
+  --set 'mqtt.enabled=true,external.sourceRanges={192.0.2.0/24},zones.rackFrom=pod'
+has balanced 'outside://b${ordinal}.example.org:29092' '"dns":"b2"' '"dns":"bmqtt"' 192.0.2.0/24
+has_none balanced '[nN]odePort'
+check hosts --set 'external.enabled=true,external.hosts={a.example.org,192.0.2.1,2001:db8::7}'
+has hosts '2) host="[2001:db8::7]"' 'outside://$host:$((30190 + ordinal))'
+refused 'its own name' "${balanced[@]}" --set external.host=example.org
+refused 'for each broker' "${balanced[@]}" --set 'external.hosts={a,b,b}'
+check workers "${logins[@]}" --show-only templates/workers.yaml --set 'workers.a.pipelines=name: a,workers.b.pipelines=name: b' \
+  --set 'workers.b.replicas=0,workers.b.envFrom[0].secretRef.name=login,workers.b.files.own\.ts=code'
+has workers orders-connect-a 'replicas: 0' RELEVO_CA 'name: login' 'own.ts: code'
+has_none workers 'tls.key|orders-admin|name: relevo$'
 refused 'needs tls.secret' --set auth.adminSecret=orders-admin
 refused 'issuer and audience' "${logins[@]}" "${oidc[@]}"
 refused 'must not have ssl.ca.location' "${tls[@]}" --set 'settings.ssl\.ca\.location=x'

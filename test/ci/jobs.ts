@@ -174,7 +174,7 @@ const FULL: readonly Job[] = [
   tests('long-outages', [180, 0.4], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
   tests('long-slow-links', [180, 0.3], 'long test/cluster/{narrow-link,slow}'),
   tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
-  withFreshSeeds(tests('long-kafka-chart', [195, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),
+  withFreshSeeds(tests('long-kafka-chart', [240, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),
   tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
   tests('long-azure', [60, 1], 'long test/cluster/archive/azure'),
   tests('long-security', [280, 0.8], 'long test/cluster/{cli-security,security/}', { needs: ['java'] }),

@@ -5,3 +5,6 @@ type: application
 version: 0.2.0
 appVersion: '0.2.0'
 kubeVersion: '>=1.25.0-0'
+annotations:
+  # The highest metadata.version of the Relevo that this chart comes with.
+  relevo/metadata-version: '18'

@@ -4,10 +4,20 @@ replicas: 3
 # number before from the namespace. If the chart is rendered elsewhere (Argo CD), set it here.
 scaleDownFrom: 0
 scaleDownJob:
-  # A namespace with a ResourceQuota needs them.
+  # A namespace with a ResourceQuota needs them. They also apply to the Job of upgrade.checkVersion.
   resources: {}
 
+upgrade:
+  # The highest metadata.version that the cluster may use. Raising it turns on new features, and
+  # ends the way back. With 0, a running release keeps its level, and a new one has no limit.
+  metadataVersion: 0
+  # A Job refuses an upgrade or rollback to an image that is too old for the cluster.
+  checkVersion: true
+  # The one revision that may restart brokers while another is down. The refusal names the number.
+  forceRevision: 0
+
 image:
+  # No registry has this image: build and push it, as README.md shows.
   repository: relevo
   # Default: the chart's appVersion.
   tag: ''
@@ -80,17 +90,25 @@ startupProbe:
   periodSeconds: 2
   failureThreshold: 150
 
-# Listeners for clients outside the Kubernetes cluster, with node ports for each broker.
+# Listeners for clients outside the Kubernetes cluster, with a service for each broker.
 external:
   enabled: false
+  # NodePort, or LoadBalancer with the ports 19093 (gRPC), 29092 (Kafka) and 1883 (MQTT).
+  type: NodePort
+  # For these services. {id} stands for the broker's id, or for mqtt.
+  annotations: {}
+  # The networks that may use the load balancers. Default: all.
+  sourceRanges: []
   # Broker 0 gets this port, broker 1 the next, and so on.
   firstNodePort: 30190
   # The same for Kafka clients.
   firstKafkaNodePort: 30290
   # With mqtt.enabled: one port for all brokers.
   mqttNodePort: 31883
-  # The name or address of the nodes for clients outside.
+  # The name or address for clients outside. {id} stands for the broker's id.
   host: ''
+  # In place of host: a name or address for each broker, in the order of their ids.
+  hosts: []
 
 mqtt:
   # MQTT on port 1883, also over WebSocket. It has the same TLS and logins as the other protocols.
@@ -110,6 +128,11 @@ archive:
   # Keep a copy outside the cluster: a restore needs it.
   encryptionSecret: ''
 
+# Workers for connectors, by name. Each needs pipelines, the text of a pipeline file. It may have
+# files (by name, beside that file), replicas, image, env, envFrom, resources, volumes, volumeMounts,
+# podLabels and serviceAccountName.
+workers: {}
+
 persistence:
   # To change it later, see "Enlarge the disks" in README.md.
   size: 20Gi
@@ -128,10 +151,16 @@ resources:
 # hands over its partitions.
 terminationGracePeriodSeconds: 60
 
-# soft: prefer different hosts. hard: require them. none: no rule.
+# soft: prefer different hosts. hard: require them. none: no rule. It is added to affinity.
 antiAffinity: soft
-# Labels that a node must have to run a broker. Pods cannot read their node's labels, so the chart
-# does not set broker.rack, and the cluster does not know which brokers share a zone.
+zones:
+  # soft: prefer an even spread of the pods over zones. hard: require it. none: no rule.
+  # topologySpreadConstraints replaces it.
+  spread: soft
+  # Where a broker finds its zone, for broker.rack: pod (Kubernetes 1.35 or later), node (creates a
+  # ClusterRole) or none. auto: a running release keeps its choice, and a new one takes pod if it can.
+  rackFrom: auto
+# Labels that a node must have to run the chart's pods.
 nodeSelector: {}
 tolerations: []
 affinity: {}
@@ -145,7 +174,7 @@ podDisruptionBudget:
   maxUnavailable: 1
 
 serviceAccount:
-  # Brokers do not use the Kubernetes API.
+  # Brokers do not use the Kubernetes API, except to read their zone with zones.rackFrom=node.
   create: true
   name: ''
   # For example: eks.amazonaws.com/role-arn: arn:aws:iam::ACCOUNT:role/relevo

@@ -46,8 +46,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if lt (int .Values.replicas) 3 -}}
 {{- fail "replicas must be at least 3: the first three brokers are the controllers" -}}
 {{- end -}}
-{{- if and .Values.external.enabled (not .Values.external.host) -}}
-{{- fail "external.enabled needs external.host: the name or address of the nodes for clients outside" -}}
+{{- if .Values.external.enabled -}}
+{{- include "relevo.checkExternal" . -}}
 {{- end -}}
 {{- if not (has .Values.antiAffinity (list "soft" "hard" "none")) -}}
 {{- fail "antiAffinity must be soft, hard or none" -}}
@@ -97,12 +97,6 @@ archive.secret.file: /etc/relevo-archive/secret
 {{- define "relevo.anyHost" -}}
 {{- $isDual := .Values.ipFamilyPolicy | default "" | hasSuffix "DualStack" -}}
 {{- or $isDual (has "IPv6" (.Values.ipFamilies | default list)) | ternary "[::]" "0.0.0.0" -}}
-{{- end -}}
-
-{{/* An IPv6 address needs brackets before a port. */}}
-{{- define "relevo.externalHost" -}}
-{{- $host := .Values.external.host | trimAll "[]" -}}
-{{- contains ":" $host | ternary (printf "[%s]" $host) $host -}}
 {{- end -}}
 
 {{/* Lines for the spec of a service, with their indentation. */}}

@@ -5,6 +5,10 @@ kind: Service
 metadata:
   name: {{ include "relevo.name" . }}-brokers
   labels: {{- include "relevo.labels" . | nindent 4 }}
+  # The next upgrade reads these.
+  annotations:
+    relevo/metadata-version: {{ include "relevo.heldLevel" . | default (include "relevo.newestLevel" .) | quote }}
+    relevo/rack-from: {{ include "relevo.rackFrom" . }}
 spec:
   {{- include "relevo.ipFamilies" $ }}
   clusterIP: None
@@ -42,18 +46,17 @@ spec:
       port: 1883
       targetPort: mqtt
     {{- end }}
+{{- $hasNodePorts := eq (include "relevo.externalType" .) "NodePort" }}
 {{- if .Values.external.enabled }}
 {{- range $id := until (int .Values.replicas) }}
 ---
-# Node ports per broker, because clients outside must reach the leader of a partition directly.
+# A service per broker, because clients outside must reach the leader of a partition directly.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "relevo.name" $ }}-outside-{{ $id }}
   labels: {{- include "relevo.labels" $ | nindent 4 }}
-spec:
-  {{- include "relevo.ipFamilies" $ }}
-  type: NodePort
+  {{- include "relevo.externalService" (list $ $id) }}
   externalTrafficPolicy: Cluster
   publishNotReadyAddresses: true
   selector:
@@ -63,28 +66,32 @@ spec:
     - name: grpc
       port: 19093
       targetPort: grpc-outside
+      {{- if $hasNodePorts }}
       nodePort: {{ add (int $.Values.external.firstNodePort) $id }}
+      {{- end }}
     - name: kafka
       port: 29092
       targetPort: kafka-outside
+      {{- if $hasNodePorts }}
       nodePort: {{ add (int $.Values.external.firstKafkaNodePort) $id }}
+      {{- end }}
 {{- end }}
 {{- end }}
 {{- if and .Values.external.enabled (.Values.mqtt).enabled }}
 ---
-# One node port for all brokers, because any of them serves any device.
+# One service for all brokers, because any of them serves any device.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "relevo.name" . }}-mqtt
   labels: {{- include "relevo.labels" . | nindent 4 }}
-spec:
-  {{- include "relevo.ipFamilies" $ }}
-  type: NodePort
+  {{- include "relevo.externalService" (list $ "mqtt") }}
   selector: {{- include "relevo.selector" . | nindent 4 }}
   ports:
     - name: mqtt
       port: 1883
       targetPort: mqtt
+      {{- if $hasNodePorts }}
       nodePort: {{ include "relevo.mqttNodePort" . }}
+      {{- end }}
 {{- end }}

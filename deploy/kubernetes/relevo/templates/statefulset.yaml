@@ -1,8 +1,11 @@
+{{- $rackFrom := include "relevo.rackFrom" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "relevo.name" . }}
   labels: {{- include "relevo.labels" . | nindent 4 }}
+  annotations:
+    relevo/version: {{ include "relevo.version" . | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ include "relevo.name" . }}-brokers
@@ -20,71 +23,65 @@ spec:
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      annotations:
-        # Restarts the brokers when the configuration changes.
-        checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       serviceAccountName: {{ include "relevo.serviceAccount" . }}
-      automountServiceAccountToken: false
-      # Otherwise a service called "relevo" would set variables such as RELEVO_PORT, which are not
-      # settings.
-      enableServiceLinks: false
+      {{- include "relevo.podDefaults" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- with include "relevo.affinity" . }}
+      affinity: {{- . | nindent 8 }}
       {{- end }}
-      securityContext: {{- include "relevo.podSecurityContext" . | nindent 8 }}
-      {{- if or .Values.affinity (ne .Values.antiAffinity "none") }}
-      affinity:
-        {{- with .Values.affinity }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-        {{- if and (not .Values.affinity) (eq .Values.antiAffinity "hard") }}
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "relevo.selector" . | nindent 18 }}
-        {{- else if not .Values.affinity }}
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "relevo.selector" . | nindent 20 }}
-        {{- end }}
+      {{- with include "relevo.spread" . }}
+      topologySpreadConstraints: {{- . | nindent 8 }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
-      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- if eq $rackFrom "node" }}
+      initContainers:
+        - name: zone
+          image: {{ include "relevo.image" . | quote }}
+          {{- include "relevo.containerDefaults" . | nindent 10 }}
+          command: {{- list "sh" "-ec" (.Files.Get "files/read-zone.sh") | toYaml | nindent 12 }}
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - { name: kubernetes-api, mountPath: /etc/relevo-api, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
       {{- end }}
       containers:
         - name: broker
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          image: {{ include "relevo.image" . | quote }}
+          {{- include "relevo.containerDefaults" . | nindent 10 }}
           command: [sh, /etc/relevo/start.sh]
-          {{- if or (.Values.tls).secret (.Values.archive).credentialsSecret .Values.extraEnv }}
           env:
+            - name: BROKER_POD
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            {{- if not (toJson .Values.extraEnv | contains `"name":"RELEVO_BOOTSTRAP"`) }}
+            # The name localhost is neither advertised nor in a certificate.
+            - name: RELEVO_BOOTSTRAP
+              value: $(BROKER_POD).{{ include "relevo.domain" . }}:9093
+            {{- end }}
+            {{- if eq $rackFrom "pod" }}
+            - name: BROKER_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            {{- end }}
             {{- if (.Values.tls).secret }}
+            # Variables in extraEnv may refer to this one.
             - name: POD_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # The certificate does not have the name localhost.
-            - name: RELEVO_BOOTSTRAP
-              value: $(POD_NAME).{{ include "relevo.domain" . }}:9093
             {{- include "relevo.securityEnv" . | nindent 12 }}
             {{- end }}
             {{- with $secret := (.Values.archive).credentialsSecret }}
@@ -98,7 +95,6 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- end }}
           {{- with .Values.extraEnvFrom }}
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -126,7 +122,7 @@ spec:
                 command:
                   - sh
                   - -c
-                  - relevo cluster can-stop "${HOSTNAME##*-}" --timeout {{ max 1 (div (int .Values.terminationGracePeriodSeconds) 2) }}s
+                  - test -e /var/lib/relevo/decommissioned || relevo cluster can-stop "${HOSTNAME##*-}" --timeout {{ max 1 (div (int .Values.terminationGracePeriodSeconds) 2) }}s
           # Recovery after a crash may take a while. After this probe the others apply.
           startupProbe:
             httpGet:
@@ -148,11 +144,6 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - name: data
@@ -191,7 +182,14 @@ spec:
             defaultMode: 0400
         - name: config
           configMap:
-            name: {{ include "relevo.name" . }}
+            name: {{ include "relevo.configName" . }}
+        {{- if eq $rackFrom "node" }}
+        - name: kubernetes-api
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+        {{- end }}
         - name: tmp
           emptyDir:
             medium: Memory

@@ -1,0 +1,29 @@
+# Fails if a broker of this image, with metadata.version.max at $LIMIT, could not join the cluster.
+
+# Every image checks this setting against its highest level. The wrong id keeps it from starting.
+supports() {
+  ! relevo broker --set node.id=none --set "metadata.version.max=$1" 2>&1 | grep -qF metadata.version.max
+}
+refuse() {
+  echo "$1 No pod was stopped."
+  echo 'After a rollback, unlock the release: kubectl delete secret -l owner=helm,name=RELEASE,status=pending-rollback'
+  exit 1
+}
+
+if [ -n "$LIMIT" ] && ! supports "$LIMIT"; then
+  refuse "This image does not support metadata.version $LIMIT: use a newer one, or lower upgrade.metadataVersion."
+fi
+# A cluster that is down may need this very change.
+if ! status=$(relevo cluster status --json); then
+  echo 'The cluster does not answer, so its metadata.version is not checked.'
+  exit 0
+fi
+level=$(printf %s "$status" |
+  node -p 'String(JSON.parse(fs.readFileSync(0)).features?.find(({ name }) => name === "metadata.version")?.level ?? 0)')
+if ! supports "$level"; then
+  refuse "The cluster uses metadata.version $level, which this image does not support: use a newer one."
+fi
+if [ "${LIMIT:-$level}" -lt "$level" ]; then
+  refuse "The cluster uses metadata.version $level, and cannot go back to $LIMIT: upgrade with upgrade.metadataVersion=$level."
+fi
+echo "This revision supports the cluster's metadata.version $level."

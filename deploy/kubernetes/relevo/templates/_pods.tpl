@@ -1,0 +1,63 @@
+{{/* What the pods of brokers, Jobs and workers have in common. */}}
+
+{{- define "relevo.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end -}}
+
+{{- define "relevo.podDefaults" -}}
+automountServiceAccountToken: false
+# Otherwise a service called "relevo" would set variables such as RELEVO_PORT, which are not settings.
+enableServiceLinks: false
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext: {{- include "relevo.podSecurityContext" . | nindent 2 }}
+{{- end -}}
+
+{{- define "relevo.containerDefaults" -}}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end -}}
+
+{{/* The advertised addresses of the first three brokers. */}}
+{{- define "relevo.bootstrap" -}}
+{{- regexReplaceAll "[0-9]@" (include "relevo.voters" .) "" -}}
+{{- end -}}
+
+{{/*
+The pod of a Job that runs a script as the admin. Takes root, name, script and resources. It lacks
+the brokers' labels, which would make it a target of their services.
+*/}}
+{{- define "relevo.jobPod" -}}
+{{- $values := .root.Values -}}
+restartPolicy: Never
+{{ include "relevo.podDefaults" .root }}
+{{- if ($values.tls).secret }}
+volumes: {{- include "relevo.securityVolumes" (dict "Values" $values "keys" (list "ca.crt")) | nindent 2 }}
+{{- end }}
+containers:
+  - name: {{ .name }}
+    image: {{ include "relevo.image" .root | quote }}
+    {{- include "relevo.containerDefaults" .root | nindent 4 }}
+    env:
+      - name: RELEVO_BOOTSTRAP
+        value: {{ include "relevo.bootstrap" .root }}
+    {{- if ($values.tls).secret }}
+      {{- include "relevo.securityEnv" .root | nindent 6 }}
+    volumeMounts: {{- include "relevo.securityMounts" .root | nindent 6 }}
+    {{- end }}
+    {{- with .resources }}
+    resources: {{- toYaml . | nindent 6 }}
+    {{- end }}
+    command: {{- list "sh" "-ec" .script | toYaml | nindent 6 }}
+{{- end -}}

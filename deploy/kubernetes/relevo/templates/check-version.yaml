@@ -1,0 +1,28 @@
+{{- if ne (toString (.Values.upgrade).checkVersion) "false" }}
+{{- $limit := include "relevo.heldLevel" . | default (get .Values.settings "metadata.version.max" | toString) }}
+{{- $running := include "relevo.runningSet" . | fromJson }}
+{{- $isChanged := and $running (ne (dig "metadata" "annotations" "relevo/version" "" $running) (include "relevo.version" .)) }}
+{{- $script := printf "LIMIT=%s\n%s" (squote $limit) (.Files.Get "files/check-version.sh") }}
+{{- $small := dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "cpu" "500m" "memory" "256Mi") }}
+# Helm runs the hooks of the revision that it goes to, so this Job has the image to be checked.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "relevo.name" . }}-version
+  labels: {{- include "relevo.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-rollback{{ if $isChanged }},pre-upgrade{{ end }}
+    helm.sh/hook-weight: '-1'
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  ttlSecondsAfterFinished: 3600
+  template:
+    metadata:
+      # The sidecar of a service mesh would keep the Job from ending.
+      labels:
+        sidecar.istio.io/inject: 'false'
+      annotations:
+        linkerd.io/inject: disabled
+    spec: {{- include "relevo.jobPod" (dict "root" . "name" "check" "script" $script "resources" ((.Values.scaleDownJob).resources | default $small)) | nindent 6 }}
+{{- end }}
