@@ -1,18 +1,12 @@
 /**
- * A `Channel` on top of a grpc-js channel. The grpc-js channel is replaced when it fails to connect;
- * otherwise grpc-js would reject calls until its backoff ends, even if the broker is up again. So each call
- * after a failure connects at once, and fails at once if nobody listens. The caller decides how often to retry.
+ * A `Channel` on top of grpc-js. A connection that fails or breaks is never used again. So each call after a
+ * failure resolves the name and connects at once, and fails at once if nobody listens. The caller decides how
+ * often to retry.
  */
-import {
-  Channel as GrpcChannel,
-  Metadata,
-  connectivityState,
-  credentials,
-  status as grpcStatus,
-} from '@grpc/grpc-js';
+import { Metadata, credentials, status as grpcStatus } from '@grpc/grpc-js';
 import type { CallCredentials, ChannelInterface, StatusObject } from '@grpc/grpc-js';
 import { messageOf } from '@relevo/base/errors';
-import { parseHostPort } from '@relevo/base/host-port';
+import type { HostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
@@ -22,16 +16,20 @@ import type {
   Method,
   StreamEvents,
 } from '@relevo/base/ports';
-import { CHANNEL_OPTIONS, CONNECT_TIMEOUT_MS, MESSAGE_BYTES_MAX } from './grpc-options.ts';
+import { GrpcConnection } from './grpc-connection.ts';
+import type { ConnectionOptions } from './grpc-connection.ts';
+import { MESSAGE_BYTES_MAX } from './grpc-options.ts';
 import { Frame, HEADER_BYTES } from './grpc-frame.ts';
-import { credentialsWith, directWriterOf, withoutRetryBuffer } from './grpc-internals.ts';
+import { directWriterOf } from './grpc-internals.ts';
 import type { DirectWriter } from './grpc-internals.ts';
 import type { MessageReader } from './grpc-reader.ts';
 import { fromGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream, tooLarge } from './grpc-stream.ts';
-import type { TlsConnect } from './tls-connect.ts';
 
 type GrpcCall = ReturnType<ChannelInterface['createCall']>;
+
+/** Node.js fires a longer timer at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Codec for a direction without messages. */
 const NOTHING: Codec<never> = {
@@ -41,15 +39,9 @@ const NOTHING: Codec<never> = {
   },
 };
 
-export interface DialOptions {
-  /** Who calls, in a few words. Brokers log it with the errors of a call. */
-  readonly userAgent?: string;
+export interface DialOptions extends ConnectionOptions {
   /** For quotas and the audit log. */
   readonly clientId?: string;
-  /** Time limit for connecting, with TLS. Default: 5,000. */
-  readonly connectMs?: number | undefined;
-  /** Default: plaintext. */
-  readonly tls?: TlsConnect | undefined;
   /**
    * Called once per channel. Its result gives the header `authorization` for a call of a method, when the channel is
    * connected. If that rejects, the call fails with the same error.
@@ -62,17 +54,16 @@ export type Authorize = (path: string) => Promise<string | undefined>;
 export class GrpcClientChannel implements Channel {
   readonly address: string;
   readonly #options: DialOptions;
-  readonly #connectMs: number;
+  readonly #peer: HostPort;
   readonly #authorize: Authorize | undefined;
-  #channel: ChannelInterface | undefined;
-  #connectTimer: NodeJS.Timeout | undefined;
+  #connection: GrpcConnection | undefined;
   readonly #streams: Set<ClientStream<unknown, unknown>> = new Set();
   #closed = false;
 
-  constructor(address: string, options: DialOptions = {}) {
+  constructor(address: string, peer: HostPort, options: DialOptions) {
     this.address = address;
     this.#options = options;
-    this.#connectMs = options.connectMs ?? CONNECT_TIMEOUT_MS;
+    this.#peer = peer;
     this.#authorize = options.login?.(this);
   }
 
@@ -123,7 +114,7 @@ export class GrpcClientChannel implements Channel {
     this.#closed = true;
     const error = new RpcError('CANCELLED', `the channel to ${this.address} was closed`);
     for (const stream of [...this.#streams]) stream.cancel(error);
-    this.#discard();
+    this.#connection?.close();
   }
 
   #start<In, Out>(
@@ -133,17 +124,17 @@ export class GrpcClientChannel implements Channel {
     events: StreamEvents<In>,
     { deadline = Infinity, body }: { deadline?: number; body?: Frame },
   ): ClientStream<In, Out> {
-    const stream = new ClientStream(encoder, decoder, {
+    const stream: ClientStream<In, Out> = new ClientStream(encoder, decoder, {
       address: this.address,
       clientId: this.#options.clientId,
-      released: (released) => {
-        this.#streams.delete(released);
-        this.#discardIfFailed();
-      },
-      connected: () => this.#stopConnectTimer(),
-      // A certificate is judged once per connection, so correcting it or the peer's CAs helps only on a new one.
-      unauthorized: () => {
-        if (audience !== 'client' && this.#options.tls !== undefined) this.#discard();
+      released: (released) => this.#streams.delete(released),
+      usesCertificate: audience !== 'client' && this.#options.tls !== undefined,
+      deadline,
+      createCall: (channel) => {
+        const call = channel.createCall(path, deadline, null, null, null);
+        if (this.#authorize !== undefined)
+          call.setCredentials(authorization(this.#authorize, path, stream));
+        return call;
       },
     });
     this.#streams.add(stream);
@@ -152,50 +143,11 @@ export class GrpcClientChannel implements Channel {
     } else if (body !== undefined && body.length > MESSAGE_BYTES_MAX) {
       stream.refuse(events, tooLarge(body.length));
     } else {
-      this.#discardIfFailed();
-      const call = this.#connected().createCall(path, deadline, null, null, null);
-      if (this.#authorize !== undefined)
-        call.setCredentials(authorization(this.#authorize, path, stream));
-      stream.start(call, events, body);
+      if (this.#connection === undefined || this.#connection.ended)
+        this.#connection = new GrpcConnection(this.address, this.#peer, this.#options);
+      stream.start(this.#connection, events, body);
     }
     return stream;
-  }
-
-  /** The grpc-js channel, created if necessary. A timer limits how long it may take to connect. */
-  #connected(): ChannelInterface {
-    const channel = this.#channel ?? openChannel(this.address, this.#options);
-    this.#channel = channel;
-    if (channel.getConnectivityState(true) !== connectivityState.READY) {
-      this.#connectTimer ??= setTimeout(() => this.#checkConnected(channel), this.#connectMs);
-      this.#connectTimer.unref();
-    }
-    return channel;
-  }
-
-  #checkConnected(channel: ChannelInterface): void {
-    this.#connectTimer = undefined;
-    if (this.#channel !== channel || this.#streams.size === 0) return;
-    if (channel.getConnectivityState(false) === connectivityState.READY) return;
-    const why = `no connection to ${this.address} within ${this.#connectMs} ms`;
-    for (const stream of [...this.#streams]) stream.cancel(new RpcError('UNAVAILABLE', why));
-    this.#discard();
-  }
-
-  #stopConnectTimer(): void {
-    clearTimeout(this.#connectTimer);
-    this.#connectTimer = undefined;
-  }
-
-  /** Drops a failed channel when no call uses it, before grpc-js reconnects on its own. */
-  #discardIfFailed(): void {
-    const state = this.#channel?.getConnectivityState(false);
-    if (state === connectivityState.TRANSIENT_FAILURE) this.#discard();
-  }
-
-  #discard(): void {
-    this.#stopConnectTimer();
-    this.#channel?.close();
-    this.#channel = undefined;
   }
 }
 
@@ -216,31 +168,25 @@ function header(name: string, value: string | undefined): Metadata {
   return metadata;
 }
 
-function openChannel(address: string, { userAgent, tls }: DialOptions): GrpcChannel {
-  const named = userAgent !== undefined && { 'grpc.primary_user_agent': userAgent };
-  const options = { ...CHANNEL_OPTIONS, ...named };
-  const host = parseHostPort(address)?.host ?? address;
-  const security = tls
-    ? credentialsWith((socket) => tls(socket, host))
-    : credentials.createInsecure();
-  const channel = new GrpcChannel(`dns:${address}`, security, options);
-  withoutRetryBuffer(channel);
-  return channel;
-}
-
 interface ClientStreamOptions {
   readonly address: string;
   readonly clientId: string | undefined;
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
-  /** The server has sent headers. */
-  readonly connected: () => void;
-  /** The call has ended with CLUSTER_AUTHORIZATION_FAILED. */
-  readonly unauthorized: () => void;
+  /** Whether the peer may authorize the call by this node's certificate. */
+  readonly usesCertificate: boolean;
+  /** When the call fails, as a value of `Date.now()`. */
+  readonly deadline: number;
+  readonly createCall: (channel: ChannelInterface) => GrpcCall;
 }
 
 class ClientStream<In, Out> extends GrpcStream<In, Out> {
   readonly #options: ClientStreamOptions;
+  #connection: GrpcConnection | undefined;
   #call: GrpcCall | undefined;
+  /** What waits for the connection: at most one read, one write and the half-close. */
+  readonly #deferred: (() => void)[] = [];
+  /** Enforces the deadline until grpc-js has the call. */
+  #deadlineTimer: NodeJS.Timeout | undefined;
   #reader: MessageReader | undefined;
   /** Set when the first message has been written. */
   #writer: DirectWriter | undefined;
@@ -251,20 +197,36 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   /** Starts the call. If there is a `body`, it is the only message to send. */
-  start(call: GrpcCall, events: StreamEvents<In>, body: Frame | undefined): void {
-    this.#call = call;
-    call.start(header('client-id', this.#options.clientId), {
-      onReceiveMetadata: () => {
-        this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
-        this.#options.connected();
-      },
-      onReceiveMessage: (message: Buffer) => this.onBytes(message),
-      onReceiveStatus: (status) => this.#onStatus(status),
-    });
+  start(connection: GrpcConnection, events: StreamEvents<In>, body: Frame | undefined): void {
+    this.#connection = connection;
+    connection.add(this);
+    const leftMs = Math.max(0, this.#options.deadline - Date.now());
+    if (this.#call === undefined && leftMs <= TIMER_MS_MAX) {
+      const late = `no connection to ${this.#options.address} before the deadline`;
+      this.#deadlineTimer = setTimeout(
+        () => this.finish(new RpcError('DEADLINE_EXCEEDED', late)),
+        leftMs,
+      );
+    }
     this.attach(events);
     if (body === undefined) return;
     this.sendFrame(body);
     this.end();
+  }
+
+  startOn(channel: ChannelInterface): void {
+    clearTimeout(this.#deadlineTimer);
+    const call = this.#options.createCall(channel);
+    this.#call = call;
+    call.start(header('client-id', this.#options.clientId), {
+      onReceiveMetadata: () => {
+        this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
+        this.#connection?.heard();
+      },
+      onReceiveMessage: (message: Buffer) => this.onBytes(message),
+      onReceiveStatus: (status) => this.#onStatus(status),
+    });
+    for (const step of this.#deferred.splice(0)) step();
   }
 
   refuse(events: StreamEvents<In>, error: RpcError): void {
@@ -277,13 +239,19 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   protected override requestRead(): void {
-    this.#call?.startRead();
+    if (this.#call === undefined) this.#deferred.push(() => this.requestRead());
+    else this.#call.startRead();
+  }
+
+  protected override delivering(): void {
+    this.#connection?.heard();
   }
 
   protected override write(messages: Buffer, done: () => void): void {
     const call = this.#call;
     if (this.#writer !== undefined) this.#writer(messages, done);
-    else if (call !== undefined) {
+    else if (call === undefined) this.#deferred.push(() => this.write(messages, done));
+    else {
       const callback = (): void => {
         this.#writer = directWriterOf(call);
         done();
@@ -301,7 +269,8 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   protected override closeSending(): void {
-    this.#call?.halfClose();
+    if (this.#call === undefined) this.#deferred.push(() => this.closeSending());
+    else this.#call.halfClose();
   }
 
   protected override abort(error: RpcError): void {
@@ -318,12 +287,19 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   protected override released(): void {
+    clearTimeout(this.#deadlineTimer);
+    this.#deferred.length = 0;
+    this.#connection?.remove(this);
     this.#options.released(this as ClientStream<unknown, unknown>);
   }
 
   #onStatus(status: StatusObject): void {
     const error = fromGrpcStatus(status, this.#options.address);
-    if (error?.code === 'CLUSTER_AUTHORIZATION_FAILED') this.#options.unauthorized();
+    // Only the peer sends Relevo's error codes, and it may do so without headers.
+    if (error?.code !== undefined) this.#connection?.heard();
+    // A certificate is judged once per connection, so correcting it or the peer's CAs helps only on a new one.
+    if (error?.code === 'CLUSTER_AUTHORIZATION_FAILED' && this.#options.usesCertificate)
+      this.#connection?.close();
     if (error === undefined) this.onPeerEnd();
     else this.finish(error);
   }

@@ -16,6 +16,10 @@ export const WRITE_AHEAD_BYTES: number = 1024 * 1024;
 export const CONCURRENT_CALLS_MAX = 1000;
 /** Time limit for connecting: the host may be down, or the process may hang. */
 export const CONNECT_TIMEOUT_MS = 5000;
+/** While a peer is being dialled, its name is resolved and a further address is tried this often. */
+export const REDIAL_MS = 250;
+/** While a new call gets no reaction, the connection checks this often whether the peer has moved. */
+export const SILENCE_MS = 500;
 /** To find half-open connections. The protocols above have their own, much faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
@@ -46,7 +50,7 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
   'grpc.retry_buffer_size': 0,
   'grpc.per_rpc_retry_buffer_size': 0,
   'grpc.initial_reconnect_backoff_ms': 20,
-  'grpc.max_reconnect_backoff_ms': 1000,
+  'grpc.max_reconnect_backoff_ms': REDIAL_MS,
 };
 
 export const SERVER_OPTIONS: ChannelOptions = {

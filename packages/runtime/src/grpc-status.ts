@@ -77,10 +77,8 @@ function plain(details: string, address: string): string {
   const reason = /Last error: (?:Error: )?(.*?)(?: \(\S+Z\))?\. Resolution note/.exec(details)?.[1];
   if (reason === 'Failed to connect') return `the connection to ${address} broke while connecting`;
   if (reason !== undefined) return `cannot connect to ${address}: ${reason}`;
-  if (details.startsWith('Name resolution failed')) {
-    return `cannot connect to ${address}: unknown host name`;
-  }
-  if (details === 'Connection dropped') return `the connection to ${address} broke`;
+  if (details === 'Connection dropped' || details === 'Channel closed before call started')
+    return `the connection to ${address} broke`;
   return `${address}: ${details}`;
 }
 

@@ -1,0 +1,227 @@
+/**
+ * One connection to a peer, which may return from a restart at another IP address. grpc-js would dial
+ * the addresses that it knows until they fail, and a silent one takes minutes to fail. So names are
+ * resolved here, and each grpc-js channel gets one IP address.
+ *
+ *   dialling --an address answers--> connected --it breaks, or the peer has moved--> ended
+ *   dialling --the name is unknown, all addresses fail, or the time is up--> ended
+ *
+ * While dialling, the name is resolved again and again, because DNS may be stale. New addresses race
+ * with the earlier ones and do not replace them, so that a slow link still connects.
+ */
+import { isIP, isIPv6 } from 'node:net';
+import { Channel as GrpcChannel, connectivityState, credentials } from '@grpc/grpc-js';
+import type { HostPort } from '@relevo/base/host-port';
+import { RpcError } from '@relevo/base/ports';
+import { credentialsWith, withoutRetryBuffer } from './grpc-internals.ts';
+import {
+  CHANNEL_OPTIONS,
+  CONNECT_TIMEOUT_MS,
+  KEEPALIVE_INTERVAL_MS,
+  REDIAL_MS,
+  SILENCE_MS,
+} from './grpc-options.ts';
+import { addressesOf, probe } from './host-addresses.ts';
+import type { TlsConnect } from './tls-connect.ts';
+
+const { READY, SHUTDOWN, TRANSIENT_FAILURE } = connectivityState;
+
+export interface ConnectionOptions {
+  /** Who calls, in a few words. Brokers log it with the errors of a call. */
+  readonly userAgent?: string;
+  /** Time limit for connecting, with TLS. Default: 5,000. */
+  readonly connectMs?: number | undefined;
+  /** Default: plaintext. */
+  readonly tls?: TlsConnect | undefined;
+}
+
+/** A call that waits for the connection, or runs on it. */
+interface Call {
+  startOn(channel: GrpcChannel): void;
+  cancel(error: RpcError): void;
+}
+
+interface Attempt {
+  readonly ip: string;
+  readonly channel: GrpcChannel;
+  readonly startMs: number;
+}
+
+export class GrpcConnection {
+  readonly #address: string;
+  readonly #peer: HostPort;
+  readonly #options: ConnectionOptions;
+  readonly #calls: Set<Call> = new Set();
+  readonly #connectTimer: NodeJS.Timeout;
+  readonly #redialTimer: NodeJS.Timeout;
+  #silenceTimer: NodeJS.Timeout | undefined;
+  /** The result of the last lookup that found anything. */
+  #ips: readonly string[] = [];
+  #isResolving = false;
+  #attempts: Attempt[] = [];
+  #connected: Attempt | undefined;
+  #probeMs: number = SILENCE_MS;
+  /** When the last call began, if the peer has sent nothing since. */
+  #unansweredSinceMs: number | undefined;
+  #ended = false;
+
+  constructor(address: string, peer: HostPort, options: ConnectionOptions) {
+    this.#address = address;
+    this.#peer = peer;
+    this.#options = options;
+    const { connectMs = CONNECT_TIMEOUT_MS } = options;
+    const late = `no connection to ${address} within ${connectMs} ms`;
+    this.#connectTimer = setTimeout(() => this.#fail(late), connectMs);
+    this.#redialTimer = setInterval(() => void this.#redial(), REDIAL_MS).unref();
+    void this.#redial();
+  }
+
+  /** Whether further calls need a new connection. */
+  get ended(): boolean {
+    return this.#ended;
+  }
+
+  add(call: Call): void {
+    this.#calls.add(call);
+    // Only a waiting call keeps the process alive.
+    if (this.#connected === undefined) this.#connectTimer.ref();
+    else {
+      this.#unansweredSinceMs = performance.now();
+      this.#watchSilence(this.#connected.ip);
+      call.startOn(this.#connected.channel);
+    }
+  }
+
+  remove(call: Call): void {
+    this.#calls.delete(call);
+    if (this.#calls.size === 0) this.#connectTimer.unref();
+  }
+
+  /** Notes that the peer has sent something. */
+  heard(): void {
+    this.#unansweredSinceMs = undefined;
+  }
+
+  /** Closes the connection when its running calls have ended. */
+  close(): void {
+    this.#ended = true;
+    this.#stopDialling();
+    clearTimeout(this.#silenceTimer);
+    this.#connected?.channel.close();
+    this.#connected = undefined;
+  }
+
+  #fail(why: string): void {
+    for (const call of [...this.#calls]) call.cancel(new RpcError('UNAVAILABLE', why));
+    this.close();
+  }
+
+  async #redial(): Promise<void> {
+    if (this.#dialNext() || this.#isResolving) return;
+    this.#isResolving = true;
+    const ips = await addressesOf(this.#peer.host);
+    this.#isResolving = false;
+    if (this.#ended || this.#connected !== undefined) return;
+    if (ips.length > 0) this.#ips = ips;
+    if (this.#ips.length > 0) this.#dialNext();
+    else this.#fail(`cannot connect to ${this.#address}: unknown host name`);
+  }
+
+  /** Dials an untried address, if there is one. IPv4 and IPv6 take turns, as one may be broken. */
+  #dialNext(): boolean {
+    const untried = this.#ips.filter((ip) => !this.#attempts.some((tried) => tried.ip === ip));
+    const lastFamily = isIP(this.#attempts.at(-1)?.ip ?? '');
+    const ip = untried.find((other) => isIP(other) !== lastFamily) ?? untried[0];
+    if (ip === undefined) return false;
+    const attempt = { ip, channel: this.#openChannel(ip), startMs: performance.now() };
+    this.#attempts.push(attempt);
+    attempt.channel.getConnectivityState(true);
+    this.#follow(attempt);
+    return true;
+  }
+
+  #openChannel(ip: string): GrpcChannel {
+    const { userAgent, tls } = this.#options;
+    const { host, port } = this.#peer;
+    const named = userAgent !== undefined && { 'grpc.primary_user_agent': userAgent };
+    const options = { ...CHANNEL_OPTIONS, ...named, 'grpc.default_authority': this.#address };
+    const security = tls
+      ? credentialsWith((socket) => tls(socket, host))
+      : credentials.createInsecure();
+    const channel = new GrpcChannel(
+      `dns:${isIPv6(ip) ? `[${ip}]` : ip}:${port}`,
+      security,
+      options,
+    );
+    withoutRetryBuffer(channel);
+    return channel;
+  }
+
+  /** Acts on the state of an attempt, now and after each change. */
+  #follow(attempt: Attempt): void {
+    const { channel } = attempt;
+    const state = channel.getConnectivityState(false);
+    if (this.#ended || state === SHUTDOWN) return;
+    // grpc-js calls back in the middle of its change of state, when the channel must not be closed.
+    channel.watchConnectivityState(state, Infinity, () =>
+      process.nextTick(() => this.#follow(attempt)),
+    );
+    if (attempt === this.#connected) this.close();
+    else if (state === READY) {
+      this.#connected = attempt;
+      this.#probeMs += 2 * (performance.now() - attempt.startMs);
+      this.#startCalls(attempt);
+    } else if (
+      state === TRANSIENT_FAILURE &&
+      !this.#dialNext() &&
+      this.#attempts.every(hasFailed)
+    ) {
+      // grpc-js tells why a channel has failed only to its calls, which it ends in this turn.
+      this.#ended = true;
+      this.#startCalls(attempt);
+      setImmediate(() => channel.close());
+    }
+  }
+
+  #startCalls(attempt: Attempt): void {
+    this.#stopDialling(attempt);
+    for (const call of [...this.#calls]) call.startOn(attempt.channel);
+  }
+
+  #stopDialling(kept?: Attempt): void {
+    clearTimeout(this.#connectTimer);
+    clearInterval(this.#redialTimer);
+    for (const attempt of this.#attempts) if (attempt !== kept) attempt.channel.close();
+    this.#attempts = [];
+  }
+
+  #watchSilence(ip: string): void {
+    if (ip === this.#peer.host) return;
+    this.#silenceTimer ??= setTimeout(() => void this.#checkSilence(ip), SILENCE_MS).unref();
+  }
+
+  /** Whether a recent call has had no reaction. For older ones, keepalive finds a dead peer. */
+  #isSilent(): boolean {
+    const sinceMs = this.#unansweredSinceMs ?? -Infinity;
+    return !this.#ended && performance.now() - sinceMs < KEEPALIVE_INTERVAL_MS;
+  }
+
+  async #checkSilence(ip: string): Promise<void> {
+    const hasMoved = this.#isSilent() && (await this.#hasMovedFrom(ip));
+    this.#silenceTimer = undefined;
+    if (!this.#isSilent()) return;
+    const why = `${ip} is silent, and the name has another address now`;
+    if (hasMoved) this.#fail(`the connection to ${this.#address} broke: ${why}`);
+    else this.#watchSilence(ip);
+  }
+
+  /** DNS alone does not prove a move: a load balancer's name may give its addresses in turn. */
+  async #hasMovedFrom(ip: string): Promise<boolean> {
+    const ips = await addressesOf(this.#peer.host);
+    if (ips.length === 0 || ips.includes(ip) || !this.#isSilent()) return false;
+    return (await probe({ host: ip, port: this.#peer.port }, this.#probeMs)) === 'silent';
+  }
+}
+
+const hasFailed = ({ channel }: Attempt): boolean =>
+  channel.getConnectivityState(false) === TRANSIENT_FAILURE;
