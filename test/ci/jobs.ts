@@ -169,6 +169,7 @@ const FULL: readonly Job[] = [
   tests('long-last-release', [250, 0.5], 'long test/cluster/{previous,streams-upgrade}', { needs: ['history'] }),
   tests('long-older-releases', [230, 0.7], 'long test/cluster/{rolling,archive/upgrade}', { needs: ['history'] }),
   tests('long-upgrade-under-load', [295, 1.3], 'long test/cluster/upgrade-under-load', { needs: ['history', 'java', 'python'] }),
+  tests('long-operator-guides', [90, 1], 'long test/cluster/operator-guides'),
   tests('long-operations', [190, 0.6], 'long test/cluster/{operations-page,second-thoughts}'),
   tests('long-membership', [150, 0.6], 'long test/cluster/{balancer,new-voters,voter-changes}'),
   tests('long-outages', [180, 0.4], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
