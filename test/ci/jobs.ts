@@ -163,6 +163,7 @@ const FULL: readonly Job[] = [
   withFreshSeeds(tests('long-simulations', [100, 0.8], 'long packages/simulation', { covers: [] })),
   tests('long-commands', [260, 0.5], 'long packages/cli/'),
   tests('long-examples', [105, 0.6], 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
+  tests('long-application-guides', [120, 0.5], 'long test/cluster/application-guides'),
   tests('long-applications', [290, 0.6], 'long test/cluster/{log-counts,real-input,streams-backlog/,testing}', { needs: ['loghub', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
   tests('long-survival', [290, 0.8], 'long test/cluster/survival/', { needs: ['postgresql', 'history'] }),
   tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrade.', { covers: [...BROKERS, ...RECORDINGS] }),

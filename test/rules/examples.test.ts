@@ -35,7 +35,6 @@ declare global {
   function bill(order: Order, options?: { signal: AbortSignal }): Promise<void>;
   function invoiceFor(order: Order): Promise<Invoice>;
   function sumOf(records: readonly object[]): string;
-  function sendEmail(email: { to: string }, options: { signal: AbortSignal }): Promise<void>;
   function isValid(value: DefaultData): boolean;
   function trySending(value: DefaultData): Promise<boolean>;
   function buildApp(): StreamsApp;
