@@ -5,28 +5,37 @@
  */
 import { PerformanceObserver, constants } from 'node:perf_hooks';
 import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
-import { setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
 
 /** In percent of the live heap. */
 const QUIET_GROWTH = 35;
 const BUSY_GROWTH = 300;
-/** A broker is busy after so many full collections in this time. Starting and loading state need fewer. */
-const BUSY_COLLECTIONS = 12;
-const BUSY_WITHIN_MS = 15_000;
+/** A large heap, as with many partitions, needs no more room for buffers than a small one. */
+const BUSY_GROWTH_BYTES_MAX = 160 * 2 ** 20;
+/** A broker is busy after so many full collections in this time. V8 makes up to three to shrink an idle heap. */
+const BUSY_COLLECTIONS = 4;
+const BUSY_WITHIN_MS = 5_000;
+/** A collection does not count if the live heap has grown by this factor, as it does while state is loaded. */
+const LOADING_FACTOR = 1.1;
 /** Collections are then rare again, so the broker only learns by trying whether it is still busy. */
 const BUSY_FOR_MS = 60_000;
 
 export class HeapGrowth {
   #recentMs: number[] = [];
   #busyUntilMs = 0;
+  #liveBytes = 0;
 
-  /** Notes a full collection. Returns by how many percent the heap may grow from now on. */
-  collected(nowMs: number): number {
-    this.#recentMs = [...this.#recentMs.filter((ms) => nowMs - ms < BUSY_WITHIN_MS), nowMs];
+  /** Notes a full collection, and what has survived it. Returns by how many percent the heap may grow from now on. */
+  collected(nowMs: number, liveBytes: number): number {
+    this.#recentMs = this.#recentMs.filter((ms) => nowMs - ms < BUSY_WITHIN_MS);
+    if (liveBytes < this.#liveBytes * LOADING_FACTOR) this.#recentMs.push(nowMs);
+    this.#liveBytes = liveBytes;
     if (this.#recentMs.length >= BUSY_COLLECTIONS) this.#busyUntilMs = nowMs + BUSY_FOR_MS;
-    return nowMs < this.#busyUntilMs ? BUSY_GROWTH : QUIET_GROWTH;
+    if (nowMs >= this.#busyUntilMs) return QUIET_GROWTH;
+    const percentMax = Math.round((100 * BUSY_GROWTH_BYTES_MAX) / liveBytes);
+    return Math.max(QUIET_GROWTH, Math.min(BUSY_GROWTH, percentMax));
   }
 }
 
@@ -38,7 +47,8 @@ export function adaptHeapGrowth(): void {
   allow(QUIET_GROWTH);
   new PerformanceObserver((list) => {
     for (const { detail, startTime } of list.getEntries() as Collection[]) {
-      if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR) allow(growth.collected(startTime));
+      if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR)
+        allow(growth.collected(startTime, getHeapStatistics().used_heap_size));
     }
   }).observe({ entryTypes: ['gc'] });
 }

@@ -1,14 +1,27 @@
 import { HeapGrowth } from '@relevo/runtime/heap-growth';
 import { expect, test } from 'vitest';
 
-test('the heap may grow far for a minute after many collections', () => {
+function heap() {
   const growth = new HeapGrowth();
   let nowMs = 0;
-  const after = (collections: number, everyMs: number): number | undefined =>
-    Array.from({ length: collections }, () => growth.collected((nowMs += everyMs))).at(-1);
-  expect(after(6, 100)).toBe(35);
-  expect(after(20, 5_000)).toBe(35);
-  expect(after(12, 200)).toBe(300);
-  expect(after(25, 2_000)).toBe(300);
-  expect(after(15, 2_000)).toBe(35);
+  return (everyMs: number, liveMib: number[]) =>
+    liveMib.map((mib) => growth.collected((nowMs += everyMs), mib * 2 ** 20)).at(-1);
+}
+const times = (count: number, mib: number): number[] => Array.from({ length: count }, () => mib);
+
+test('the heap may grow far for a minute after a few collections in a row', () => {
+  const after = heap();
+  expect(after(5_000, times(20, 40))).toBe(35);
+  expect(after(200, times(4, 40))).toBe(300);
+  expect(after(2_000, times(25, 40))).toBe(300);
+  expect(after(2_000, times(15, 40))).toBe(35);
+});
+
+test('loading state does not make a broker busy', () => {
+  expect(heap()(100, [10, 14, 19, 26, 35, 47, 63])).toBe(35);
+});
+
+test('a large heap does not grow fourfold', () => {
+  expect(heap()(200, times(12, 160))).toBe(100);
+  expect(heap()(200, times(12, 800))).toBe(35);
 });
