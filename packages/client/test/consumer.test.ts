@@ -358,6 +358,28 @@ describe('the buffer', () => {
     }),
   );
 
+  for (const [options, largest] of [
+    [{ bufferBytes: 2 ** 26 }, 2 ** 22],
+    [{ bufferBytes: 2 ** 26, fetchBytes: 2 ** 20 }, 2 ** 20],
+    [{ bufferBytes: 2 ** 20 }, 2 ** 20],
+  ] as const)
+    test(
+      `a backlog is fetched in pieces of up to ${largest} bytes with ${JSON.stringify(options)}`,
+      scenario(async ({ cluster, client }) => {
+        const big = new BatchBuilder();
+        for (let i = 0; i < 12; i++) {
+          big.append(null, 'x'.repeat(300_000), [], 1000);
+          cluster.write('orders', 0, big.build({}, crc32c));
+        }
+        const consumer = client.consumer({ topics: ['orders'], from: 'earliest', ...options });
+        expect(await take(consumer, 12)).toHaveLength(12);
+        const sizes = cluster.brokers[0].fetchRequests.map(
+          ({ partitions }) => partitions[0].maxBytes,
+        );
+        expect([sizes[0], Math.max(...sizes)]).toEqual([2 ** 20, largest]);
+      }),
+    );
+
   test(
     'idle partitions share one request per broker',
     scenario(async ({ cluster, world, client }) => {

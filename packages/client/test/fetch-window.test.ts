@@ -25,6 +25,10 @@ test('the size of answers follows the bandwidth, and not the wait for a broker',
     expect(narrow).toBeGreaterThan(10_000);
     expect(narrow).toBeLessThan(50_000);
     expect(await sizeAt(1e6, 3_001)).toBe(FULL);
+    await sizeAt(10_000);
+    expect(window.isFast).toBe(false);
+    await sizeAt(100_000);
+    expect(window.isFast).toBe(true);
     window.stop();
   });
 });

@@ -22,6 +22,19 @@ export interface RecordView {
   readonly headers: readonly RecordHeaderView[];
 }
 
+/** What it takes to make views into an array. They have the array's class, so those of a Buffer are Buffers. */
+interface ViewedMemory {
+  readonly View: new (buffer: ArrayBufferLike, byteOffset: number, length: number) => Uint8Array;
+  readonly buffer: ArrayBufferLike;
+  readonly byteOffset: number;
+}
+
+const memoryOf = ({ constructor, buffer, byteOffset }: Uint8Array): ViewedMemory => ({
+  View: Reflect.get(constructor, Symbol.species) as ViewedMemory['View'],
+  buffer,
+  byteOffset,
+});
+
 /**
  * Iterates over the records of a batch. The cursor itself is the current record, so no object is
  * created per record. Views that it returned stay valid after `next`.
@@ -30,6 +43,7 @@ export class RecordCursor implements RecordView {
   readonly #reader: ByteReader;
   readonly #bytes: Uint8Array;
   readonly #header: BatchHeader;
+  #memory: ViewedMemory | undefined;
   #read = 0;
   #offset: number;
   #timestamp = -1;
@@ -106,12 +120,18 @@ export class RecordCursor implements RecordView {
 
   get key(): Uint8Array | null {
     if (this.#keyLength < 0) return null;
-    return this.#bytes.subarray(this.#keyAt, this.#keyAt + this.#keyLength);
+    return this.#view(this.#keyAt, this.#keyLength);
   }
 
   get value(): Uint8Array | null {
     if (this.#valueLength < 0) return null;
-    return this.#bytes.subarray(this.#valueAt, this.#valueAt + this.#valueLength);
+    return this.#view(this.#valueAt, this.#valueLength);
+  }
+
+  /** Like `subarray`, which would ask the engine for the array's memory each time. That is a tenth of a consumer's work. */
+  #view(at: number, length: number): Uint8Array {
+    const { View, buffer, byteOffset } = (this.#memory ??= memoryOf(this.#bytes));
+    return new View(buffer, byteOffset + at, length);
   }
 
   // Positions in `bytes`, for compaction, which copies records as they are.

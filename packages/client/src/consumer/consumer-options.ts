@@ -88,7 +88,7 @@ export interface ReadingOptions<Key, Value> {
   readonly rack?: string;
   /** Maximum size of prefetched records, in bytes, 64 KiB to 1 GiB. Default: 16 MiB. */
   readonly bufferBytes?: number;
-  /** Maximum size of one partition's records in one answer, in bytes. Default: 1 MiB. */
+  /** Maximum size of one partition's records in one answer, in bytes. Default: 1 MiB, and up to 4 MiB for a backlog on a fast link. */
   readonly fetchBytes?: number;
   /** How long a broker may wait for new records before it answers, ms. Default: 500. */
   readonly maxWaitMs?: number;
@@ -152,6 +152,8 @@ export interface ConsumerSettings {
   /** Default: half of `bufferBytes`. */
   readonly partitionBufferBytes?: number;
   readonly fetchBytes: number;
+  /** What `fetchBytes` may grow to for a backlog on a fast link; 0 if the user has set it. */
+  readonly backlogFetchBytes: number;
   readonly maxWaitMs: number;
   readonly onOutOfRange: 'error' | 'earliest' | 'latest';
   readonly onTruncation: 'error' | 'seek';
@@ -223,6 +225,7 @@ export function readingSettings<Key, Value>(
     rack: options.rack === undefined ? '' : text('rack', options.rack),
     bufferBytes: wholeWithin('bufferBytes', bufferBytes, 64 * KIB, 1024 * MIB),
     fetchBytes: wholeWithin('fetchBytes', fetchBytes, KIB, 256 * MIB),
+    backlogFetchBytes: options.fetchBytes === undefined ? 4 * MIB : 0,
     maxWaitMs: wholeWithin('maxWaitMs', maxWaitMs, 0, 60_000),
     onOutOfRange: oneOf('onOutOfRange', onOutOfRange, ['error', 'earliest', 'latest']),
     onTruncation: oneOf('onTruncation', onTruncation, ['error', 'seek']),

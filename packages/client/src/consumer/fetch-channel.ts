@@ -80,6 +80,10 @@ export class FetchChannel {
     return this.#window.isNarrow;
   }
 
+  get isFast(): boolean {
+    return this.#window.isFast;
+  }
+
   /** False during backoff. */
   get isReady(): boolean {
     return this.#reopenTimer === undefined;

@@ -11,6 +11,8 @@ import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
 const CHECK_MS = 500;
 /** On a busy link, an answer that takes longer has waited behind too many others. */
 const QUEUED_MS = 1500;
+/** A link is fast if it brings a large answer in this time, so that a few times as much delays no heartbeat. */
+const FAST_MS = 100;
 const GROWTH = 1.25;
 /** Two batches of the producer's default size. */
 const NARROW_BYTES = 128 * 1024;
@@ -24,6 +26,7 @@ export class FetchWindow {
   #checks = 0;
   /** Whether the last check has found an incomplete answer. */
   #isBusy = false;
+  #isFast = false;
   #timer: TimerHandle | undefined;
 
   constructor(timers: Timers, bytesMax: number) {
@@ -42,6 +45,11 @@ export class FetchWindow {
     return this.#bytes < Math.min(NARROW_BYTES, this.#bytesMax);
   }
 
+  /** Whether the last answer was large and came quickly, as when a backlog is read over a fast link. */
+  get isFast(): boolean {
+    return this.#isFast && this.#bytes === this.#bytesMax;
+  }
+
   /** Checks the stream until `stop`. */
   watch(stream: Pick<MessageStream<never>, 'missingBytes'>): void {
     if (stream.missingBytes === undefined) return;
@@ -53,6 +61,7 @@ export class FetchWindow {
   }
 
   answered(bytes: number, tookMs: number): void {
+    this.#isFast = bytes >= this.#bytesMax / 4 && tookMs < FAST_MS;
     // A small answer says nothing about the bandwidth.
     if (this.#checks <= 1 && bytes >= this.#bytes / 4) {
       const wasQueued = this.#isBusy && tookMs > QUEUED_MS;
@@ -63,6 +72,7 @@ export class FetchWindow {
 
   stop(): void {
     this.#timer?.cancel();
+    this.#isFast = false;
     this.#checks = 0;
   }
 

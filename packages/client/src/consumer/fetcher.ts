@@ -187,13 +187,20 @@ export class Fetcher {
     reader.follower = undefined;
   }
 
+  /** Each request has a fixed cost on both sides, so a backlog is read in pieces as large as a partition's share of the buffer. */
+  #backlogBytes(): number {
+    const { backlogFetchBytes, bufferBytes } = this.#settings;
+    return Math.min(backlogFetchBytes, Math.floor(bufferBytes / this.#readers.size));
+  }
+
   #send(address: string, group: readonly LedReader[], room: number): void {
-    const { fetchBytes } = this.#settings;
     const channel = this.#channel(address);
+    const backlogBytes = channel.isFast ? this.#backlogBytes() : 0;
+    const fetchBytes = Math.max(this.#settings.fetchBytes, backlogBytes);
     const maxWaitMs = channel.nextWaitMs();
     if (maxWaitMs === undefined) return;
     const fair = Math.max(FETCH_BYTES_MIN, Math.floor(room / (channel.requestCount + 1)));
-    const maxBytes = Math.min(fair, channel.answerBytesMax);
+    const maxBytes = Math.min(fair, Math.max(channel.answerBytesMax, backlogBytes));
     const sent: SentFetch = {
       readers: group.map(({ reader }) => ({ reader, generation: reader.generation })),
       sentMs: this.#deps.ports.clock.monotonicMs(),

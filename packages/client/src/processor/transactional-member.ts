@@ -57,6 +57,7 @@ const BUFFERS = {
   bufferBytes: Infinity,
   partitionBufferBytes: 1024 * 1024,
   fetchBytes: 768 * 1024,
+  backlogFetchBytes: 0,
 };
 const UNWATCHED = { reject: (): void => undefined };
 
