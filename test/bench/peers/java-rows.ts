@@ -58,13 +58,14 @@ const ROWS: Readonly<Record<string, JavaRow>> = {
   'java-consume': {
     fill: counted('produce', READ_RECORDS, 64 * KIB),
     load: `consume ${READ_RECORDS} 2`,
-    bars: rateBars(atLeast(1, RATE, 'Kafka')),
+    bars: [...rateBars(atLeast(1, RATE, 'Kafka')), atMost(1.25, 'cpuS', 'Kafka')],
   },
   'java-end-to-end': {
     load: `end-to-end ${sized(600)} ${LATENCY_RECORD_BYTES}`,
     bars: ['p50Ms', 'p99Ms'].flatMap((figure) => [
       atMost(1, figure, 'Kafka'),
       shown(figure, FSYNC),
+      shown(figure, 'before'),
       { ...shown(figure, 'Kafka'), system: NO_FSYNC },
     ]),
   },

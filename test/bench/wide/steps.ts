@@ -28,7 +28,6 @@ export const STEPS: Readonly<Record<string, (scene: Scene) => Promise<Figures>>>
   write: async ({ ask }) => ({
     firstWritesS: await timed(ask('write')),
     secondWritesS: await timed(ask('write')),
-    thirdWritesS: await timed(ask('write')),
   }),
 
   async settle({ idleMs }) {

@@ -63,10 +63,15 @@ for (const [name] of chosen('step', values.only, STEPS)) steps.add(name);
 if (steps.has('idle')) steps.add('settle');
 
 const FEW = 100;
+/** The other systems run only the steps that their bars need. An older version takes many minutes for the rest. */
+const LEFT_OUT: Readonly<Record<string, readonly string[]>> = {
+  before: ['kill-all', 'sigterm', 'read'],
+  few: ['kill-one', 'sigterm', 'read'],
+};
 const BARS = [
   atMost(0.333, 'createS', 'before'),
   atMost(0.333, 'firstWritesS', 'before'),
-  atMost(0.333, 'thirdWritesS', 'before'),
+  atMost(0.333, 'secondWritesS', 'before'),
   atMost(0.6, 'rssMib', 'before'),
   atMost(0.125, 'inSyncAgainS', 'before'),
   atMost(2, 'idleCores', 'few'),
@@ -119,6 +124,7 @@ async function measure(system: string, root: string, count: number): Promise<Fig
   const servers = cluster.brokers.map(({ id }) => cluster.addressOf(id, 'kafka')).join();
   const sizes = [count, Math.min(busy, count), limitS].map(String);
   const client = new LineProcess(python, [...program, servers, ...sizes]);
+  const clientCpuS = (): number => cpuS(client.pid === undefined ? [] : [client.pid]);
   let failures = 0;
   const scene: Scene = {
     cluster,
@@ -138,12 +144,15 @@ async function measure(system: string, root: string, count: number): Promise<Fig
   try {
     const figures: Figures = {};
     for (const [name, step] of Object.entries(STEPS).filter(([each]) => steps.has(each))) {
+      if (LEFT_OUT[system]?.includes(name)) continue;
+      const clientStartS = clientCpuS();
       const startS = new Map(pidsOf(cluster).map((pid) => [pid, cpuS([pid])]));
       const own = await step(scene);
       own[`${name}CpuS`] = pidsOf(cluster).reduce(
         (sum, pid) => sum + cpuS([pid]) - (startS.get(pid) ?? 0),
         0,
       );
+      own[`${name}ClientCpuS`] = clientCpuS() - clientStartS;
       const list = Object.entries(own).map(([figure, value]) => `${figure} ${rounded(value)}`);
       console.log(`${system}: ${list.join(', ')}`);
       Object.assign(figures, own);
