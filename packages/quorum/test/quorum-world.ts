@@ -38,6 +38,7 @@ export class Voter {
   startError: unknown;
   failure: unknown;
   restores = 0;
+  onApplied: (() => void) | undefined;
 
   constructor(id: number, process: SimulatedProcess) {
     this.id = id;
@@ -134,6 +135,7 @@ export class QuorumWorld {
   }
 
   #apply(voter: Voter, entries: readonly AppliedEntry[]): void {
+    voter.onApplied?.();
     for (const { index, term, data } of entries) {
       if (index !== voter.appliedIndex + 1) {
         this.world.fail(new Error(`${voter.id} applied ${index} after ${voter.appliedIndex}`));

@@ -65,6 +65,24 @@ describe('a quorum of three', () => {
     });
   });
 
+  test('a restarted voter applies a large backlog over several turns', async () => {
+    const it = new QuorumWorld([1, 2, 3]);
+    await it.world.run(async () => {
+      await it.boot(1, 2, 3);
+      const leader = await it.untilLed();
+      const texts = await produce(it, leader, range(9, 'x'.repeat(100_000)));
+      await it.untilEqual(texts);
+      const follower = it.voter(leader.id === 1 ? 2 : 1);
+      await follower.process.kill({ unsynced: 'lose' });
+      const afterTurns = new Set<number>();
+      follower.onApplied = () =>
+        follower.ports.timers.soon(() => afterTurns.add(follower.applied.length));
+      await it.boot(follower.id);
+      await it.untilEqual(texts);
+      expect([...afterTurns]).toEqual([4, 8, 9]);
+    });
+  });
+
   test('a follower refuses proposals and reads, and knows the leader', async () => {
     const it = new QuorumWorld([1, 2, 3]);
     await it.world.run(async () => {
