@@ -33,6 +33,8 @@ import { TurnPace } from './turn-pace.ts';
 /** A sync or read that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
 export const TICK_MS = 500;
+/** After a failover all replicas are active. Ticks are then rarer, or they would leave no time for the recovery. */
+const VISITS_PER_MS = 25;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
 /** How often records move from the journal to their logs' own files. */
 const FLUSH_INTERVAL_MS = 1_000;
@@ -101,8 +103,9 @@ export class Maintenance implements BackgroundWork {
   }
 
   start(): void {
-    const { quietMs } = this.#deps;
-    this.#every(TICK_MS, () => this.#tick());
+    const { quietMs, table } = this.#deps;
+    const tickMs = (): number => Math.max(TICK_MS, table.active().size / VISITS_PER_MS);
+    this.#every(tickMs, () => this.#tick());
     // A replica falls quiet only after a checkpoint.
     this.#every(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
     this.#every(SPACE_CHECK_MS, () => {
@@ -132,14 +135,15 @@ export class Maintenance implements BackgroundWork {
     return needsCheckpoint(partition) ? 0 : Infinity;
   }
 
-  #every(intervalMs: number, run: () => void): void {
+  #every(interval: number | (() => number), run: () => void): void {
+    const intervalMs = typeof interval === 'number' ? (): number => interval : interval;
     const slot = this.#timers.length;
     const again = (): void => {
       if (this.#closed) return;
       run();
-      this.#timers[slot] = this.#deps.timers.after(intervalMs, again);
+      this.#timers[slot] = this.#deps.timers.after(intervalMs(), again);
     };
-    this.#timers.push(this.#deps.timers.after(intervalMs, again));
+    this.#timers.push(this.#deps.timers.after(intervalMs(), again));
   }
 
   // -------------------------------------------------------------------------------- every 500 ms

@@ -76,6 +76,11 @@ const POSITIONS_MAX = 1_000;
 const ATTACHED_PER_TURN = 500;
 /** Limits the rate at which unanswered subscriptions are looked at, because there may be thousands. */
 const UNANSWERED_PER_MS = 100;
+/**
+ * A leader answers a subscription once its log is open, and repetitions only slow it down. So each
+ * thousand unanswered subscriptions extend the timeout of all by this much.
+ */
+const GRACE_MS_PER_THOUSAND = 5_000;
 /** Delay before fetching batches again for which the disk had no room. */
 export const DISK_FULL_RETRY_MS = 5_000;
 
@@ -280,10 +285,12 @@ export class LeaderLink {
     this.#retry = undefined;
     if (this.#stream === undefined) return;
     const nowMs = this.#deps.clock.monotonicMs();
+    const graceMs = Math.floor(this.#unanswered.size / 1000) * GRACE_MS_PER_THOUSAND;
     let nextMs = Infinity;
     for (const followed of this.#unanswered) {
       const { replica } = followed.role;
-      if (nowMs >= replica.deadlineMs) this.#perform(followed, replica.deadline(nowMs));
+      const dueMs = replica.deadlineMs + (replica.phase === 'subscribing' ? graceMs : 0);
+      if (nowMs >= dueMs) this.#perform(followed, replica.deadline(nowMs));
       if (replica.deadlineMs === Infinity) this.#unanswered.delete(followed);
       nextMs = Math.min(nextMs, replica.deadlineMs);
     }

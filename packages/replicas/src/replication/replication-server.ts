@@ -36,9 +36,10 @@ import { ReplicationSession } from './replication-session.ts';
 
 /**
  * How many subscriptions of followers may wait for this broker's metadata to reach their leader
- * epoch. More are refused.
+ * epoch. More are refused. After a restart of all brokers, one of them may lead every partition, and
+ * all followers wait for its logs to open.
  */
-export const PARKED_MAX = 100_000;
+export const PARKED_MAX = 1_000_000;
 
 export interface ReplicationServerDeps extends PacedCopiesDeps {
   readonly logger: Logger;
