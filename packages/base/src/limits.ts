@@ -26,7 +26,7 @@ export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
 export const RECEIPTS_PER_REQUEST_MAX = 1_000;
 
 /** The most replicas on one broker with which Relevo is tested. More are allowed, with a warning. */
-export const TESTED_REPLICAS_PER_BROKER = 10_000;
+export const TESTED_REPLICAS_PER_BROKER = 100_000;
 
 /** How many topics of one request are created or deleted with one call to the controller. */
 export const CHANGES_PER_BATCH_MAX = 100;

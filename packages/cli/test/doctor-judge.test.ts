@@ -841,6 +841,6 @@ test('a broker with more replicas than tested gets a warning', () => {
       Object.assign(topic, { partitions: Array.from({ length }, () => topic.partitions[0]) });
     return facts;
   };
-  expect(bad(withPartitions(10_000))).toEqual([]);
-  expect(bad(withPartitions(10_001))[0]).toMatchObject({ status: 'warn', subject: 'broker 1' });
+  expect(bad(withPartitions(100_000))).toEqual([]);
+  expect(bad(withPartitions(100_001))[0]).toMatchObject({ status: 'warn', subject: 'broker 1' });
 });

@@ -96,10 +96,10 @@ test('new partitions beyond the tested limit cause one warning', async () => {
   });
   await world.run(async () => {
     const log = new EventLog(await world.boot('node'));
-    for (const replicas of [10_000, 10_001, 10_002]) {
+    for (const replicas of [100_000, 100_001, 100_002]) {
       const replicaCounts = new Map([[brokerId(2), { replicas, leaders: 0 }]]);
       log.write(fullDelta(image), { ...image, replicaCounts });
     }
   });
-  expect(warnings).toEqual([expect.stringContaining('broker 2 has 10001 replicas')]);
+  expect(warnings).toEqual([expect.stringContaining('broker 2 has 100001 replicas')]);
 });
