@@ -7,6 +7,9 @@
  * result, and fails if the results are not those that `java/NexmarkData.java` expects. The time of the JVM's compilers is
  * subtracted. --heap limits the JVM, which would otherwise size its heap by the machine; Node.js runs without options.
  *
+ * The queries read seeded JSON, keep state on disk, and commit every 100 ms. Only the application's process counts. Its largest
+ * costs are `JSON.parse` and garbage collection.
+ *
  * Topics have one partition. With more, a repartition topic mixes the times of a backlog, and Kafka Streams may drop records as late.
  *
  * With `--before`, the library of another built checkout takes the place of Kafka Streams, on the same broker. `--quick` runs only Relevo, with a join and with windows.
