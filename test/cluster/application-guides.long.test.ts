@@ -77,7 +77,8 @@ function start(line: string, cwd: string, bootstrap: string) {
   child.stderr.on('data', (text) => (printed.stderr += text));
   const ended = once(child, 'close').then(([code]) => ({ code, ...printed }));
   const kill = (): void => {
-    if (child.exitCode === null && child.signalCode === null) process.kill(-child.pid, 'SIGKILL');
+    if (child.pid && child.exitCode === null && child.signalCode === null)
+      process.kill(-child.pid, 'SIGKILL');
   };
   const cancel = atExit(kill);
   onTestFinished(async () => {

@@ -270,7 +270,7 @@ test('a leader that names no partitions, as older versions do, gets reports on a
   withQuiet(async (stage) => {
     const reported = reportedTopics(stage);
     const { io } = stage.led('t');
-    const receive = io.reportMinCommittedOffsets;
+    const receive = io.reportMinCommittedOffsets.bind(io);
     io.reportMinCommittedOffsets = (report) => ({
       ...receive(report),
       listsWanted: false,
