@@ -17,3 +17,11 @@ export function parseHostPort(text: string): HostPort | undefined {
   const port = Number(digits);
   return host === undefined || port > PORT_MAX ? undefined : { host, port };
 }
+
+/** Whether DNS decides where `host:port` leads. It does not for an IP address or `localhost`. */
+export const hasHostName = (address: string): boolean =>
+  !/^(localhost|[\d.]+|\[.*\]):\d+$/i.test(address);
+
+/** For a pod's address `POD.SERVICE.NAMESPACE.svc…:PORT`, the domain from `NAMESPACE` on. */
+export const kubernetesDomainOf = (address: string): string | undefined =>
+  /^[^.]+\.[^.]+\.([^.]+\.svc(?:\.[^:]*)?):\d+$/.exec(address)?.[1];

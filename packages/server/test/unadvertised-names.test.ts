@@ -2,7 +2,7 @@
 import { ANONYMOUS, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { UnadvertisedNames } from '#compiled/doors/grpc/unadvertised-names';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
 const INSIDE = { listener: 'inside', address: 'broker-1:9093' };
 const OUTSIDE = { listener: 'outside', address: 'localhost:19091' };
@@ -63,3 +63,22 @@ test.each(['localhost:9093', '127.0.0.1:9093', '[::1]:9093'])(
     expect(hint).toContain('inside://broker-1:9093, outside://localhost:19091, NAME://');
   },
 );
+
+const POD = 'orders-0.orders-brokers.shop.svc.cluster.local:9093';
+
+test.each([
+  [POD, 'orders:9093', 0],
+  [POD, 'orders.shop:9093', 0],
+  [POD, 'orders.shop.svc.cluster.local.:9093', 0],
+  [POD, 'localhost:9093', 1],
+  [POD, '10.0.0.7:9093', 1],
+  [POD, 'orders.shop.example:9093', 1],
+  ['broker-1:9093', 'orders:9093', 1],
+])('a node at %s that is called as %s logs %i lines', (address, authority, lines) => {
+  const info = vi.fn();
+  const names = new UnadvertisedNames({ ...SILENT_LOGGER, info }, [
+    { listener: 'inside', address },
+  ]);
+  names.reached({ authority, listener: 'inside' });
+  expect(info).toHaveBeenCalledTimes(lines);
+});

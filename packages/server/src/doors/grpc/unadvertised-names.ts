@@ -3,6 +3,7 @@
  * the advertised address, which they may be unable to reach. Each such name is logged once, with
  * the setting to change.
  */
+import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
 import type { Logger, CallContext } from '@relevo/base/ports';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 
@@ -25,6 +26,7 @@ export class UnadvertisedNames {
   reached({ authority, listener }: CallContext): void {
     const advertised = this.#advertised.find((own) => own.listener === listener)?.address;
     if (advertised === undefined || authority === '' || authority === advertised) return;
+    if (isServiceBeside(advertised, authority)) return;
     const key = `${listener} ${authority}`;
     if (this.#seen.has(key) || this.#seen.size >= NAMES_MAX) return;
     this.#seen.add(key);
@@ -59,6 +61,14 @@ export class UnadvertisedNames {
       `themselves (inter.broker.listener.name), ${ownListener}`
     );
   }
+}
+
+/** Whether `name` is a Kubernetes service in the pod's namespace. Who resolves one resolves both. */
+function isServiceBeside(pod: string, name: string): boolean {
+  const domain = kubernetesDomainOf(pod)?.split('.');
+  if (domain === undefined || !hasHostName(name)) return false;
+  const [, ...labels] = name.replace(/\.?:\d+$/, '').split('.');
+  return labels.slice(0, domain.length).every((label, at) => label === domain[at]);
 }
 
 const listed = (addresses: readonly ListenerAddress[]): string =>
