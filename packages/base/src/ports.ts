@@ -321,6 +321,11 @@ export interface Channel {
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
   ): MessageStream<Request>;
+  /**
+   * Call this after answers that may come from the wrong node: stale DNS can lead to one that has
+   * taken over the peer's old IP address. Breaks the connection if the name leads elsewhere now.
+   */
+  checkAddress?(): void;
   /** Ends all calls and streams with CANCELLED. */
   close(): void;
 }

@@ -65,6 +65,11 @@ export class Connections {
     return channel;
   }
 
+  /** Drops the connection to a broker if stale DNS has led it to another node. */
+  checkAddress(address: string): void {
+    this.#channels.get(address)?.checkAddress?.();
+  }
+
   /** Closes the channels to all other addresses. */
   keepOnly(addresses: ReadonlySet<string>): void {
     for (const [address, channel] of this.#channels) {

@@ -195,6 +195,7 @@ export class Metadata {
     const now = this.#ports.clock.monotonicMs();
     if (this.#closed || this.#refreshing || now < this.#nextRefreshMs) return;
     this.#refreshing = true;
+    this.#checkAddresses();
     const avoid = this.#watch?.address;
     const timeoutMs = this.#connections.allowing(REFRESH_TIMEOUT_MS);
     const options = { what: 'refreshing the metadata', timeoutMs, avoid };
@@ -318,6 +319,10 @@ export class Metadata {
       `topic "${name}" does not exist${near === undefined ? '' : ` (did you mean "${near}"?)`}; create it ` +
         `first, for example with: relevo topic create ${name}`,
     );
+  }
+
+  #checkAddresses(): void {
+    for (const { address } of this.view.brokers()) this.#connections.checkAddress(address);
   }
 
   /** Unfenced brokers first, then the bootstrap addresses. */
@@ -445,6 +450,7 @@ export class Metadata {
     if (brokersChanged) {
       const addresses = this.view.brokers().map((broker) => broker.address);
       this.#connections.keepOnly(new Set([...addresses, ...this.#bootstrap]));
+      this.#checkAddresses();
     }
     const count = partitions.length + inSync.length + topics.length + deleted.length;
     if (count === 0 && !brokersChanged) return;

@@ -147,6 +147,7 @@ export class PeerLink {
       } else logger.warn('another controller refuses the messages of this node', facts);
     }
     this.#refusal = refusal;
+    this.#channel.checkAddress?.();
   }
 
   #broken(error: RpcError | undefined): void {
@@ -173,6 +174,7 @@ export class PeerLink {
   /** The connection may be dead without an error: open a new stream. */
   #giveUpMute(nowMs: number): void {
     this.#unansweredSinceMs = nowMs;
+    this.#channel.checkAddress?.();
     const stream = this.#stream;
     if (stream === undefined) return;
     this.#stream = undefined;

@@ -109,6 +109,10 @@ export class GrpcClientChannel implements Channel {
     return this.#start(method, method.request, method.response, events, {});
   }
 
+  checkAddress(): void {
+    void this.#connection?.checkAddress();
+  }
+
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -144,7 +148,12 @@ export class GrpcClientChannel implements Channel {
       stream.refuse(events, tooLarge(body.length));
     } else {
       if (this.#connection === undefined || this.#connection.ended)
-        this.#connection = new GrpcConnection(this.address, this.#peer, this.#options);
+        this.#connection = new GrpcConnection(
+          this.address,
+          this.#peer,
+          this.#options,
+          this.#connection?.lastIp,
+        );
       stream.start(this.#connection, events, body);
     }
     return stream;

@@ -57,6 +57,8 @@ export class GrpcConnection {
   #silenceTimer: NodeJS.Timeout | undefined;
   /** The result of the last lookup that found anything. */
   #ips: readonly string[] = [];
+  #lastIp: string | undefined;
+  #nextCheckMs = 0;
   #isResolving = false;
   #attempts: Attempt[] = [];
   #connected: Attempt | undefined;
@@ -65,7 +67,8 @@ export class GrpcConnection {
   #unansweredSinceMs: number | undefined;
   #ended = false;
 
-  constructor(address: string, peer: HostPort, options: ConnectionOptions) {
+  constructor(address: string, peer: HostPort, options: ConnectionOptions, lastIp?: string) {
+    this.#lastIp = lastIp;
     this.#address = address;
     this.#peer = peer;
     this.#options = options;
@@ -79,6 +82,25 @@ export class GrpcConnection {
   /** Whether further calls need a new connection. */
   get ended(): boolean {
     return this.#ended;
+  }
+
+  /** Where the peer last answered. The next connection dials it if DNS does not work. */
+  get lastIp(): string | undefined {
+    return this.#lastIp;
+  }
+
+  /** Breaks the connection if the name has only other addresses, and somebody listens at one. */
+  async checkAddress(): Promise<void> {
+    const nowMs = performance.now();
+    if (this.#connected === undefined || nowMs < this.#nextCheckMs) return;
+    this.#nextCheckMs = nowMs + SILENCE_MS;
+    const { ip } = this.#connected;
+    const ips = (await addressesOf(this.#peer.host)) ?? [];
+    if (ips.includes(ip)) return;
+    // It may be this answer that is stale, if it comes from another DNS server.
+    const probes = ips.map((host) => probe({ host, port: this.#peer.port }, this.#probeMs));
+    if ((await Promise.all(probes)).includes('accepted'))
+      this.#fail(`the connection to ${this.#address} broke: the name no longer leads to ${ip}`);
   }
 
   add(call: Call): void {
@@ -117,14 +139,20 @@ export class GrpcConnection {
   }
 
   async #redial(): Promise<void> {
+    if (this.#isResolving) this.#useLastIp();
     if (this.#dialNext() || this.#isResolving) return;
     this.#isResolving = true;
     const ips = await addressesOf(this.#peer.host);
     this.#isResolving = false;
     if (this.#ended || this.#connected !== undefined) return;
-    if (ips.length > 0) this.#ips = ips;
+    if (ips === undefined) this.#useLastIp();
+    else if (ips.length > 0) this.#ips = ips;
     if (this.#ips.length > 0) this.#dialNext();
     else this.#fail(`cannot connect to ${this.#address}: unknown host name`);
+  }
+
+  #useLastIp(): void {
+    if (this.#ips.length === 0 && this.#lastIp !== undefined) this.#ips = [this.#lastIp];
   }
 
   /** Dials an untried address, if there is one. IPv4 and IPv6 take turns, as one may be broken. */
@@ -169,6 +197,7 @@ export class GrpcConnection {
     if (attempt === this.#connected) this.close();
     else if (state === READY) {
       this.#connected = attempt;
+      this.#lastIp = attempt.ip;
       this.#probeMs += 2 * (performance.now() - attempt.startMs);
       this.#startCalls(attempt);
     } else if (
@@ -178,6 +207,8 @@ export class GrpcConnection {
     ) {
       // grpc-js tells why a channel has failed only to its calls, which it ends in this turn.
       this.#ended = true;
+      // A lookup that is only slow must get its turn, if the last address is what refuses.
+      if (this.#isResolving) this.#lastIp = undefined;
       this.#startCalls(attempt);
       setImmediate(() => channel.close());
     }
@@ -217,7 +248,7 @@ export class GrpcConnection {
 
   /** DNS alone does not prove a move: a load balancer's name may give its addresses in turn. */
   async #hasMovedFrom(ip: string): Promise<boolean> {
-    const ips = await addressesOf(this.#peer.host);
+    const ips = (await addressesOf(this.#peer.host)) ?? [];
     if (ips.length === 0 || ips.includes(ip) || !this.#isSilent()) return false;
     return (await probe({ host: ip, port: this.#peer.port }, this.#probeMs)) === 'silent';
   }

@@ -3,22 +3,48 @@ import dns from 'node:dns';
 import { connect, isIP } from 'node:net';
 import type { HostPort } from '@relevo/base/host-port';
 import type { ProbeResult } from '@relevo/base/ports';
+import { networkInterfaces } from 'node:os';
 
 /** Callers share a running lookup, because each one blocks a thread that the disk needs too. */
-const lookups = new Map<string, Promise<readonly string[]>>();
+const lookups = new Map<string, Promise<readonly string[] | undefined>>();
 
-/** The IP addresses that the system's resolver gives now. Empty if the lookup fails. */
-export function addressesOf(host: string): Promise<readonly string[]> {
+/** The IP addresses that a name has now. Empty if it is unknown, undefined if DNS does not work. */
+export function addressesOf(host: string): Promise<readonly string[] | undefined> {
   if (isIP(host) !== 0) return Promise.resolve([host]);
   const lookup =
     lookups.get(host) ??
-    dns.promises
-      .lookup(host, { all: true })
-      .then((found) => found.map(({ address }) => address))
-      .catch(() => [])
+    lookUp(host)
+      .catch((error: unknown) =>
+        (error as NodeJS.ErrnoException).code === 'ENOTFOUND' ? [] : undefined,
+      )
       .finally(() => lookups.delete(host));
   lookups.set(host, lookup);
   return lookup;
+}
+
+async function lookUp(host: string): Promise<string[]> {
+  // With this variable of grpc-js, users bypass the system's resolver.
+  if (process.env['GRPC_NODE_USE_ALTERNATIVE_RESOLVER'] !== 'true')
+    return (await dns.promises.lookup(host, { all: true })).map(({ address }) => address);
+  const [v4, v6] = [dns.promises.resolve4(host), dns.promises.resolve6(host)];
+  const found = (await Promise.all([v4.catch(() => []), v6.catch(() => [])])).flat();
+  return found.length > 0 ? found : v4;
+}
+
+/**
+ * The IP addresses at which other hosts reach this one; undefined if the system does not tell.
+ * IPv6 counts only without IPv4, because hosts replace their temporary IPv6 addresses daily.
+ */
+export function ownAddresses(): readonly string[] | undefined {
+  try {
+    const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);
+    const routed = all.filter((own) => !own.internal && !/^(fe80:|169\.254\.)/.test(own.address));
+    const v4 = routed.filter(({ family }) => family === 'IPv4');
+    return (v4.length > 0 ? v4 : routed).map(({ address }) => address);
+  } catch {
+    // Sandboxes may forbid the netlink socket that this needs.
+    return undefined;
+  }
 }
 
 /** Opens a TCP connection, and closes it at once. */

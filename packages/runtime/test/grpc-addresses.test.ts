@@ -156,6 +156,44 @@ describe.runIf(process.platform === 'linux')('a peer with a host name', () => {
     expect([await ask(), seen]).toEqual([OLD, []]);
   });
 
+  test('is looked for again if stale DNS has led to another node', async () => {
+    await Promise.all([serve(OLD), serve(NEW)]);
+    const { channel, ask, open } = dial();
+    const { seen } = open();
+    expect(await ask()).toBe(OLD);
+    const checking = setInterval(() => channel.checkAddress?.(), 20);
+    onTestFinished(() => clearInterval(checking));
+    // Nobody listens there, so it is this answer that is wrong.
+    records = () => [BEHIND];
+    await soon(() => lookups).toBeGreaterThan(3);
+    expect(seen).toEqual([]);
+    records = () => [NEW];
+    await soon(() => seen).toEqual(['UNAVAILABLE']);
+    expect(await ask()).toBe(NEW);
+  });
+
+  test.each(['fails', 'hangs'])('is reached at its last address while DNS %s', async (how) => {
+    const [first, { ask, open }] = [await serve(OLD), dial()];
+    const { seen } = open();
+    await ask();
+    await first.close(0);
+    await soon(() => seen).toHaveLength(1);
+    await serve(OLD);
+    const hanging = new Promise<string[]>((resolve) => onTestFinished(() => resolve([])));
+    const failure = Object.assign(new Error('no server'), { code: 'EAI_AGAIN' });
+    records = () => (how === 'hangs' ? hanging : Promise.reject(failure));
+    expect(await ask()).toBe(OLD);
+  });
+
+  test('is looked up with the other resolver of grpc-js, if its variable says so', async () => {
+    await serve(NEW);
+    vi.stubEnv('GRPC_NODE_USE_ALTERNATIVE_RESOLVER', 'true');
+    vi.spyOn(dns.promises, 'resolve4').mockResolvedValue([NEW]);
+    vi.spyOn(dns.promises, 'resolve6').mockRejectedValue(new Error('no data'));
+    onTestFinished(() => void vi.unstubAllEnvs().restoreAllMocks());
+    expect(await dial().ask()).toBe(NEW);
+  });
+
   test('fails at once while its name is unknown or nobody listens', async () => {
     const { ask } = dial();
     records = () => [];

@@ -101,6 +101,7 @@ export class ControllerClient {
    * controller, which may be asked at once.
    */
   failed(channel: Channel, error: unknown): boolean {
+    channel.checkAddress?.();
     return this.#locator.failed(channel.address, error);
   }
 

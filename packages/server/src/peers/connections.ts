@@ -98,6 +98,7 @@ export class Connections {
       return await connection.channel.call(method, request, { deadlineMs });
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
+      connection.channel.checkAddress?.();
       if (error.code !== undefined) throw new ApiError(error.code, error.message);
       isLost = true;
       throw new NoAnswer(broker, error.message);
@@ -113,6 +114,7 @@ export class Connections {
       const broker = brokers.get(connection.broker);
       const isUp = broker?.fenced === false && broker.peerAddress === connection.channel.address;
       if (!isUp) this.#close(connection, 'it is fenced');
+      else connection.channel.checkAddress?.();
     }
   }
 

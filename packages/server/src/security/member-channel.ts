@@ -112,6 +112,10 @@ export class MemberChannel implements Channel {
     return this.#start(method, events);
   }
 
+  checkAddress(): void {
+    this.#inner.checkAddress?.();
+  }
+
   close(): void {
     this.#inner.close();
   }
