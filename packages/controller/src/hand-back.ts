@@ -49,6 +49,7 @@ export class HandBackSchedule {
    * The partitions that wait for their preferred leader, by topic id and partition, oldest first.
    */
   readonly #candidates = new Map<string, Candidate>();
+  readonly #held = new Set<BrokerId>();
   #nextRoundMs = Number.NEGATIVE_INFINITY;
   readonly #defaults: TopicSettings;
   /** The cluster's default for `leader.preferred.racks` at the last call of `observe`. */
@@ -66,6 +67,7 @@ export class HandBackSchedule {
    */
   takeOver(image: ClusterImage, nowMs: number): void {
     this.#candidates.clear();
+    this.#held.clear();
     this.#nextRoundMs = Number.NEGATIVE_INFINITY;
     this.observe(fullDelta(image), image, nowMs);
   }
@@ -77,13 +79,7 @@ export class HandBackSchedule {
     }
     // Check the partitions of changed brokers too: a broker that registers again stays in sync, and
     // can lead again once it is unfenced.
-    const changed = new Set(delta.brokers.map(({ after }) => after.id));
-    for (const topic of changed.size === 0 ? [] : image.storedTopics.values()) {
-      topic.partitions.forEach((partition, number) => {
-        if (!partition.replicas.some((id) => changed.has(id))) return;
-        this.#look(image, topic, number, partition, nowMs);
-      });
-    }
+    this.#lookAtBrokers(new Set(delta.brokers.map(({ after }) => after.id)), image, nowMs);
     const isDefaultNew = this.#defaultRacks !== this.#defaults.leaderPreferredRacks;
     this.#defaultRacks = this.#defaults.leaderPreferredRacks;
     for (const topic of isDefaultNew ? image.storedTopics.values() : delta.reconfiguredTopics)
@@ -92,6 +88,29 @@ export class HandBackSchedule {
       topic.partitions.forEach((_, partition) =>
         this.#candidates.delete(`${topic.id} ${partition}`),
       );
+    }
+  }
+
+  /** The brokers that get no leadership back for now. */
+  get held(): ReadonlySet<BrokerId> {
+    return this.#held;
+  }
+
+  /** Holds or releases the hand-back to a broker. Returns whether that changes anything. */
+  hold(id: BrokerId, isHeld: boolean, image: ClusterImage, nowMs: number): boolean {
+    if (this.#held.has(id) === isHeld) return false;
+    if (isHeld) this.#held.add(id);
+    else this.#held.delete(id);
+    this.#lookAtBrokers(new Set([id]), image, nowMs);
+    return true;
+  }
+
+  #lookAtBrokers(brokers: ReadonlySet<BrokerId>, image: ClusterImage, nowMs: number): void {
+    for (const topic of brokers.size === 0 ? [] : image.storedTopics.values()) {
+      topic.partitions.forEach((partition, number) => {
+        if (!partition.replicas.some((id) => brokers.has(id))) return;
+        this.#look(image, topic, number, partition, nowMs);
+      });
     }
   }
 
@@ -107,12 +126,11 @@ export class HandBackSchedule {
     // before its election does not restart.
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) && isEligible(image, id) && (id === replicas[0] || !offline.includes(id));
-    const isCandidate =
-      leader !== NO_BROKER &&
-      leader !== replicas[0] &&
-      replicas.find(mayLead) !== leader &&
-      handBackTarget(state, mayLead, rackPolicyOf(image, topicSettings(config, this.#defaults))) !==
-        undefined;
+    const target =
+      leader !== NO_BROKER && leader !== replicas[0] && replicas.find(mayLead) !== leader
+        ? handBackTarget(state, mayLead, rackPolicyOf(image, topicSettings(config, this.#defaults)))
+        : undefined;
+    const isCandidate = target !== undefined && !this.#held.has(target);
     if (!isCandidate && this.#candidates.size === 0) return;
     const key = `${topicId} ${partition}`;
     if (!isCandidate) this.#candidates.delete(key);

@@ -7,6 +7,7 @@ import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { codecs } from '@relevo/runtime/compression';
+import { ownAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
@@ -77,7 +78,15 @@ export async function runBroker(
   const stop = stopSignal(ports);
   const node = createNode(
     config,
-    { ...ports, ...secrets, objectStore, registryGet, sourceLogins, codecs },
+    {
+      ...ports,
+      ...secrets,
+      objectStore,
+      registryGet,
+      sourceLogins,
+      codecs,
+      ipAddresses: ownAddresses(),
+    },
     options,
   );
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));

@@ -31,5 +31,7 @@ export interface NodeDeps extends Ports {
   /** The function with which mirrors read the schema registries of other clusters. */
   readonly registryGet?: RegistryGet | undefined;
   readonly sourceLogins?: SourceLogins | undefined;
+  /** The host's IP addresses. Without them, the node does not notice that it has moved. */
+  readonly ipAddresses?: readonly string[] | undefined;
   readonly codecs: CompressionCodecs;
 }

@@ -1,4 +1,5 @@
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { AddressChange } from './lifecycle/address-change.ts';
 import type { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
 import type { PartitionManager, PartitionsStatus } from '@relevo/replicas/partition-manager';
 import type { Members } from './security/members.ts';
@@ -6,12 +7,14 @@ import type { NodeState } from './services/core/node-description.ts';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {
+  readonly #addressChange: AddressChange;
   readonly #freshness: MetadataFreshness;
   readonly #directory: LogDirectory;
   readonly #partitions: PartitionManager | undefined;
   readonly #members: Members | undefined;
 
   constructor(parts: {
+    readonly addressChange: AddressChange;
     readonly freshness: MetadataFreshness;
     readonly directory: LogDirectory;
     /** The broker's replicas. Undefined if the node is not a broker. */
@@ -21,6 +24,7 @@ export class NodeHealth {
      */
     readonly members: Members | undefined;
   }) {
+    this.#addressChange = parts.addressChange;
     this.#freshness = parts.freshness;
     this.#directory = parts.directory;
     this.#partitions = parts.partitions;
@@ -29,7 +33,7 @@ export class NodeHealth {
 
   /** Why the node should get no traffic now; undefined: it is ready. */
   unready(excluded?: 'disk'): string | undefined {
-    const why = this.#freshness.cutOff;
+    const why = this.#addressChange.pending ?? this.#freshness.cutOff;
     if (why !== undefined) {
       const trouble = this.#members?.trouble;
       return trouble === undefined ? why : `${why}: ${trouble}`;

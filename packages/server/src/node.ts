@@ -12,6 +12,7 @@ import type { Component } from './component.ts';
 import { followDefaults } from './config/defaults.ts';
 import { mqttRules } from './config/mqtt-config.ts';
 import type { NodeConfig } from './config/node-config.ts';
+import { AddressChange } from './lifecycle/address-change.ts';
 import { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import {
   controllerComponent,
@@ -21,7 +22,7 @@ import {
 import { metadataOverGrpc } from './doors/grpc/grpc-door.ts';
 import { ChangeOrder } from './lifecycle/change-order.ts';
 import { ControllerClient } from './lifecycle/controller-client.ts';
-import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycle.ts';
+import { controlledShutdown, createLifecycle } from './lifecycle/create-lifecycle.ts';
 import { DiskHealthCheck } from './lifecycle/disk-health-check.ts';
 import { watchDistance } from './lifecycle/distance-watch.ts';
 import { retire } from './lifecycle/retirement.ts';
@@ -43,6 +44,7 @@ import {
 import { BrokerCalls } from './peers/broker-calls.ts';
 import { createQuorumNames } from './metadata/quorum-names.ts';
 import { quorumView } from './controller/quorum-view.ts';
+import { Reachability } from './peers/reachability.ts';
 import { RunningNode } from './running-node.ts';
 import type { Assembled, Opened } from './running-node.ts';
 import { createMembers } from './security/create-members.ts';
@@ -92,11 +94,27 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   };
   const onCounted = watchDistance(deps, config['controller.quorum.heartbeat.interval.ms']);
   const lifecycle = config['process.roles'].includes('broker')
-    ? createLifecycle(config, { ...measured, client, diskHealthCheck, onCounted, onFatal: refused })
+    ? createLifecycle(config, {
+        ...measured,
+        client,
+        diskHealthCheck,
+        onCounted,
+        onFatal: refused,
+        isAddressPending: (): boolean => addressChange.pending !== undefined,
+      })
     : undefined;
   const order = new ChangeOrder(deps);
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
   const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
+  const isServing = (): boolean => freshness.cutOff === undefined;
+  const reachability = new Reachability(config, { ...deps, isServing });
+  const addressChange = new AddressChange(config, {
+    ...deps,
+    reachability,
+    topicDefaults,
+    controller: controllerAdmin,
+    quorum: controller?.quorum,
+  });
 
   // Services for clients.
   const partitions =
@@ -106,7 +124,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
       { ...deps, client, lifecycle, freshness, diskHealthCheck },
       topicDefaults,
     );
-  const health = new NodeHealth({ freshness, directory, partitions, members });
+  const health = new NodeHealth({ addressChange, freshness, directory, partitions, members });
   const brokerCalls = new BrokerCalls(brokerId(config['node.id']), deps);
   const below = {
     ...deps,
@@ -174,7 +192,14 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     metadataOverGrpc(config, { ...node, ...cluster }),
     quorumLeadership(controller?.quorum, deps),
     { name: 'quorum names', start: () => names.start(), stop: () => names.close() },
-    ...(lifecycle === undefined ? [] : [lifecycleComponent(lifecycle, config, deps)]),
+    ...(lifecycle === undefined ? [] : [controlledShutdown(lifecycle, config, deps)]),
+    {
+      name: 'registration',
+      routes: () => reachability.routes(),
+      // Not awaited: it may take long to find a controller, and the node is up meanwhile.
+      start: () => addressChange.start(() => void lifecycle?.start()),
+      stop: () => addressChange.stop(),
+    },
   ];
   publisher.subscribe((delta, changed) => {
     for (const component of components) component.imageChanged?.(delta, changed);

@@ -4,7 +4,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, isEnoughInSync } from '@relevo/base/in-sync';
 import { registeredBroker } from '../broker-removal.ts';
 import { isEligible } from '../image.ts';
-import type { ClusterImage } from '../image.ts';
+import type { ClusterImage, PartitionImage } from '../image.ts';
 import { minInSyncOf } from '../moves.ts';
 import { rackPolicyOf } from '../racks.ts';
 import { topicSettings } from '../topic-config.ts';
@@ -40,11 +40,8 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
     const settings = topicSettings(config, topicDefaults);
     const racks = rackPolicyOf(image, settings);
     partitions.forEach((partition, number) => {
-      const { isr, offline } = partition;
-      if (!isr.includes(id)) return;
-      const others = isr.filter(
-        (one) => one !== id && isEligible(image, one) && !offline.includes(one),
-      );
+      if (!partition.isr.includes(id)) return;
+      const others = othersInSync(image, partition, id);
       const needed = minInSyncOf(settings, partition);
       if (isEnoughInSync(others, needed, racks)) return;
       const shortage =
@@ -62,3 +59,31 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
   }
   return more === 0 ? reasons : [...reasons, `and ${more} more`];
 }
+
+/** Whether a partition with a replica on this broker refuses writes with acks=all without it. */
+export function isNeededForWrites(
+  image: ClusterImage,
+  id: BrokerId,
+  defaults: TopicSettings,
+): boolean {
+  return [...image.topicsById.values()].some(({ config, partitions }) => {
+    const settings = topicSettings(config, defaults);
+    const racks = rackPolicyOf(image, settings);
+    return partitions.some(
+      (partition) =>
+        partition.replicas.includes(id) &&
+        !isEnoughInSync(
+          othersInSync(image, partition, id),
+          minInSyncOf(settings, partition),
+          racks,
+        ),
+    );
+  });
+}
+
+const othersInSync = (
+  image: ClusterImage,
+  { isr, offline }: PartitionImage,
+  id: BrokerId,
+): BrokerId[] =>
+  isr.filter((one) => one !== id && isEligible(image, one) && !offline.includes(one));

@@ -135,6 +135,7 @@ const fields = {
   'broker.session.timeout.ms': milliseconds(100).default(1500),
   'replica.lag.time.max.ms': milliseconds(100).default(5000),
   'leader.handback.delay.ms': milliseconds(0).default(2000),
+  'dns.cache.ms': milliseconds(0).optional(),
   'controlled.shutdown.timeout.ms': milliseconds(0).default(10_000),
   'balancer.mode': oneOf('auto', 'suggest', 'off').optional(),
   'balancer.lost.broker.delay.ms': milliseconds(1000).default(900_000),
@@ -306,6 +307,11 @@ export interface NodeConfig
    * How long the preferred leader must be in sync before it becomes leader again. Default: 2,000.
    */
   readonly 'leader.handback.delay.ms': number;
+  /**
+   * How long DNS may give a node's old IP address. Default: 30,000 for a pod's name in Kubernetes,
+   * otherwise 0.
+   */
+  readonly 'dns.cache.ms'?: number | undefined;
   /** How long a shutdown waits for leadership to move to other brokers. Default: 10,000. */
   readonly 'controlled.shutdown.timeout.ms': number;
   /**

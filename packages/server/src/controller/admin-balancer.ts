@@ -42,6 +42,8 @@ export interface BalancerCallsDeps extends BalancerDeps {
   /** Resolves when a majority has confirmed that this node is still the active controller. */
   readonly confirmed: () => Promise<void>;
   readonly quorum: () => QuorumView;
+  /** The brokers whose new IP address not all know yet. */
+  readonly addressesPending: () => ReadonlySet<BrokerId>;
   readonly topicDefaults: TopicSettings;
 }
 
@@ -252,6 +254,10 @@ export class BalancerCalls implements Duty {
       return { id: voter, isUp: silentForMs >= 0 && silentForMs < VOTER_TIMEOUT_MS && !isGoing };
     });
     const reasons = reasonsNotToStop(image, { id, voters, topicDefaults });
+    for (const other of this.#deps.addressesPending()) {
+      if (other !== id && image.brokers.get(other)?.fenced === false)
+        reasons.push(`broker ${other} has a new IP address, and not all can reach it yet`);
+    }
     return { canStop: reasons.length === 0, reasons };
   }
 }

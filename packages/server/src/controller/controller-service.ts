@@ -300,6 +300,11 @@ export class ControllerService {
     return this.#sessions.metadataIndex(broker);
   }
 
+  /** The brokers whose last heartbeat said that not all know their new IP address. */
+  addressesPending(): ReadonlySet<BrokerId> {
+    return this.#handBack.held;
+  }
+
   /** The routes of the service `Controller`. */
   routes(): Route[] {
     return [
@@ -488,6 +493,7 @@ export class ControllerService {
         checkSpeaksFor(caller, heartbeat.brokerId);
         if (this.#state.name === 'active') {
           events.onMessage(heartbeat);
+          this.#holdHandBack(heartbeat);
           return;
         }
         this.#ready().then(
@@ -500,6 +506,15 @@ export class ControllerService {
   }
 
   // ------------------------------------------------------------------------------------------- hand-back
+
+  #holdHandBack(heartbeat: BrokerHeartbeat): void {
+    const image = this.#deps.publisher.image();
+    const broker = image.brokers.get(named(heartbeat).brokerId);
+    if (broker?.epoch !== heartbeat.brokerEpoch) return;
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (this.#handBack.hold(broker.id, heartbeat.addressPending, image, nowMs))
+      this.#scheduleHandBack();
+  }
 
   #scheduleHandBack(): void {
     this.#handBackTimer?.cancel();

@@ -67,6 +67,7 @@ export function createController(
     confirmed: () => controller.confirmed(),
     image: () => publisher.image(),
     quorum: () => quorumView(quorum),
+    addressesPending: () => controller.addressesPending(),
     votes: () => voterChanges,
     load,
     topicDefaults: defaults.topic,

@@ -105,6 +105,8 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
    * operator.
    */
   readonly onFatal: (error: ApiError) => void;
+  /** Whether the node has a new IP address that not all know yet. */
+  readonly isAddressPending?: () => boolean;
   /** Called with the time from sending each heartbeat to the reply that confirms it. */
   readonly onCounted?: (tookMs: number) => void;
 }
@@ -509,6 +511,7 @@ export class BrokerLifecycle {
         wantsShutdown: this.#wantsShutdown,
         sequence: session.sequence,
         heard: session.heard,
+        addressPending: this.#deps.isAddressPending?.() ?? false,
       }),
     );
   }

@@ -45,14 +45,12 @@ export function createLifecycle(
   });
 }
 
-export const lifecycleComponent = (
+export const controlledShutdown = (
   lifecycle: BrokerLifecycle,
   config: NodeConfig,
   { logger }: { readonly logger: Logger },
 ): Component => ({
-  name: 'registration',
-  // Not awaited: it may take long to find a controller, and the node is up meanwhile.
-  start: () => void lifecycle.start(),
+  name: 'controlled shutdown',
   stop: async (isAbrupt) => {
     const timeoutMs = isAbrupt ? 0 : config['controlled.shutdown.timeout.ms'];
     const outcome = await lifecycle.shutdown(timeoutMs);

@@ -275,6 +275,10 @@ export interface BrokerHeartbeat {
    * the controller must not lead, so a heartbeat only counts if this is recent.
    */
   readonly heard: number;
+  /**
+   * The broker has a new IP address that not all know yet, so no leadership should be handed back to it.
+   */
+  readonly addressPending: boolean;
 }
 
 /** Creates a BrokerHeartbeat. Missing fields get proto3's default. */
@@ -286,6 +290,7 @@ export const brokerHeartbeat = (init: Partial<BrokerHeartbeat> = {}): BrokerHear
   wantsShutdown: init.wantsShutdown ?? false,
   sequence: init.sequence ?? 0,
   heard: init.heard ?? 0,
+  addressPending: init.addressPending ?? false,
 });
 
 export const BrokerHeartbeatCodec: MessageCodec<BrokerHeartbeat> = messageCodec(
@@ -303,6 +308,7 @@ function sizeBrokerHeartbeat(message: BrokerHeartbeat, _encoder: Encoder): numbe
   if (message.wantsShutdown) size += 1 + 1;
   if (message.sequence !== 0) size += 1 + int64Size(message.sequence);
   if (message.heard !== 0) size += 1 + int64Size(message.heard);
+  if (message.addressPending) size += 1 + 1;
   return size;
 }
 
@@ -335,6 +341,10 @@ function writeBrokerHeartbeat(message: BrokerHeartbeat, encoder: Encoder): void 
     encoder.byte(56);
     encoder.int64(message.heard);
   }
+  if (message.addressPending) {
+    encoder.byte(64);
+    encoder.bool(message.addressPending);
+  }
 }
 
 function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
@@ -345,6 +355,7 @@ function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
   let wantsShutdown: boolean = false;
   let sequence: number = 0;
   let heard: number = 0;
+  let addressPending: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -369,12 +380,24 @@ function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
       case 56:
         heard = decoder.int64();
         break;
+      case 64:
+        addressPending = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { brokerId, brokerEpoch, metadataIndex, diskSyncMs, wantsShutdown, sequence, heard };
+  return {
+    brokerId,
+    brokerEpoch,
+    metadataIndex,
+    diskSyncMs,
+    wantsShutdown,
+    sequence,
+    heard,
+    addressPending,
+  };
 }
 
 /** One reply per heartbeat, and more when the broker's state changes. */

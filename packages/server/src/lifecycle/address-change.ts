@@ -1,0 +1,180 @@
+/**
+ * Keeps work away from a node that has returned at another IP address, until its name leads there.
+ * DNS may give the old address for half a minute, and nothing answers at that one.
+ *
+ * The node simply registers later. So it stays fenced: no election picks it, clients do not call
+ * it, and it is not ready, which holds up a rolling restart. It waits until every other node has
+ * called it back by name, and for `dns.cache.ms`, because clients cannot be asked.
+ *
+ * The wait must not prolong an outage:
+ * - If no other broker serves, the node does not wait.
+ * - If a partition cannot take writes without it, it registers at once. It is still not ready, and
+ *   its heartbeats ask the controller not to hand any leadership back.
+ * - A node that cannot call back delays it by a minute at most.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
+import { brokerId, type BrokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
+import { isNeededForWrites } from '@relevo/controller/balancer/can-stop';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import {
+  decodeCheckpoint,
+  encodeCheckpoint,
+  readHint,
+  replaceFileDurably,
+} from '@relevo/log/files/checkpoint-file';
+import type { RaftDriver } from '@relevo/quorum/raft-driver';
+import type { NodeConfig } from '../config/node-config.ts';
+import type { Reachability } from '../peers/reachability.ts';
+import type { ControllerAdminClient } from './admin-client.ts';
+
+/** Has the host's IP addresses as the cluster last knew them. */
+const FILE = 'addresses';
+/** The time to live that CoreDNS has in most clusters. */
+const KUBERNETES_DNS_CACHE_MS = 30_000;
+const CALL_BACK_LIMIT_MS = 60_000;
+const POLL_MS = 200;
+const CONTROLLER_DEADLINE_MS = 2000;
+
+export interface AddressChangeDeps extends Pick<Ports, 'clock' | 'timers' | 'disk' | 'logger'> {
+  readonly ipAddresses?: readonly string[] | undefined;
+  readonly directory: { readonly root: string; readonly incarnations: readonly string[] };
+  readonly image: () => ClusterImage;
+  readonly topicDefaults: TopicSettings;
+  readonly reachability: Reachability;
+  readonly controller: Pick<ControllerAdminClient, 'committedIndex'>;
+  readonly quorum: RaftDriver | undefined;
+}
+
+export class AddressChange {
+  readonly #deps: AddressChangeDeps;
+  readonly #id: BrokerId;
+  /** The host:port at which other nodes reach this one. */
+  readonly #address: string;
+  readonly #path: string;
+  /** When all caches of DNS have expired. */
+  readonly #expiredMs: number;
+  #isPending = false;
+  /** The image is current from this index on. */
+  #currentIndex = Infinity;
+  /** The nodes that cannot reach this one. Undefined until they have been asked. */
+  #missing: readonly number[] | undefined;
+  #register: (() => void) | undefined;
+  #saving: Promise<void> | undefined;
+
+  constructor(config: NodeConfig, deps: AddressChangeDeps) {
+    this.#deps = deps;
+    this.#id = brokerId(config['node.id']);
+    const name = config['inter.broker.listener.name'];
+    this.#address = config['advertised.grpc'].find((own) => own.listener === name)?.address ?? '';
+    this.#path = `${deps.directory.root}/${FILE}`;
+    const usualMs = kubernetesDomainOf(this.#address) === undefined ? 0 : KUBERNETES_DNS_CACHE_MS;
+    this.#expiredMs = deps.clock.monotonicMs() + (config['dns.cache.ms'] ?? usualMs);
+  }
+
+  /** What the node waits for; undefined if all can reach it. */
+  get pending(): string | undefined {
+    if (!this.#isPending) return undefined;
+    const leftSeconds = Math.ceil((this.#expiredMs - this.#deps.clock.monotonicMs()) / 1000);
+    const who = this.#missing?.length ? `node ${this.#missing.join(', ')}` : 'the other nodes';
+    return leftSeconds > 0
+      ? `this node has a new IP address, and DNS may give the old one for ${leftSeconds} s more (dns.cache.ms)`
+      : `this node has a new IP address, and waits until ${who} can reach it at ${this.#address}`;
+  }
+
+  /** Calls `register` once, when the broker should register. That is at once if it has not moved. */
+  start(register: () => void): void {
+    const { ipAddresses, directory, disk } = this.#deps;
+    if (ipAddresses === undefined || !hasHostName(this.#address)) return register();
+    this.#register = register;
+    const bytes = readHint(disk, this.#path);
+    const before = bytes && decodeCheckpoint(bytes);
+    // Older versions did not store their addresses, so the node may have moved since their run.
+    this.#isPending =
+      before?.some((ip) => !ipAddresses.includes(ip)) ?? directory.incarnations.length > 1;
+    if (this.#isPending) void this.#wait();
+    else this.#finish();
+  }
+
+  async stop(): Promise<void> {
+    this.#isPending = false;
+    await this.#saving;
+  }
+
+  async #wait(): Promise<void> {
+    const { reachability, timers, logger, image, topicDefaults } = this.#deps;
+    if (await reachability.isAnyServing()) {
+      logger.info('this node may have a new IP address: it leads nothing until all can reach it');
+      void this.#askForCallBacks();
+      let checked: ClusterImage | undefined;
+      while (this.#isPending && !this.#isOver()) {
+        if (this.#register && image() !== checked && image().index >= this.#currentIndex) {
+          checked = image();
+          if (isNeededForWrites(checked, this.#id, topicDefaults)) this.#registerNow();
+        }
+        await sleep(timers, POLL_MS);
+      }
+    }
+    if (!this.#isPending) return;
+    if (this.#isOverdue()) {
+      logger.warn('going on, although some nodes cannot reach this one', {
+        nodes: this.#missing,
+        do: `check that ${this.#address} leads to this node from everywhere`,
+      });
+    }
+    this.#finish();
+  }
+
+  #isOver(): boolean {
+    if (this.#isOverdue()) return true;
+    const { index, brokers } = this.#deps.image();
+    if (index < this.#currentIndex) return false;
+    // The others learn a new name only from the registration, and no cache has it.
+    const registered = brokers.get(this.#id)?.peerAddress;
+    const isOnlyController = registered === undefined && this.#deps.quorum !== undefined;
+    if (registered !== this.#address && !isOnlyController) return true;
+    if ([...brokers.values()].every(({ id, fenced }) => fenced || id === this.#id)) return true;
+    return this.#missing?.length === 0 && this.#deps.clock.monotonicMs() >= this.#expiredMs;
+  }
+
+  #isOverdue(): boolean {
+    return this.#deps.clock.monotonicMs() >= this.#expiredMs + CALL_BACK_LIMIT_MS;
+  }
+
+  async #askForCallBacks(): Promise<void> {
+    const { reachability, controller, quorum, timers, image, logger } = this.#deps;
+    while (this.#isPending && this.#missing?.length !== 0) {
+      try {
+        if (this.#currentIndex === Infinity)
+          this.#currentIndex = await controller.committedIndex(CONTROLLER_DEADLINE_MS);
+        // Only a current image tells whom to ask.
+        if (image().index >= this.#currentIndex) this.#missing = await reachability.whoCannotCall();
+        // A majority can elect this node. As the controller, it would fence those who cannot call it.
+        if (this.#missing?.length && quorum?.status().isLeader) await quorum.transferLeadership();
+      } catch (error) {
+        logger.debug('could not check who can reach this node', { error: messageOf(error) });
+      }
+      await sleep(timers, POLL_MS);
+    }
+  }
+
+  #registerNow(): void {
+    this.#register?.();
+    this.#register = undefined;
+  }
+
+  #finish(): void {
+    const { disk, logger, ipAddresses = [] } = this.#deps;
+    this.#isPending = false;
+    this.#registerNow();
+    this.#saving = replaceFileDurably(disk, this.#path, encodeCheckpoint(ipAddresses)).catch(
+      (error: unknown) => {
+        const facts = { path: this.#path, error: messageOf(error) };
+        logger.warn('could not save the IP addresses of this node', facts);
+      },
+    );
+  }
+}

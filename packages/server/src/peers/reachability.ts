@@ -1,0 +1,113 @@
+/**
+ * Finds out whether the other nodes can reach this one by its name. Only they can tell, because each
+ * may have its own cache of DNS. So this node asks them to call it back.
+ */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { brokerId } from '@relevo/base/ids';
+import { route, RpcError } from '@relevo/base/ports';
+import type { Method, Ports, Route } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
+import type { NodeConfig } from '../config/node-config.ts';
+import type { KnownVoters } from '../metadata/known-voters.ts';
+
+const CALL_BACK_MS = 1500;
+/** Leaves the other node time for its call back. */
+const ANSWER_MS = 2 * CALL_BACK_MS;
+
+export interface ReachabilityDeps extends DistanceDeps, Pick<Ports, 'transport'> {
+  readonly image: () => ClusterImage;
+  readonly known: Pick<KnownVoters, 'members'>;
+  /** Whether this node knows an active controller, and is not fenced. */
+  readonly isServing: () => boolean;
+}
+
+export class Reachability {
+  readonly #nodeId: number;
+  readonly #clusterId: string;
+  readonly #deps: ReachabilityDeps;
+  readonly #calledBack = new Set<number>();
+
+  constructor(config: NodeConfig, deps: ReachabilityDeps) {
+    this.#nodeId = config['node.id'];
+    this.#clusterId = config['cluster.id'];
+    this.#deps = deps;
+  }
+
+  routes(): Route[] {
+    const self = { nodeId: this.#nodeId, clusterId: this.#clusterId };
+    return [
+      route(DiscoveryService.identify, () =>
+        Promise.resolve({ ...self, serving: this.#deps.isServing() }),
+      ),
+      route(DiscoveryService.callBack, async ({ nodeId }) => ({
+        nodeId: self.nodeId,
+        reached: await this.#reaches(nodeId),
+      })),
+    ];
+  }
+
+  /** Whether another node serves. None does while the whole cluster starts. */
+  isAnyServing(): Promise<boolean> {
+    return new Promise((resolve) => {
+      const asked = [...this.#others().values()].map(async (address) => {
+        const answer = await this.#call(address, DiscoveryService.identify, {}, ANSWER_MS);
+        if (answer === 'tooOld' || (answer !== 'silent' && answer.serving)) resolve(true);
+      });
+      void Promise.all(asked).then(() => resolve(false));
+    });
+  }
+
+  /** Asks the nodes that have not called back yet. Returns those that run, and still cannot. */
+  async whoCannotCall(): Promise<number[]> {
+    const request = { nodeId: this.#nodeId };
+    const asked = [...this.#others()].map(async ([id, address]) => {
+      if (this.#calledBack.has(id)) return [];
+      const answer = await this.#call(address, DiscoveryService.callBack, request, ANSWER_MS);
+      if (answer === 'tooOld') return [];
+      if (answer === 'silent' || answer.nodeId !== id)
+        return this.#deps.image().brokers.get(brokerId(id))?.fenced === false ? [id] : [];
+      if (!answer.reached) return [id];
+      this.#calledBack.add(id);
+      return [];
+    });
+    return (await Promise.all(asked)).flat();
+  }
+
+  /** A connection alone proves nothing, because the old address may belong to another node now. */
+  async #reaches(id: number): Promise<boolean> {
+    const address = this.#others().get(id);
+    if (address === undefined) return false;
+    const answer = await this.#call(address, DiscoveryService.identify, {}, CALL_BACK_MS);
+    if (answer === 'silent' || answer === 'tooOld') return false;
+    return answer.nodeId === id && answer.clusterId === this.#clusterId;
+  }
+
+  /** The addresses of the other controllers and brokers, by id. */
+  #others(): Map<number, string> {
+    const { voters, observers } = this.#deps.known.members();
+    const others = new Map([...voters, ...observers].map(({ id, address }) => [id, address]));
+    for (const { id, peerAddress } of this.#deps.image().brokers.values())
+      others.set(id, peerAddress);
+    others.delete(this.#nodeId);
+    return others;
+  }
+
+  /** Each call has a new connection, so that the name is resolved for it. */
+  async #call<Request, Response>(
+    address: string,
+    method: Method<Request, Response, 'unary'>,
+    request: Request,
+    timeoutMs: number,
+  ): Promise<Response | 'tooOld' | 'silent'> {
+    const channel = this.#deps.transport.dial(address);
+    try {
+      const deadlineMs = overDistance(this.#deps, timeoutMs);
+      return await channel.call(method, request, { deadlineMs });
+    } catch (error) {
+      return error instanceof RpcError && error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';
+    } finally {
+      channel.close();
+    }
+  }
+}
