@@ -23,6 +23,7 @@ import { newVotersRun } from './scenarios/new-voters.ts';
 import { numberedSendsRun } from './scenarios/numbered-sends.ts';
 import { olderDiskRun } from './scenarios/older-disk.ts';
 import { overloadRun } from './scenarios/overload.ts';
+import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
 import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
@@ -64,6 +65,7 @@ export type ScenarioName =
   | 'numbered-sends'
   | 'older-disk'
   | 'overload'
+  | 'planned-restarts'
   | 'queues'
   | 'quiet-damage'
   | 'slow-groups'
@@ -98,6 +100,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'numbered-sends': numberedSendsRun,
   'older-disk': olderDiskRun,
   overload: overloadRun,
+  'planned-restarts': plannedRestartsRun,
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
   'slow-groups': slowGroupsRun,

@@ -10,6 +10,7 @@ import type { NodeConfig } from '@relevo/server/config/node-config';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node, StartOptions } from '@relevo/server/node-types';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import type { AddressChanges } from '../world/simulated-addresses.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { STORE_LOCATION } from '../world/simulated-store.ts';
@@ -29,6 +30,8 @@ export interface ClusterOptions {
   readonly store?: SimulatedStore | undefined;
   /** Default: none. */
   readonly cipher?: Cipher;
+  /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
+  readonly addressChanges?: AddressChanges | undefined;
   /** Default: 3. */
   readonly brokers?: number;
   /** The nodes that are controllers too. Default: all. */
@@ -82,6 +85,7 @@ export class SimulatedCluster {
     this.ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
     this.voters = options.voters ?? this.ids;
     this.#brokers = this.ids.map((id) => ({ id, process: world.process(this.hostOf(id)) }));
+    if (options.addressChanges !== undefined) world.network.addresses.changeAtRestarts(this.hosts, options.addressChanges);
   }
 
   get addresses(): readonly string[] {
@@ -135,6 +139,7 @@ export class SimulatedCluster {
   reconfigure(id: number): NodeConfig {
     const settings = this.settingsOf(id) ?? {};
     const voters = this.voters.map((each) => `${each}@${this.addressOf(each)}`).join();
+    const { addressChanges } = this.#options;
     const flags = {
       'cluster.id': this.name ?? 'simulated',
       'node.id': String(id),
@@ -147,6 +152,7 @@ export class SimulatedCluster {
       }),
       'cluster.secret.file': 'given',
       ...(this.store !== undefined && { 'archive.store': STORE_LOCATION }),
+      ...(addressChanges && { 'dns.cache.ms': String(addressChanges.ttlMs) }),
       ...settings,
     };
     if (flags['archive.store'] === '') delete flags['archive.store'];
@@ -162,11 +168,13 @@ export class SimulatedCluster {
     broker.process.boot((ports: Ports) => {
       const clusterSecrets = this.#options.secrets?.(id).map(utf8Encode) ?? [];
       const adminPassword = config['sasl.admin.password.file'] === '' ? undefined : ADMIN_PASSWORD;
+      const ip = this.#options.addressChanges && this.world.network.addresses.of(this.hostOf(id));
       const nodePorts = {
         ...ports,
         codecs: simulatedCodecs,
         clusterSecrets,
         adminPassword,
+        ipAddresses: ip === undefined ? undefined : [ip],
         objectStore: config['archive.store'] === '' ? undefined : this.store?.port(this.hostOf(id)),
         registryGet: simulatedRegistryGet(ports),
         archiveCipher: this.#options.cipher,

@@ -169,7 +169,27 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     ...(isInspected && { isInspected }),
     ...(isUpgrade && { recording: prng.uint32() }),
   };
+  if (profile.changesAddresses === true) return withAddressChanges(prng.split('addresses'), plan);
   return sites ? withSites(sites, plan) : plan;
+}
+
+/** Adds a restart too, because the other steps may have none. */
+function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
+  const restart: Step = {
+    kind: prng.pick(['kill', 'silentPowerCut', 'powerCutAll', 'rollingRestart']),
+    atMs: prng.integer(0, plan.durationMs),
+    lastsMs: prng.integer(50, 1_500),
+    node: prng.pick(['leader', 'controller']),
+    seed: prng.uint32(),
+  };
+  const addresses = {
+    // A long TTL makes a long run.
+    ttlMs: prng.chance(0.1) ? 30_000 : prng.pick([1_000, 5_000]),
+    changeChance: prng.pick([0.7, 1, 1]),
+    reuseChance: prng.pick([0, 0.5, 1]),
+  };
+  const steps = [...plan.steps, restart].sort((one, other) => one.atMs - other.atMs);
+  return { ...plan, addresses, steps };
 }
 
 /** If the plan destroys data, each acknowledged record must have a copy on a node that is not damaged. */

@@ -38,6 +38,7 @@ export type ProfileName =
   | 'sites'
   | 'hostile'
   | 'quiet'
+  | 'addresses'
   | 'idle';
 
 export interface Profile {
@@ -62,6 +63,8 @@ export interface Profile {
   readonly isDistant?: boolean;
   /** Whether there are two clusters, which take over from each other. Default: false. */
   readonly hasSites?: boolean;
+  /** Whether nodes return from a restart at other IP addresses. Default: false. */
+  readonly changesAddresses?: boolean;
   /** See `SwarmPlan`. Default: false. */
   readonly isInspected?: boolean;
   /** Default: all, and mostly the smallest. */
@@ -308,6 +311,13 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     workloads: { quiet: 1, probes: 0.1, archive: 0.03 },
     moves: 0.1,
     layouts: LAYOUTS.slice(0, 1),
+  },
+  addresses: {
+    description: "nodes return at new addresses or at each other's, while DNS is stale",
+    kinds: [...OUTAGES, 'kill', 'silentPowerCut', 'rollingRestart', 'electLeaders', 'create'],
+    workloads: { ...RECORDS, probes: 0.2, groups: 0.05, transactions: 0.03, queues: 0.03 },
+    changesAddresses: true,
+    layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
   },
   idle: {
     description: 'five minutes without load or faults',

@@ -66,6 +66,7 @@ export class SwarmCluster extends CheckedCluster {
       voters: ids.slice(-plan.voters),
       store: plan.workloads.includes('archive') ? new SimulatedStore(world) : undefined,
       secrets: () => [CLUSTER_SECRET],
+      addressChanges: plan.addresses,
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
       components: (_id, _ports, parts) =>

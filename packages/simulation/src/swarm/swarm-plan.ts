@@ -4,6 +4,7 @@
  */
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
 import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
+import type { AddressChanges } from '../world/simulated-addresses.ts';
 import type { LinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 
@@ -215,6 +216,8 @@ export interface SwarmPlan extends Layout {
   readonly rackDistanceMs?: number;
   /** Whether the timeouts of nodes and workloads grow with `rackDistanceMs`. Default: false. */
   readonly isDistant?: boolean;
+  /** How the addresses of the nodes change at restarts. Default: they stay. */
+  readonly addresses?: AddressChanges;
   /** There are two clusters of this layout, and one mirrors the other. Default: there is one. */
   readonly sites?: SitesPlan;
 }
@@ -273,6 +276,7 @@ export const describeLayout = ({ nodes, brokers, voters }: Layout): string =>
 export const describePlan = (plan: SwarmPlan): string[] => [
   `${describeLayout(plan)}, ${plan.durationMs} ms, workloads: ${plan.workloads.join(', ') || 'none'}`,
   ...plan.topics.map((topic) => `topic ${JSON.stringify(topic)}`),
+  ...(plan.addresses ? [`addresses ${JSON.stringify(plan.addresses)}`] : []),
   ...(plan.sites ? [`sites ${JSON.stringify(plan.sites)}`] : []),
   ...plan.steps.map(({ kind, atMs, lastsMs, node, trigger, during }) => {
     const phase = during ? `round ${during.round}, ${during.phase}, ${during.place}, ` : '';

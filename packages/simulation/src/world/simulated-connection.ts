@@ -248,6 +248,9 @@ export class ConnectionEnd {
   state: 'open' | 'closed' | 'dead' = 'open';
   /** A keepalive timer is running. */
   watched = false;
+  /** The address that the owner's host had when the connection was opened. */
+  ip = '';
+  #hasHost: () => boolean = () => true;
 
   constructor(connection: Connection, owner: EventOwner, peerName: string) {
     this.#connection = connection;
@@ -278,7 +281,7 @@ export class ConnectionEnd {
   }
 
   receive(packet: Packet): void {
-    if (this.state === 'dead') {
+    if (this.state === 'dead' && this.#hasHost()) {
       // The host has restarted, so its kernel does not know this connection.
       this.state = 'closed';
       this.#sayReset('no such connection');
@@ -303,9 +306,10 @@ export class ConnectionEnd {
     this.#sayReset(reason);
   }
 
-  /** The process and its host are gone without telling the peer. */
-  die(): void {
+  /** The process and its host are gone without telling the peer. `hasHost` says whether any host has the address. */
+  die(hasHost: () => boolean): void {
     if (this.state !== 'open') return;
+    this.#hasHost = hasHost;
     for (const lane of this.lanes) lane.clear();
     this.state = 'dead';
     for (const lane of this.peer.lanes) lane.orphan();

@@ -1,13 +1,15 @@
 /**
  * The network between simulated hosts: links with drawn delays, listeners at `host:port`, and
- * connection attempts. Its faults: links blocked in one or both directions, hosts that are off, and
- * connections that break. Channels and streams see only what TCP would show them: a refusal, a
- * reset, or silence.
+ * connection attempts. Its faults: links blocked in one or both directions, hosts that are off,
+ * addresses that change, and connections that break. Channels and streams see only what TCP would
+ * show them: a refusal, a reset, or silence.
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import type { ProbeResult } from '@relevo/base/ports';
 import { observer } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
+import { SimulatedAddresses } from './simulated-addresses.ts';
 import { Connection, Lane, Link, NetworkHost } from './simulated-connection.ts';
 import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-connection.ts';
 
@@ -44,6 +46,32 @@ export interface NetworkOptions {
 
 /** Delays between the attempts to open a connection, as in TCP. */
 const SYN_RETRIES_MS = [1_000, 2_000, 4_000, 8_000];
+/** A channel that dials resolves the name this often, as in `runtime/src/grpc-connection.ts`. */
+const REDIAL_MS = 250;
+/** DNS takes this long to say that a name is unknown. */
+const LOOKUP_MS = 1;
+
+/** The process that opens a connection. */
+interface Caller {
+  readonly host: NetworkHost;
+  readonly owner: EventOwner;
+}
+
+interface DialOptions {
+  readonly timeoutMs: number;
+  /** Whether the name is resolved until the peer answers. New addresses race with earlier ones. */
+  readonly resolvesAgain?: boolean;
+  /** Default: the address that the name has for the caller. */
+  readonly ip?: string;
+}
+
+type DialFailure = Exclude<ProbeResult, 'accepted'>;
+
+export const DIAL_FAILURES: Readonly<Record<DialFailure, string>> = {
+  refused: 'connection refused',
+  silent: 'no answer',
+  unknown: 'unknown host name',
+};
 
 export type DialResult =
   | {
@@ -52,11 +80,12 @@ export type DialResult =
       /** host:port of the caller, as the listener sees it. */
       readonly from: string;
     }
-  | { readonly kind: 'refused' | 'silent' };
+  | { readonly kind: DialFailure };
 
 export class SimulatedNetwork {
   readonly scheduler: Scheduler;
   readonly prng: Prng;
+  readonly addresses: SimulatedAddresses;
   readonly windowBytes: number;
   readonly bufferBytesMax: number;
   readonly messageBytesMax: number;
@@ -74,6 +103,7 @@ export class SimulatedNetwork {
   constructor(options: NetworkOptions) {
     this.scheduler = options.scheduler;
     this.prng = options.prng;
+    this.addresses = new SimulatedAddresses(this.scheduler, this.prng.split('addresses'));
     this.#profile = options.profile ?? DEFAULT_LINK;
     this.windowBytes = options.windowBytes ?? 2 ** 20;
     this.bufferBytesMax = options.bufferBytesMax ?? 2 ** 20;
@@ -183,9 +213,10 @@ export class SimulatedNetwork {
       for (const end of [connection.client, connection.server]) {
         if (end.owner !== owner) continue;
         if (hostAlive) end.abort('connection reset by peer', { dropInFlight });
-        else end.die();
+        else end.die(() => this.addresses.holderOf(end.ip) !== undefined);
       }
     }
+    this.addresses.stopped(host.name);
   }
 
   #linksChanged(): void {
@@ -225,67 +256,75 @@ export class SimulatedNetwork {
 
   // ------------------------------------------------------------------------------ dialling
 
-  /** Opens a connection for `owner`. `done` is called once, and never during this call. */
-  connect(
-    from: { host: NetworkHost; owner: EventOwner },
-    address: string,
-    timeoutMs: number,
-    done: (result: DialResult) => void,
-    probeOnly = false,
-  ): void {
+  /** Opens a connection. `done` is called once, and never during this call. */
+  connect(from: Caller, address: string, options: DialOptions, done: (result: DialResult) => void): void {
+    this.#dial(from, address, options, (found) => {
+      if (typeof found === 'string') return done({ kind: found });
+      const local = `${from.host.name}:${from.host.nextPort++}`;
+      done({ kind: 'accepted', end: this.#establish(from, found, local), from: local });
+    });
+  }
+
+  /** Finds out whether anybody listens, and leaves no connection open. */
+  probe(from: Caller, address: string, options: DialOptions): Promise<ProbeResult> {
+    return new Promise((resolve) =>
+      this.#dial(from, address, options, (found) => resolve(typeof found === 'string' ? found : 'accepted')),
+    );
+  }
+
+  #dial(from: Caller, address: string, options: DialOptions, done: (found: Acceptor | DialFailure) => void): void {
+    const { scheduler, addresses } = this;
     const { name, port } = parseAddress(address);
-    const target = this.host(name);
-    const there = this.link(from.host, target);
-    const back = this.link(target, from.host);
+    const unanswered = new Set<string>();
     let settled = false;
-    const settle = (result: DialResult): void => {
+    const settle = (found: Acceptor | DialFailure): void => {
       if (settled) return;
       settled = true;
-      this.scheduler.cancel(timeout);
-      done(result);
+      scheduler.cancel(timeout);
+      done(found);
     };
     const facts = (kind: string, owner?: EventOwner) => ({ kind, target: address, owner });
-    const timeout = this.scheduler.after(1000 * timeoutMs, facts('dial-timeout', from.owner), () =>
-      settle({ kind: 'silent' }),
+    const timeout = scheduler.after(1000 * options.timeoutMs, facts('dial-timeout', from.owner), () =>
+      settle('silent'),
     );
-    const answer = (): void => {
-      // Look it up again: the client may have been frozen for a long time when the answer arrives.
-      const listener = target.listeners.get(port);
-      if (settled) return;
-      if (listener === undefined) settle({ kind: 'refused' });
-      else if (probeOnly) {
-        settle({ kind: 'accepted', end: this.#nowhere(from.owner), from: from.host.name });
-      } else {
-        const address = `${from.host.name}:${from.host.nextPort++}`;
-        settle({
-          kind: 'accepted',
-          end: this.#establish(from, listener, address),
-          from: address,
-        });
-      }
-    };
-    const attempt = (count: number): void => {
-      if (settled) return;
+    const attempt = (ip: string, count: number): void => {
+      if (settled || !unanswered.has(ip)) return;
       const retry = SYN_RETRIES_MS[count];
-      if (retry !== undefined) {
-        this.scheduler.after(1000 * retry, facts('syn', from.owner), () => attempt(count + 1));
-      }
+      if (retry !== undefined)
+        scheduler.after(1000 * retry, facts('syn', from.owner), () => attempt(ip, count + 1));
+      const holder = addresses.holderOf(ip);
+      if (holder === undefined) return;
+      const target = this.host(holder);
+      const there = this.link(from.host, target);
+      const back = this.link(target, from.host);
       if (!there.open) return;
-      this.scheduler.after(there.delayUs(), facts('syn'), () => {
+      scheduler.after(there.delayUs(), facts('syn'), () => {
         if (settled || !there.open || !back.open) return;
-        this.scheduler.after(back.delayUs(), facts('syn-ack', from.owner), () => {
-          if (back.open) answer();
+        scheduler.after(back.delayUs(), facts('syn-ack', from.owner), () => {
+          // The caller may have been frozen for a long time, so the listener is looked up only now.
+          if (!back.open || addresses.holderOf(ip) !== holder) return;
+          const listener = target.listeners.get(port);
+          unanswered.delete(ip);
+          if (listener !== undefined || unanswered.size === 0) settle(listener ?? 'refused');
         });
       });
     };
-    attempt(0);
+    const resolve = (): void => {
+      if (settled) return;
+      const ip = options.ip ?? addresses.resolve(from.host.name, name);
+      if (ip !== undefined && !unanswered.has(ip)) {
+        unanswered.add(ip);
+        attempt(ip, 0);
+      }
+      if (unanswered.size === 0)
+        scheduler.after(1000 * LOOKUP_MS, facts('lookup', from.owner), () => settle('unknown'));
+      else if (options.resolvesAgain === true && addresses.mayChange(name))
+        scheduler.after(1000 * REDIAL_MS, facts('lookup', from.owner), resolve);
+    };
+    resolve();
   }
 
-  #establish(
-    from: { host: NetworkHost; owner: EventOwner },
-    listener: Acceptor,
-    address: string,
-  ): ConnectionEnd {
+  #establish(from: Caller, listener: Acceptor, address: string): ConnectionEnd {
     const connection = new Connection({
       client: from.owner,
       server: listener.owner,
@@ -295,6 +334,8 @@ export class SimulatedNetwork {
     const back = this.link(listener.host, from.host);
     connection.client.lanes = this.#lanes(there, connection.server);
     connection.server.lanes = this.#lanes(back, connection.client);
+    for (const end of [connection.client, connection.server])
+      end.ip = this.addresses.of(end.owner.host) ?? '';
     this.#connections.add(connection);
     listener.accept(connection.server, address);
     return connection.client;
@@ -302,11 +343,6 @@ export class SimulatedNetwork {
 
   #lanes(link: Link, receiver: ConnectionEnd): Lane[] {
     return Array.from({ length: this.#laneCount }, () => new Lane(this.scheduler, link, receiver));
-  }
-
-  /** The result of a bare probe. It is closed at once and its ends are never used. */
-  #nowhere(owner: EventOwner): ConnectionEnd {
-    return new Connection({ client: owner, server: owner, forget: () => undefined }).client;
   }
 }
 

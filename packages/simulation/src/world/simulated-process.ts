@@ -118,6 +118,8 @@ export class SimulatedProcess {
     this.metrics = new SimulatedMetrics();
     const ports = this.#ports(owner);
     this.#deps.note('boot', this.name, `incarnation ${this.#incarnation}`);
+    const address = this.#deps.network.addresses.booted(this.name);
+    if (address !== undefined) this.#deps.count(`restarts at another address: ${address}`);
     this.#deps.network.setHostUp(this.name, true);
     this.#deps.scheduler.soon({ kind: 'boot', target: this.name, owner }, () => main(ports));
   }

@@ -15,7 +15,7 @@ import type {
   Packet,
   PacketHandler,
 } from './simulated-connection.ts';
-import { parseAddress } from './simulated-network.ts';
+import { DIAL_FAILURES, parseAddress } from './simulated-network.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 
 /** All packets of a connection belong to this stream. */
@@ -64,9 +64,9 @@ export class SimulatedSockets implements Sockets {
     const { network, host, owner } = this.#place;
     assertAlive(owner);
     return new Promise((resolve, reject) => {
-      network.connect({ host, owner }, address, timeoutMs, (result) => {
+      network.connect({ host, owner }, address, { timeoutMs }, (result) => {
         if (result.kind !== 'accepted') {
-          const why = result.kind === 'refused' ? 'connection refused' : 'no answer';
+          const why = DIAL_FAILURES[result.kind];
           reject(new Error(`cannot connect to ${address}: ${why}`));
           return;
         }

@@ -20,10 +20,13 @@ import { observer } from './observer.ts';
 import type { EventOwner } from './scheduler.ts';
 import type { ConnectionEnd, NetworkHost, Packet, PacketHandler } from './simulated-connection.ts';
 import { SimulatedListener } from './simulated-listener.ts';
-import { parseAddress } from './simulated-network.ts';
+import { DIAL_FAILURES, parseAddress } from './simulated-network.ts';
 import type { DialResult, SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
 import { fromWire } from './wire-error.ts';
+
+/** While a new call gets no reaction, a channel checks this often whether the peer has moved. */
+const SILENCE_MS = 500;
 
 /** The transport of one process on `host`, while `owner` lives. */
 export class SimulatedTransport implements Transport {
@@ -65,10 +68,7 @@ export class SimulatedTransport implements Transport {
 
   probe(address: string, timeoutMs: number): Promise<ProbeResult> {
     assertAlive(this.#owner);
-    return new Promise((resolve) => {
-      const from = { host: this.#host, owner: this.#owner };
-      this.#network.connect(from, address, timeoutMs, ({ kind }) => resolve(kind), true);
-    });
+    return this.#network.probe({ host: this.#host, owner: this.#owner }, address, { timeoutMs });
   }
 }
 
@@ -98,6 +98,11 @@ class SimulatedChannel implements Channel, PacketHandler {
   readonly #authorize: ReturnType<Login> | undefined;
   #end: ConnectionEnd | undefined;
   #dialling = false;
+  #nextCheckMs = 0;
+  /** When the last call began, if the peer has sent nothing since. */
+  #unansweredSinceMs: number | undefined;
+  /** The connection for which `#watchSilence` runs. */
+  #watched: ConnectionEnd | undefined;
   #closed = false;
   #nextStream = 1;
   /** Streams that wait for a connection. */
@@ -174,6 +179,18 @@ class SimulatedChannel implements Channel, PacketHandler {
     return this.#start(method.path, method.response, method.request, undefined, events);
   }
 
+  checkAddress(): void {
+    const { addresses, scheduler } = this.#network;
+    const end = this.#end;
+    if (end === undefined || scheduler.nowMs < this.#nextCheckMs) return;
+    this.#nextCheckMs = scheduler.nowMs + SILENCE_MS;
+    const ip = addresses.resolve(this.#host.name, parseAddress(this.address).name);
+    if (ip === undefined || ip === end.peer.ip) return;
+    void this.#probe(ip).then((result) => {
+      if (result === 'accepted') this.#drop(end, `the name no longer leads to ${end.peer.ip}`);
+    });
+  }
+
   close(): void {
     if (this.#closed) return;
     assertAlive(this.#owner);
@@ -188,6 +205,7 @@ class SimulatedChannel implements Channel, PacketHandler {
 
   onPacket(packet: Packet): void {
     const entry = this.#streams.get(packet.stream);
+    if (packet.kind !== 'credit') this.#unansweredSinceMs = undefined;
     if (packet.kind === 'message') entry?.stream.onMessage(packet.body);
     else if (packet.kind === 'credit') entry?.stream.onCredit(packet.bytes);
     else if (packet.kind === 'status') {
@@ -266,7 +284,40 @@ class SimulatedChannel implements Channel, PacketHandler {
     else if (this.#end === undefined) {
       this.#waiting.push(entry);
       this.#dial();
-    } else this.#begin(entry, this.#end);
+    } else {
+      this.#unansweredSinceMs = this.#network.scheduler.nowMs;
+      if (this.#watched !== this.#end) void this.#watchSilence(this.#end);
+      this.#begin(entry, this.#end);
+    }
+  }
+
+  /** Ends a silent connection whose peer has moved, as `runtime/src/grpc-connection.ts` does. */
+  async #watchSilence(end: ConnectionEnd): Promise<void> {
+    const { addresses, scheduler, keepaliveMs } = this.#network;
+    const { name } = parseAddress(this.address);
+    this.#watched = end;
+    if (!addresses.mayChange(name)) return;
+    const { ip } = end.peer;
+    const facts = { kind: 'silence', target: this.address, owner: this.#owner };
+    const isSilent = (): boolean =>
+      this.#end === end && scheduler.nowMs - (this.#unansweredSinceMs ?? -Infinity) < keepaliveMs;
+    while (isSilent()) {
+      await new Promise<void>((resolve) => scheduler.after(1000 * SILENCE_MS, facts, resolve));
+      if (!isSilent() || (addresses.resolve(this.#host.name, name) ?? ip) === ip) continue;
+      if ((await this.#probe(ip)) === 'silent' && isSilent())
+ this.#drop(end, `${ip} is silent, and the name has another address now`);
+    }
+    if (this.#watched === end) this.#watched = undefined;
+  }
+
+  #probe(ip: string): Promise<ProbeResult> {
+    const from = { host: this.#host, owner: this.#owner };
+    return this.#network.probe(from, this.address, { ip, timeoutMs: SILENCE_MS });
+  }
+
+  #drop(end: ConnectionEnd, reason: string): void {
+    end.abort('closed by the peer', { dropInFlight: true });
+    this.onBroken(reason);
   }
 
   #begin(entry: PendingStream, end: ConnectionEnd): void {
@@ -279,7 +330,8 @@ class SimulatedChannel implements Channel, PacketHandler {
     if (this.#dialling) return;
     this.#dialling = true;
     const from = { host: this.#host, owner: this.#owner };
-    this.#network.connect(from, this.address, this.#network.connectTimeoutMs, (result) => {
+    const options = { timeoutMs: this.#network.connectTimeoutMs, resolvesAgain: true };
+    this.#network.connect(from, this.address, options, (result) => {
       this.#dialling = false;
       this.#dialled(result);
     });
@@ -289,7 +341,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     const waiting = this.#waiting;
     this.#waiting = [];
     if (result.kind !== 'accepted') {
-      const why = result.kind === 'refused' ? 'connection refused' : 'no answer';
+      const why = DIAL_FAILURES[result.kind];
       const error = new RpcError('UNAVAILABLE', `cannot connect to ${this.address}: ${why}`);
       for (const { stream } of waiting) stream.finish(error);
       return;
@@ -299,6 +351,7 @@ class SimulatedChannel implements Channel, PacketHandler {
       return;
     }
     this.#end = result.end;
+    this.#nextCheckMs = 0;
     result.end.handler = this;
     for (const entry of waiting) this.#begin(entry, result.end);
   }

@@ -1,0 +1,64 @@
+/**
+ * A rolling restart as Kubernetes does it, and no other fault. Each node stops cleanly and returns at
+ * another address, and the next one stops as soon as that node is ready. DNS is stale meanwhile. No
+ * running broker may be fenced, and no write may wait long.
+ */
+import { check } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { CLUSTER_SECRET, WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { repeat, scripted } from '../workloads/rig.ts';
+import { TOPIC } from '../workloads/workload.ts';
+import { WrittenTopic } from '../workloads/written-topic.ts';
+import { printFields } from '../world/world.ts';
+
+const WRITE_MAX_MS = 1_000;
+
+export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world, prng, start }) => {
+  const ttlMs = prng.chance(0.2) ? 30_000 : 5_000;
+  const addressChanges = { ttlMs, changeChance: 1, reuseChance: prng.pick([0, 1]) };
+  // A fourth broker is no voter.
+  const brokers = prng.pick([3, 3, 4]);
+  const rig = await start({ brokers, voters: [0, 1, 2], secrets: () => [CLUSTER_SECRET], addressChanges });
+  const { cluster, client } = rig;
+  // A partition with one replica makes its broker register before all can reach it.
+  const isNeeded = prng.chance(0.3);
+  if (isNeeded) await client.admin.createTopic({ topic: 'single', assignment: cluster.ids.map((id) => [id]) });
+  world.note('phase', 'scenario', printFields({ brokers, isNeeded, ...addressChanges }));
+
+  const topic = await WrittenTopic.create(rig, { topic: TOPIC, partitions: brokers });
+  await cluster.untilWhole();
+  const untilRead = topic.follow();
+  const writers = topic.partitions.map((partition) =>
+    repeat(async () => {
+      const sinceMs = world.nowMs;
+      await topic.write(partition);
+      const tookMs = Math.round(world.nowMs - sinceMs);
+      check(tookMs <= WRITE_MAX_MS, `slow-write: partition ${partition} took ${tookMs} ms`);
+      await world.sleep(prng.between(50, 600));
+    }),
+  );
+
+  let stopped: number | undefined;
+  world.logListeners.add(({ event, fields }) => {
+    if (event === 'broker fenced' && fields['broker'] !== stopped)
+      world.fail(new Error(`healthy-fenced: ${printFields(fields)}`));
+  });
+  for (const id of prng.shuffled(cluster.ids)) {
+    stopped = id;
+    await world.within(`node ${id} has stopped`, WITHIN_MS, cluster.stop(id));
+    await world.sleep(prng.pick([100, 1_000, 4_000]) * prng.between(0.5, 1.5));
+    const epochs = new Set([...cluster.image.brokers.values()].map(({ epoch }) => epoch));
+    cluster.boot(id);
+    const isBack = (): boolean =>
+      [...cluster.image.brokers.values()].some(({ epoch }) => !epochs.has(epoch));
+    await world.until(`broker ${id} has registered`, isBack, WITHIN_MS);
+    stopped = undefined;
+    await cluster.untilReady([id]);
+  }
+  await cluster.untilWhole();
+  // Each partition gets a write after the last hand-back.
+  await world.sleep(WRITE_MAX_MS);
+  await Promise.all(writers.map((stop) => stop()));
+  await untilRead();
+  await topic.untilCopied();
+});
