@@ -291,6 +291,8 @@ export class Introductions {
       peer.answer = undefined;
       peer.trouble = messageOf(error);
       return undefined;
+    } finally {
+      if (peer.answer === undefined) peer.channel?.checkAddress?.();
     }
   }
 

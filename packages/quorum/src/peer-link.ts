@@ -147,7 +147,6 @@ export class PeerLink {
       } else logger.warn('another controller refuses the messages of this node', facts);
     }
     this.#refusal = refusal;
-    this.#channel.checkAddress?.();
   }
 
   #broken(error: RpcError | undefined): void {
@@ -168,6 +167,7 @@ export class PeerLink {
     this.#pieces = undefined;
     this.#retryAtMs = clock.monotonicMs() + backoffMs(NODE_STREAM_RETRY, this.#failures, random);
     this.#failures++;
+    this.#channel.checkAddress?.();
     if (!this.#closed) onBroken();
   }
 
