@@ -146,6 +146,8 @@ const FULL: readonly Job[] = [
   simulate('mutations-3', [220, 'spare'], '--mutations --part 3/4'),
   simulate('mutations-4', [220, 'spare'], '--mutations --part 4/4'),
   simulate('two-sites', [150, 0.8], '--profile sites --minutes 2 --from $FRESH_SEED'),
+  simulate('new-addresses', [80, 0.8], '--profile addresses --minutes 1 --from $FRESH_SEED'),
+  simulate('planned-restarts', [50, 0.8], '--scenario planned-restarts --minutes 0.5 --from $FRESH_SEED'),
   simulate('fresh-seeds', [285, 0.8], '--all --minutes 4 --from $FRESH_SEED'),
   simulate('determinism', [250, 'spare'], '--compare "$USUAL_NODE"', { needs: ['node-24'] }),
   withFreshSeeds(tests('fresh-properties', [125, 1.9], `unit,integration,simulations ${SEEDED_IN_GATE.join(' ')}`, { needs: ['node-24'] })),

@@ -92,6 +92,8 @@ export type Mutation =
   | 'markers-before-decision'
   | 'member-epoch-ignored'
   | 'missing-segment-passes'
+  | 'moved-broker-gets-hand-back'
+  | 'moved-broker-leads'
   | 'moved-logs-stay'
   | 'mqtt-delivery-unstored'
   | 'mqtt-epochs-ignored'
@@ -331,6 +333,9 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a late proposal adds a broker to the in-sync set that has registered again since',
   'missing-segment-passes':
     'a log whose first segment is missing is taken for one that starts at a later offset',
+  'moved-broker-gets-hand-back':
+    'a broker that registers early at a new IP address gets its leaderships back at once',
+  'moved-broker-leads': 'a broker at a new IP address does not wait until all can reach it',
   'moved-logs-stay': 'a broker keeps the logs that were moved away while it was down',
   'needed-markers-compacted': 'compaction removes a marker though records of its transaction stay',
   'new-replica-unheard':

@@ -85,7 +85,8 @@ export class SimulatedCluster {
     this.ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
     this.voters = options.voters ?? this.ids;
     this.#brokers = this.ids.map((id) => ({ id, process: world.process(this.hostOf(id)) }));
-    if (options.addressChanges !== undefined) world.network.addresses.changeAtRestarts(this.hosts, options.addressChanges);
+    if (options.addressChanges !== undefined)
+      world.network.addresses.changeAtRestarts(this.hosts, options.addressChanges);
   }
 
   get addresses(): readonly string[] {

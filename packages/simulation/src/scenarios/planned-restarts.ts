@@ -18,11 +18,17 @@ export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world,
   const addressChanges = { ttlMs, changeChance: 1, reuseChance: prng.pick([0, 1]) };
   // A fourth broker is no voter.
   const brokers = prng.pick([3, 3, 4]);
-  const rig = await start({ brokers, voters: [0, 1, 2], secrets: () => [CLUSTER_SECRET], addressChanges });
+  const rig = await start({
+    brokers,
+    voters: [0, 1, 2],
+    secrets: () => [CLUSTER_SECRET],
+    addressChanges,
+  });
   const { cluster, client } = rig;
   // A partition with one replica makes its broker register before all can reach it.
   const isNeeded = prng.chance(0.3);
-  if (isNeeded) await client.admin.createTopic({ topic: 'single', assignment: cluster.ids.map((id) => [id]) });
+  if (isNeeded)
+    await client.admin.createTopic({ topic: 'single', assignment: cluster.ids.map((id) => [id]) });
   world.note('phase', 'scenario', printFields({ brokers, isNeeded, ...addressChanges }));
 
   const topic = await WrittenTopic.create(rig, { topic: TOPIC, partitions: brokers });

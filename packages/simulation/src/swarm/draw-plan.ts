@@ -173,7 +173,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   return sites ? withSites(sites, plan) : plan;
 }
 
-/** Adds a restart too, because the other steps may have none. */
+/** Adds a restart too, because the other steps may have none. The load is light, because runs wait for DNS. */
 function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
   const restart: Step = {
     kind: prng.pick(['kill', 'silentPowerCut', 'powerCutAll', 'rollingRestart']),
@@ -184,12 +184,13 @@ function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
   };
   const addresses = {
     // A long TTL makes a long run.
-    ttlMs: prng.chance(0.1) ? 30_000 : prng.pick([1_000, 5_000]),
+    ttlMs: prng.chance(0.05) ? 30_000 : prng.pick([1_000, 5_000]),
     changeChance: prng.pick([0.7, 1, 1]),
     reuseChance: prng.pick([0, 0.5, 1]),
   };
   const steps = [...plan.steps, restart].sort((one, other) => one.atMs - other.atMs);
-  return { ...plan, addresses, steps };
+  const load = { ...plan.load, sendEveryMs: 4 * plan.load.sendEveryMs, oldestMs: 0 };
+  return { ...plan, addresses, steps, load };
 }
 
 /** If the plan destroys data, each acknowledged record must have a copy on a node that is not damaged. */

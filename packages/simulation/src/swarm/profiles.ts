@@ -315,7 +315,14 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   addresses: {
     description: "nodes return at new addresses or at each other's, while DNS is stale",
     kinds: [...OUTAGES, 'kill', 'silentPowerCut', 'rollingRestart', 'electLeaders', 'create'],
-    workloads: { ...RECORDS, probes: 0.2, groups: 0.05, transactions: 0.03, queues: 0.03 },
+    workloads: {
+      ...RECORDS,
+      kafka: 0.15,
+      probes: 0.2,
+      groups: 0.05,
+      transactions: 0.03,
+      queues: 0.03,
+    },
     changesAddresses: true,
     layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
   },

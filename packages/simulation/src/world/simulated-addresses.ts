@@ -50,8 +50,8 @@ export class SimulatedAddresses {
 
   /** The address that a host has now. */
   of(name: string): string | undefined {
- return this.resolve(name, name);
-}
+    return this.resolve(name, name);
+  }
 
   /** The name of the host that has this address now. */
   holderOf(ip: string): string | undefined {

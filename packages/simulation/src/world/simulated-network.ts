@@ -257,7 +257,12 @@ export class SimulatedNetwork {
   // ------------------------------------------------------------------------------ dialling
 
   /** Opens a connection. `done` is called once, and never during this call. */
-  connect(from: Caller, address: string, options: DialOptions, done: (result: DialResult) => void): void {
+  connect(
+    from: Caller,
+    address: string,
+    options: DialOptions,
+    done: (result: DialResult) => void,
+  ): void {
     this.#dial(from, address, options, (found) => {
       if (typeof found === 'string') return done({ kind: found });
       const local = `${from.host.name}:${from.host.nextPort++}`;
@@ -268,11 +273,18 @@ export class SimulatedNetwork {
   /** Finds out whether anybody listens, and leaves no connection open. */
   probe(from: Caller, address: string, options: DialOptions): Promise<ProbeResult> {
     return new Promise((resolve) =>
-      this.#dial(from, address, options, (found) => resolve(typeof found === 'string' ? found : 'accepted')),
+      this.#dial(from, address, options, (found) =>
+        resolve(typeof found === 'string' ? found : 'accepted'),
+      ),
     );
   }
 
-  #dial(from: Caller, address: string, options: DialOptions, done: (found: Acceptor | DialFailure) => void): void {
+  #dial(
+    from: Caller,
+    address: string,
+    options: DialOptions,
+    done: (found: Acceptor | DialFailure) => void,
+  ): void {
     const { scheduler, addresses } = this;
     const { name, port } = parseAddress(address);
     const unanswered = new Set<string>();
@@ -284,8 +296,10 @@ export class SimulatedNetwork {
       done(found);
     };
     const facts = (kind: string, owner?: EventOwner) => ({ kind, target: address, owner });
-    const timeout = scheduler.after(1000 * options.timeoutMs, facts('dial-timeout', from.owner), () =>
-      settle('silent'),
+    const timeout = scheduler.after(
+      1000 * options.timeoutMs,
+      facts('dial-timeout', from.owner),
+      () => settle('silent'),
     );
     const attempt = (ip: string, count: number): void => {
       if (settled || !unanswered.has(ip)) return;

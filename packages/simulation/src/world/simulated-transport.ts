@@ -305,7 +305,7 @@ class SimulatedChannel implements Channel, PacketHandler {
       await new Promise<void>((resolve) => scheduler.after(1000 * SILENCE_MS, facts, resolve));
       if (!isSilent() || (addresses.resolve(this.#host.name, name) ?? ip) === ip) continue;
       if ((await this.#probe(ip)) === 'silent' && isSilent())
- this.#drop(end, `${ip} is silent, and the name has another address now`);
+        this.#drop(end, `${ip} is silent, and the name has another address now`);
     }
     if (this.#watched === end) this.#watched = undefined;
   }
