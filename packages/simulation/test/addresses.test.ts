@@ -103,3 +103,33 @@ test('a node that cannot call back delays a broker by a minute, and is named', (
     const warning = lines.find(({ event }) => event.startsWith('going on, although'));
     expect(warning.fields.nodes).toEqual([1]);
   }));
+
+/** For two seconds, DNS leads `host` to broker 1 in place of the other brokers. No metadata changes. */
+function misdirect(world: World, host: string): void {
+  const { addresses } = world.network;
+  const resolve = addresses.resolve.bind(addresses);
+  const endMs = world.nowMs + 2_000;
+  addresses.resolve = (asker, name) =>
+    resolve(asker, asker === host && name !== host && world.nowMs < endMs ? 'broker-1' : name);
+}
+
+test('a worker leaves a broker that it took for the leader', () =>
+  withCluster({}, async ({ world, cluster, client }) => {
+    await client.producer().send({ topic: 'orders', value: 'v' });
+    misdirect(world, 'worker');
+    const worker = await connectClient(world, 'worker', cluster.addresses);
+    const jobs = worker.queue({ group: 'q', topics: ['orders'], from: 'earliest' });
+    const { value: job } = await world.within('a job', 15_000, jobs[Symbol.asyncIterator]().next());
+    expect(String(job.value)).toBe('v');
+  }));
+
+test('a leader leaves a broker that it took for the coordinator of a transaction', () =>
+  withCluster({}, async ({ world, client }) => {
+    const write = (topic: string, transactionalId: string) =>
+      client.producer({ transactionalId }).transaction((tx) => tx.send({ topic, value: 'v' }));
+    await client.admin.createTopic({ topic: 'first', assignment: [[1]] });
+    await write('first', 'first');
+    misdirect(world, 'broker-2');
+    const writes = Promise.all(['a', 'b', 'c', 'd', 'e', 'f'].map((id) => write('orders', id)));
+    expect(await world.within('the commits', 15_000, writes)).toHaveLength(6);
+  }));

@@ -16,6 +16,8 @@ import { openLocalStream } from './local-stream.ts';
  * many on each.
  */
 const USERS_MAX = 100;
+/** A connection on which messages arrive checks its address this often. */
+const CHECK_ADDRESS_MS = 5000;
 
 /**
  * Another broker did not answer a call. The call may still be carried out, even after later calls.
@@ -30,7 +32,7 @@ export class NoAnswer extends ApiError {
 /**
  * What the connections to other brokers need. `transport` authenticates as a member of the cluster.
  */
-export interface ConnectionsDeps extends Pick<Ports, 'timers' | 'transport'> {
+export interface ConnectionsDeps extends Pick<Ports, 'clock' | 'timers' | 'transport'> {
   readonly image: () => {
     readonly features: FeatureLevels;
     readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
@@ -43,6 +45,7 @@ interface Connection {
   readonly isShared: boolean;
   readonly streams: Set<MessageStream<never>>;
   calls: number;
+  nextCheckMs: number;
 }
 
 export class Connections {
@@ -71,10 +74,14 @@ export class Connections {
       });
     }
     const stream = connection.channel.open(method, {
-      onMessage: (message) => events.onMessage(message),
+      onMessage: (message) => {
+        this.#checkAddress(connection);
+        events.onMessage(message);
+      },
       onDrain: () => events.onDrain?.(),
       onEnd: (error) => {
         connection.streams.delete(stream);
+        if (error !== undefined) this.#checkAddress(connection);
         if (error !== undefined || !isShared) this.#closeIfUnused(connection);
         events.onEnd(error);
       },
@@ -132,9 +139,24 @@ export class Connections {
       if (open.broker === broker && hasRoom) return open;
     }
     const channel = this.#deps.transport.dial(address);
-    const connection: Connection = { broker, channel, isShared, streams: new Set(), calls: 0 };
+    const connection: Connection = {
+      broker,
+      channel,
+      isShared,
+      streams: new Set(),
+      calls: 0,
+      nextCheckMs: 0,
+    };
     this.#all.add(connection);
     return connection;
+  }
+
+  /** Any message may be the refusal of a broker that has taken over the peer's IP address. */
+  #checkAddress(connection: Connection): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs < connection.nextCheckMs) return;
+    connection.nextCheckMs = nowMs + CHECK_ADDRESS_MS;
+    connection.channel.checkAddress?.();
   }
 
   /**
