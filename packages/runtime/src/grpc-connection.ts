@@ -25,6 +25,8 @@ import { addressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 const { READY, SHUTDOWN, TRANSIENT_FAILURE } = connectivityState;
+/** If the name still has a connection's address after this long, that was not a stale answer. */
+const STALE_DNS_MS_MAX = 10 * 60_000;
 
 export interface ConnectionOptions {
   /** Who calls, in a few words. Brokers log it with the errors of a call. */
@@ -94,9 +96,12 @@ export class GrpcConnection {
     const nowMs = performance.now();
     if (this.#connected === undefined || nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = nowMs + SILENCE_MS;
-    const { ip } = this.#connected;
+    const { ip, startMs } = this.#connected;
     const ips = (await addressesOf(this.#peer.host)) ?? [];
-    if (ips.includes(ip)) return;
+    if (ips.includes(ip)) {
+      if (nowMs - startMs > STALE_DNS_MS_MAX) this.#nextCheckMs = Infinity;
+      return;
+    }
     // It may be this answer that is stale, if it comes from another DNS server.
     const probes = ips.map((host) => probe({ host, port: this.#peer.port }, this.#probeMs));
     if ((await Promise.all(probes)).includes('accepted'))
