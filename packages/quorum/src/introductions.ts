@@ -25,6 +25,7 @@
  * **Terms.** A reply contains the term of the voter. If a message has an implausibly high term, its
  * claimed sender is asked at its own address, where nobody else can answer (`term-growth.ts`).
  */
+import { mayBeStartingPod } from '@relevo/base/absence-level';
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
@@ -145,6 +146,7 @@ export class Introductions {
   #founding = false;
   #untried = new Set<BrokerId>();
   #tried: (() => void)[] = [];
+  #startedMs = 0;
   #complaint: TimerHandle | undefined;
   #complained: { readonly hint: string; readonly atMs: number } | undefined;
   #closed = false;
@@ -164,6 +166,7 @@ export class Introductions {
   /** Resolves when every other voter has answered or could not be reached, or after `withinMs`. */
   start(voter: IntroducedVoter, withinMs: number): Promise<void> {
     this.#voter = voter;
+    this.#startedMs = this.#deps.clock.monotonicMs();
     this.meetVoters();
     this.#untried = new Set(this.#peers.map(({ id }) => id));
     this.#foundIfAllAreNew();
@@ -473,7 +476,10 @@ export class Introductions {
     if (hint === this.#complained?.hint && nowMs - this.#complained.atMs < REPEAT_MS) return;
     this.#complained = { hint, atMs: nowMs };
     const event = waitingFor(condition ?? 'new', facts.started.length > 0 || !this.isFounder);
-    this.#deps.logger.warn(event, { ...facts, hint });
+    const isEarly = this.#peers.some(({ address }) =>
+      mayBeStartingPod(address, nowMs - this.#startedMs),
+    );
+    this.#deps.logger[isEarly && condition !== 'lost' ? 'info' : 'warn'](event, { ...facts, hint });
   }
 }
 

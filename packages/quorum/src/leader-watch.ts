@@ -19,6 +19,7 @@ export class LeaderWatch {
   readonly #logger: Logger;
   readonly #onLeaderless: () => void;
   #leaderId: BrokerId | undefined;
+  #hadLeader = false;
   #term = 0;
   #leaderlessSinceMs = 0;
   #complainAtMs: number | undefined;
@@ -37,6 +38,7 @@ export class LeaderWatch {
       this.#logger.info('the quorum has no leader', { before: this.#leaderId, term });
     }
     this.#leaderId = leaderId;
+    this.#hadLeader ||= leaderId !== undefined;
     this.#term = term;
     if (areNearlyUsedUp(term) && !this.#toldOfTerms) {
       this.#toldOfTerms = true;
@@ -76,7 +78,8 @@ export class LeaderWatch {
     const others = configuration().voters.filter(({ id }) => id !== self);
     const missing = others.filter(({ id }) => !reachable(id));
     const facts = { reachable: others.filter(({ id }) => reachable(id)).map(({ id }) => id) };
-    const level = absenceLevel(nowMs - this.#leaderlessSinceMs);
+    const address = this.#hadLeader ? undefined : others[0]?.address;
+    const level = absenceLevel(nowMs - this.#leaderlessSinceMs, address);
     if (missing.length === 0) {
       this.#logger[level](
         'waiting until the controllers elect a leader, or until their leader adds this voter',

@@ -420,7 +420,8 @@ export class BrokerLifecycle {
     const forMs = nowMs - this.#waitingSinceMs;
     if (forMs < Math.max(FIRST_WAITING_LINE_MS, this.#nextLineMs)) return;
     this.#nextLineMs = forMs + WAITING_LINE_MS;
-    logger[absenceLevel(forMs)](
+    const address = this.#brokerEpoch === undefined ? this.#options.peerAddress : undefined;
+    logger[absenceLevel(forMs, address)](
       'waiting for an active controller: a majority of the controllers must be running',
       {
         forMs: Math.round(forMs),

@@ -4,6 +4,7 @@
  * unknown name alone is not an error. But if a majority stays unknown, this node can never work,
  * and exits.
  */
+import { mayBeStartingPod } from '@relevo/base/absence-level';
 import type { Clock, Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import { StartError } from '../start-error.ts';
@@ -90,7 +91,8 @@ export class QuorumNames {
 
   #warnAbout(unknown: readonly Voter[]): void {
     for (const { id, address } of unknown) {
-      this.#deps.logger.warn('the host name of a controller cannot be resolved here', {
+      const level = mayBeStartingPod(address, 0) ? 'info' : 'warn';
+      this.#deps.logger[level]('the host name of a controller cannot be resolved here', {
         controller: id,
         address,
         hint: 'if this does not change, correct controller.quorum.voters',
