@@ -1,4 +1,5 @@
 /** Carries out the steps of a plan. */
+import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
@@ -51,8 +52,8 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
     ? watchDecommissions(swarm, endFaults)
     : undefined;
-  // Many moments come only while the cluster recovers.
-  await cluster.untilWhole();
+  // Many moments come only while the cluster recovers. A restart at one makes DNS stale again.
+  await cluster.untilWhole(WITHIN_MS + aimed.length * (plan.addresses?.ttlMs ?? 0));
   await endFaults();
   await cluster.untilWhole();
   await Promise.all([stopLifting?.(), stopWatching?.()]);
