@@ -86,6 +86,11 @@ test('settings stay unchanged for as long as a pod uses them', () => {
   expect(ofKind(render(values, running(repaired)), 'ConfigMap')).toHaveLength(1);
 });
 
+test('a large number in settings keeps its digits', () => {
+  const all = render({ settings: { 'log.retention.ms': 86_400_000 } });
+  expect(fileOf(all, 'relevo.yaml')).toContain('log.retention.ms: "86400000"');
+});
+
 test('a release of chart 0.2.0 keeps its level and gets no racks, until the operator says so', () => {
   const first = render();
   expect(JSON.stringify(first)).toContain(`"relevo/metadata-version":"${NEWEST}"`);
@@ -167,6 +172,12 @@ test('the scripts start brokers in zones, check versions, and let a broker leave
     expect(result.output).toContain(words);
     expect(result.code).toBe(code);
   }
+  const settings = { 'broker.rack': `Ann's "rack"`, 'log.retention.ms': 86_400_000 };
+  expect(await job({ settings }, 'version')).toMatchObject({ code: 0 });
+  expect(await job({ settings: { ...settings, 'log.level': 'loud' } }, 'version')).toEqual({
+    code: 1,
+    output: expect.stringMatching(/^log.level \("loud"\).*\nThis image does not accept/),
+  });
 
   expect(await job({ scaleDownFrom: 4 }, 'scale-down')).toMatchObject({ code: 0 });
   await brokers[3]?.ended;

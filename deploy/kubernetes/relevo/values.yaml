@@ -11,7 +11,8 @@ upgrade:
   # The highest metadata.version that the cluster may use. Raising it turns on new features, and
   # ends the way back. With 0, a running release keeps its level, and a new one has no limit.
   metadataVersion: 0
-  # A Job refuses an upgrade or rollback to an image that is too old for the cluster.
+  # A Job refuses an upgrade or rollback to an image that is too old for the cluster, or that
+  # does not accept the settings.
   checkVersion: true
   # The one revision that may restart brokers while another is down. The refusal names the number.
   forceRevision: 0

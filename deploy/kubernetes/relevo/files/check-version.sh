@@ -1,4 +1,4 @@
-# Fails if a broker of this image, with metadata.version.max at $LIMIT, could not join the cluster.
+# Fails if a broker of this image, with $SETTINGS and metadata.version.max at $LIMIT, could not join the cluster.
 
 # Every image checks this setting against its highest level. The wrong id keeps it from starting.
 supports() {
@@ -6,12 +6,17 @@ supports() {
 }
 refuse() {
   echo "$1 No pod was stopped."
-  echo 'After a rollback, unlock the release: kubectl delete secret -l owner=helm,name=RELEASE,status=pending-rollback'
+  echo "If this was a rollback, unlock the release: kubectl -n $NAMESPACE delete secret -l owner=helm,name=$RELEASE,status=pending-rollback"
   exit 1
 }
 
 if [ -n "$LIMIT" ] && ! supports "$LIMIT"; then
   refuse "This image does not support metadata.version $LIMIT: use a newer one, or lower upgrade.metadataVersion."
+fi
+# The chart sets the four required settings itself, so only the other mistakes count.
+if printf %s "$SETTINGS" | relevo broker --config /dev/stdin --set node.id=none 2>&1 |
+  sed -n 's| in /dev/stdin||; s/^  - //p' | grep -vE '^(cluster.id|node.id|log.dir|controller.quorum.voters) '; then
+  refuse 'This image does not accept the settings above: correct them.'
 fi
 # A cluster that is down may need this very change.
 if ! status=$(relevo cluster status --json); then

@@ -66,6 +66,13 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 {{- end -}}
 
+{{/* Numbers from a file or from --reuse-values are floats, which toString would write as 8.64e+07. */}}
+{{- define "relevo.settings" -}}
+{{- range $key, $value := .Values.settings }}
+{{ $key }}: {{ kindIs "float64" $value | ternary (toJson $value) (toString $value) | quote }}
+{{- end }}
+{{- end -}}
+
 {{- define "relevo.archiveSettings" -}}
 {{- with .Values.archive -}}
 {{- if .store -}}

@@ -79,7 +79,7 @@ is down. An upgrade that begins with the broken pods passes, because it may be t
 {{- uniq $names | toJson -}}
 {{- end -}}
 
-{{/* The image and its limit of metadata.version. An upgrade that changes them is checked first. */}}
+{{/* The image, its limit of metadata.version, and its settings. An upgrade that changes them is checked first. */}}
 {{- define "relevo.version" -}}
-{{ include "relevo.image" . }},{{ include "relevo.heldLevel" . }}{{ get .Values.settings "metadata.version.max" }}
+{{ include "relevo.image" . }},{{ include "relevo.heldLevel" . }},{{ include "relevo.settings" . | sha256sum | trunc 10 }}
 {{- end -}}

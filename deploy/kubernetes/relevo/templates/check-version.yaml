@@ -2,8 +2,8 @@
 {{- $limit := include "relevo.heldLevel" . | default (get .Values.settings "metadata.version.max" | toString) }}
 {{- $running := include "relevo.runningSet" . | fromJson }}
 {{- $isChanged := and $running (ne (dig "metadata" "annotations" "relevo/version" "" $running) (include "relevo.version" .)) }}
-{{- $script := printf "LIMIT=%s\n%s" (squote $limit) (.Files.Get "files/check-version.sh") }}
-{{- $small := dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "cpu" "500m" "memory" "256Mi") }}
+{{- $script := printf "NAMESPACE=%s\nRELEASE=%s\nLIMIT=%s\nSETTINGS=%s\n%s" .Release.Namespace .Release.Name (squote $limit) (include "relevo.settings" . | fromYaml | toJson | replace "'" "\\u0027" | squote) (.Files.Get "files/check-version.sh") }}
+{{- $small := dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "cpu" "1" "memory" "256Mi") }}
 # Helm runs the hooks of the revision that it goes to, so this Job has the image to be checked.
 apiVersion: batch/v1
 kind: Job
@@ -14,6 +14,7 @@ metadata:
     helm.sh/hook: pre-rollback{{ if $isChanged }},pre-upgrade{{ end }}
     helm.sh/hook-weight: '-1'
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
   ttlSecondsAfterFinished: 3600

@@ -51,8 +51,8 @@ data: {{ $data }}
     {{- with include "relevo.heldLevel" . }}
     metadata.version.max: {{ . }}
     {{- end }}
-    {{- range $key, $value := .Values.settings }}
-    {{ $key }}: {{ $value | toString | quote }}
+    {{- with include "relevo.settings" . }}
+    {{- trim . | nindent 4 }}
     {{- end }}
   # The settings that differ between brokers come from the pod's name.
   start.sh: |
