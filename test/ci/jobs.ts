@@ -97,6 +97,15 @@ const containers = (name: string, cost: Cost, options: string, needs: string[] =
     covers: [...IMAGE, 'test/faults/containers/main.ts'],
   });
 
+/** Kubernetes and its pods fill two cores, and a broker that gets no CPU time is fenced. */
+const kubernetes = (name: string, seconds: number, scenarios: string, needs: string[] = []): Job =>
+  job(`kubernetes-${name}`, [seconds, 'all'], `npm run kubernetes -- --only ${scenarios}`, {
+    ...IN_CONTAINERS,
+    needs: ['namespaces', 'micromamba', 'python', 'engine', 'containerd', ...needs],
+    covers: [...IMAGE, 'deploy/kubernetes/relevo', 'test/kubernetes'],
+    whyLong: 'It starts a Kubernetes cluster first, and pods are replaced one at a time.',
+  });
+
 /** Each runs just long enough to show that it works. */
 const benchmarks = (name: string, cost: Cost, names: string, needs: string[] = []): Job =>
   program(
@@ -239,6 +248,11 @@ const FULL: readonly Job[] = [
   containers('upgrade', [120, 1.2], '--only rolling-upgrade --previous $PREVIOUS_IMAGE', ['history', 'previous-image']),
   containers('five', [100, 'all'], '--brokers 5 --only kill-both,freeze-leader,cut-off-controller,kill-all'),
   tests('containers-compose', [290, 1.2], 'containers', { ...IN_CONTAINERS, needs: [...IN_CONTAINERS.needs, 'micromamba'], covers: [...IMAGE, 'deploy', 'docker-compose.yml'] }),
+
+  kubernetes('restarts', 300, 'install,changed-setting,deleted-pod'),
+  kubernetes('faults', 300, 'killed-container,dead-node,scale-and-lost-zone'),
+  kubernetes('values', 300, 'typo,unschedulable-pod,affinity,outside-and-workers,restore'),
+  kubernetes('upgrade', 300, 'upgrade', ['history', 'previous-image']),
 
   benchmarks('log', [185, 0.9], 'throughput scale compaction recovery sdk archive testing chart', ['java']),
   benchmarks('features', [180, 0.9], 'groups delays schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),

@@ -3,7 +3,7 @@
  * that are checked here (`test/interop/install.ts`). Each need but the image is provided once in a run.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fromNpm, installed } from '../interop/install.ts';
 import { ROOT } from '../lib/paths.ts';
@@ -18,6 +18,10 @@ const LOGHUB_DIR = process.env['LOGHUB_DIR'] ?? join(EXTRAS, 'data', 'loghub');
 const BASE_IMAGE =
   process.env['BASE_IMAGE'] ??
   (existsSync(ENGINE_STARTER) ? 'node-base:local' : 'node:24-bookworm-slim');
+/** Debian's packages for the nodes of a Kubernetes cluster. */
+const NODE_PACKAGES = readFileSync(join(ROOT, 'test/kubernetes/cluster/debian-packages'), 'utf8')
+  .trim()
+  .replaceAll('\n', ' ');
 
 const PROVIDERS: Readonly<Record<string, Provider>> = {
   java: check('Java 17 and Maven', 'command -v javac && command -v mvn'),
@@ -39,6 +43,11 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
     'postgresql',
     'test -n "$POSTGRES_BIN" || command -v micromamba || ls /usr/lib/postgresql/*/bin/initdb',
   ),
+  namespaces: check(
+    'root, cgroup v1, and network, mount and PID namespaces',
+    'test -w /sys/fs/cgroup/memory && unshare --net --mount --pid --cgroup --fork true',
+  ),
+  containerd: debianPackage(NODE_PACKAGES, `dpkg --status ${NODE_PACKAGES} >/dev/null`),
   loghub: async () =>
     existsSync(LOGHUB_DIR) ? { env: { LOGHUB_DIR } } : { missing: 'real logs in $LOGHUB_DIR' },
   'node-24': node24,

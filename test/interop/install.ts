@@ -129,10 +129,10 @@ export const fromDebian = (
   },
 });
 
-/** `binary`: its path in the environment. */
-export const fromConda = (name: string, binary: string): Installation => ({
+/** `names`: packages, with spaces between them. `binary`: its path in the environment. */
+export const fromConda = (names: string, binary: string): Installation => ({
   needs: 'micromamba',
-  version: name,
+  version: names,
   install: (folder) =>
     run(
       folder,
@@ -143,7 +143,7 @@ export const fromConda = (name: string, binary: string): Installation => ({
       join(folder, 'env'),
       '-c',
       'conda-forge',
-      name,
+      ...names.split(' '),
     ),
   command: (folder) => [join(folder, 'env', binary)],
 });

@@ -14,6 +14,7 @@ import { seededTests } from '../ci/seeded-tests.ts';
 import { Sources, listTestFiles } from '../ci/sources.ts';
 import { CLIENTS_OF, MODES, SUBJECTS } from '../faults/chaos/modes.ts';
 import { FAULTS } from '../faults/containers/lib/faults.ts';
+import { SCENARIO_NAMES } from '../kubernetes/options.ts';
 import { ROOT } from '../lib/paths.ts';
 import { readOptions, rowsOf } from '../simulate/options.ts';
 import { VARIANTS, nameOf } from '../simulate/variants.ts';
@@ -48,6 +49,7 @@ const ALL_CHECKS = [
   ...MODES.flatMap((mode) => CLIENTS_OF[mode].map((client) => `chaos ${mode} with ${client}`)),
   ...SUBJECTS.map((subject) => `connector ${subject}`),
   ...FAULTS.map(({ name }) => `container fault ${name}`),
+  ...SCENARIO_NAMES.map((name) => `on Kubernetes: ${name}`),
   ...[...BENCHMARKS.keys()].map((name) => `benchmark ${name}`),
 ];
 
@@ -66,6 +68,8 @@ function checksOf(job: Job): string[] {
       const program = scripts[script].split(' ');
       if (script === 'chaos') return [...program, ...chaosChecks(args)];
       if (script === 'bench') return [...program, `benchmark ${args[0]}`];
+      if (script === 'kubernetes')
+        return [...program, ...listAfter('--only', args).map((name) => `on Kubernetes: ${name}`)];
       if (script !== 'chaos:containers') return program;
       return [...program, ...listAfter('--only', args).map((name) => `container fault ${name}`)];
     }),
@@ -112,6 +116,7 @@ test.each([
   ['chaos-transactions-java', 'chaos transactions with java'],
   ['chaos-mongodb-cassandra', 'connector cassandra-out'],
   ['containers-network', 'container fault slow-leader'],
+  ['kubernetes-faults', 'on Kubernetes: dead-node'],
   ['injuries', 'test/faults/injuries/main.ts'],
 ])('the rule fails without the job %s', (name, check) => {
   expect(inNoJob(JOBS.filter((job) => job.name !== name))).toContain(check);

@@ -1,0 +1,52 @@
+/** The options of `npm run kubernetes`, which README.md explains. */
+import { parseArgs } from 'node:util';
+
+export const SCENARIO_NAMES = [
+  'install',
+  'changed-setting',
+  'deleted-pod',
+  'killed-container',
+  'dead-node',
+  'scale-and-lost-zone',
+  'typo',
+  'unschedulable-pod',
+  'affinity',
+  'outside-and-workers',
+  'restore',
+  'upgrade',
+] as const;
+export type ScenarioName = (typeof SCENARIO_NAMES)[number];
+
+export interface Options {
+  readonly scenarios: readonly ScenarioName[];
+  readonly restarts: number;
+  readonly dnsTtlSeconds: number;
+  readonly keepsCluster: boolean;
+}
+
+export function readOptions(): Options {
+  const { values } = parseArgs({
+    options: {
+      only: { type: 'string' },
+      restarts: { type: 'string', default: '0' },
+      'dns-ttl': { type: 'string', default: '5' },
+      keep: { type: 'boolean', default: false },
+    },
+  });
+  for (const name of ['restarts', 'dns-ttl'] as const)
+    if (!/^\d+$/.test(values[name])) throw new Error(`--${name} must be a whole number`);
+  const restarts = Number(values.restarts);
+  return {
+    scenarios: values.only?.split(',').map(scenarioNamed) ?? (restarts > 0 ? [] : SCENARIO_NAMES),
+    restarts,
+    dnsTtlSeconds: Number(values['dns-ttl']),
+    keepsCluster: values.keep,
+  };
+}
+
+function scenarioNamed(name: string): ScenarioName {
+  const found = SCENARIO_NAMES.find((known) => known === name);
+  if (found === undefined)
+    throw new Error(`unknown scenario ${name}; use: ${SCENARIO_NAMES.join(', ')}`);
+  return found;
+}

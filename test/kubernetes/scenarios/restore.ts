@@ -1,0 +1,73 @@
+/** A release with a bucket in MinIO is deleted, and comes back under another name, as the chart's README describes. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { mkdirSync, mkdtempSync } from 'node:fs';
+import { join } from 'node:path';
+import { startDaemon } from '../../lib/servers/daemon.ts';
+import { GATEWAY, STATE, api } from '../lib/kubernetes.ts';
+import { underLoad } from '../lib/load.ts';
+import type { Release } from '../lib/release.ts';
+import type { Releases } from '../lib/releases.ts';
+import { minio } from '../lib/tools.ts';
+
+const ADDRESS = `${GATEWAY}:9000`;
+const SECRETS = {
+  bucket: { AWS_ACCESS_KEY_ID: 'tester', AWS_SECRET_ACCESS_KEY: randomUUID() },
+  encryption: { secret: randomUUID() },
+};
+
+export async function restore(releases: Releases): Promise<void> {
+  const home = mkdtempSync(join(STATE, 'minio-'));
+  mkdirSync(join(home, 'data/logs'), { recursive: true });
+  const server = await startDaemon(
+    [
+      'env',
+      `HOME=${home}`,
+      'MINIO_UPDATE=off',
+      'MINIO_BROWSER=off',
+      `MINIO_ROOT_USER=${SECRETS.bucket.AWS_ACCESS_KEY_ID}`,
+      `MINIO_ROOT_PASSWORD=${SECRETS.bucket.AWS_SECRET_ACCESS_KEY}`,
+      ...minio(),
+      'server',
+      join(home, 'data'),
+      `--address=${ADDRESS}`,
+    ],
+    'API:',
+  );
+  try {
+    const lost = await releases.fresh();
+    await installWithBucket(lost, {});
+    const load = await underLoad(lost, (running) => running.flows());
+    await lost.relevo('backup', 'create');
+
+    const restored = await releases.fresh('orders2');
+    await installWithBucket(restored, { 'backup.restore.wait': true });
+    assert.match(await restored.relevo('backup', 'restore', 'latest'), new RegExp(load.topic));
+    await restored.relevo('backup', 'restore', 'latest', '--execute');
+    const relevo = await restored.connect('reader');
+    await load.assertStored(relevo);
+    await relevo.close();
+    await underLoad(restored, async () => void (await restored.relevo('backup', 'create')));
+  } finally {
+    await server.kill();
+  }
+}
+
+async function installWithBucket(release: Release, settings: object): Promise<void> {
+  for (const [name, stringData] of Object.entries(SECRETS))
+    await api(`/api/v1/namespaces/${release.namespace}/secrets`, {
+      metadata: { name },
+      stringData,
+    });
+  await release.install({
+    settings,
+    archive: {
+      store: 's3://logs/orders',
+      region: 'us-east-1',
+      endpoint: `http://${ADDRESS}`,
+      credentialsSecret: 'bucket',
+      encryptionSecret: 'encryption',
+    },
+  });
+  await release.rolledOut();
+}
