@@ -6,6 +6,7 @@ import {
   DescribeTopicPartitionsApi,
   FetchApi,
   FindCoordinatorApi,
+  InitProducerIdApi,
   JoinGroupApi,
   MetadataApi,
   OffsetCommitApi,
@@ -16,6 +17,7 @@ import { requestFrame } from '@relevo/kafka/frames';
 import { describeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import { joinGroupRequest } from '@relevo/kafka/gen/join-group-request';
@@ -156,6 +158,24 @@ describe.each([
     async offset_fetch_anywhere(client, needs) {
       await introduce(client, needs ? 'confluent-kafka-go' : 'kgo');
       await fetchOffsets(client);
+    },
+    async sequence_gap(client, needs) {
+      await introduce(client, 'librdkafka');
+      const { producerId: id } = await until('a producer id', async () => {
+        const answer = await client.call(InitProducerIdApi, initProducerIdRequest());
+        return answer.errorCode === 0 && answer;
+      });
+      const batch = (topic: string, sequence: number) =>
+        producing(topic, [['k', 'v']], { id, sequence });
+      await write(
+        await open(await cluster.partitionLeader('sequence_gap', 0)),
+        batch('sequence_gap', 0),
+      );
+      if (needs) await client.call(ProduceApi, batch('unknown', 1), BY_NAME);
+      const { responses } = await client.call(ProduceApi, batch('sequence_gap', 2), BY_NAME);
+      expect(responses[0].partitionResponses[0].errorCode).toBe(
+        errorNumber(needs ? 'NOT_ENOUGH_REPLICAS' : 'OUT_OF_ORDER_SEQUENCE_NUMBER'),
+      );
     },
     short_subscription: (client, needs) => join(client, 1, needs ? '' : '00000000'),
     empty_rack: (client, needs) => join(client, 3, `00000000ffffffff${needs ? '0000' : 'ffff'}`),

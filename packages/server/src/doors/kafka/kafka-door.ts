@@ -81,6 +81,7 @@ import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
+import { retryingSequenceGaps } from './sequence-gaps.ts';
 import { Workarounds } from './workarounds.ts';
 
 export interface KafkaDoorDeps
@@ -105,8 +106,8 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
-    apis,
-    proxied,
+    apis: retryingSequenceGaps(apis, deps.clock, workarounds),
+    proxied: retryingSequenceGaps(proxied, deps.clock, workarounds),
     workarounds,
     onDisconnected: (client) => deps.shareSessions.disconnected(client),
   });

@@ -25,6 +25,8 @@ export const WORKAROUNDS = {
    * so the broker ends that Fetch early. See `connection.ts`.
    */
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
+  /** After a sequence gap, the producer renumbers even written batches. See `sequence-gaps.ts`. */
+  sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
   /** The producer does not compress unless the broker announces version 0 of Produce. */
   produce_v0: { clients: 'librdkafka before 2.11.1', upstream: 'confluentinc/librdkafka#4956' },
   /** The last SCRAM message has the client's nonce twice. See `sasl.ts`. */
