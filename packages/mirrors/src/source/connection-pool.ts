@@ -15,6 +15,8 @@ import { checkOwnIdentity } from './msk-login.ts';
 import { SourceError, UnsupportedApi } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
+/** Kafka's protocol does not tell which broker answers, so a connection to the wrong one must not last. */
+const CONNECTION_AGE_MS_MAX = 300_000;
 
 type Work<Result> = (connection: Connection) => Promise<Result>;
 
@@ -69,6 +71,12 @@ export class ConnectionPool {
         throw error;
       });
     });
+  }
+
+  /** Makes further calls to an address use new connections, for which its name is resolved again. */
+  reconnect(address: string | undefined): void {
+    for (const connection of this.#connections.keys())
+      if (connection.address === address) connection.expiresMs = -Infinity;
   }
 
   close(): void {
@@ -132,6 +140,8 @@ export class ConnectionPool {
     checkOwnIdentity(connection, this.#settings, this.#deps);
     await connection.open(tls);
     if (mechanism !== '') await logIn(connection, this.#settings, this.#tokens, this.#deps);
+    const oldMs = this.#deps.clock.monotonicMs() + CONNECTION_AGE_MS_MAX;
+    connection.expiresMs = Math.min(connection.expiresMs, oldMs);
     const options = mechanism ? {} : { advice: 'check whether it needs SASL (security.protocol)' };
     const answer = await connection.call(
       MetadataApi,

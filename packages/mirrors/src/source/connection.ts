@@ -70,7 +70,7 @@ interface Pending extends CallOptions {
 
 export class Connection {
   readonly address: string;
-  /** No request should start after this time, because the login ends (KIP-368). */
+  /** No request should start after this time, for example because the login ends (KIP-368). */
   expiresMs: number = Infinity;
   /** The broker reads nothing from this connection before this time (KIP-219). */
   throttledUntilMs: number = -Infinity;

@@ -25,6 +25,8 @@ import { SourceError } from './source.ts';
 import type * as Api from './source.ts';
 
 const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, ...TOKEN_MECHANISMS];
+/** A leader that denies its leadership this often in one epoch may be another broker. */
+const DENIALS_MAX = 5;
 
 type Work<Result> = (address: string) => Promise<Result>;
 
@@ -76,6 +78,8 @@ export class KafkaSource implements Api.Source {
    */
   #isStale = false;
   #turn = 0;
+  /** How often the leader of each partition has denied its leadership. */
+  readonly #denials = new Map<string, { readonly epoch: number; readonly count: number }>();
 
   /** With `clusterId`, brokers of other clusters are refused. Default: the cluster of the first connection. */
   constructor(settings: MirrorSource, deps: SourcePorts, clusterId?: string) {
@@ -255,6 +259,15 @@ export class KafkaSource implements Api.Source {
     return { kind: 'records', batches: bytes.subarray(0, end), logStartOffset, highWatermark };
   }
 
+  /** Stale DNS may have led to another broker of the source, which has the leader's old IP address. */
+  #denied({ topic, partition, leader, leaderEpoch: epoch }: Api.SourcePartition): void {
+    const key = `${topic}-${partition}`;
+    const before = this.#denials.get(key);
+    const count = before?.epoch === epoch ? before.count + 1 : 1;
+    this.#denials.set(key, { epoch, count });
+    if (count % DENIALS_MAX === 0) this.#pool.reconnect(this.#brokers.get(leader));
+  }
+
   #refusal(
     of: Api.SourcePartition,
     number: number,
@@ -263,6 +276,7 @@ export class KafkaSource implements Api.Source {
     const code = errorCodeOf(number);
     const facts = ERRORS[code];
     this.#isStale ||= facts.retriable;
+    if (code === 'NOT_LEADER_OR_FOLLOWER') this.#denied(of);
     const text = facts.number === number ? `${facts.meaning} (${code})` : `Kafka's error ${number}`;
     if (code === 'TOPIC_AUTHORIZATION_FAILED') why = "the mirror's user needs the right Read on it";
     const address = this.#brokers.get(of.leader) ?? this.#bootstrap.join();
