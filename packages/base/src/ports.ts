@@ -367,6 +367,8 @@ export interface CallContext {
   /** The headers `authorization` and `client-id`. */
   readonly authorization?: string | undefined;
   readonly clientId?: string | undefined;
+  /** The header `relevo-cluster-id`: the percent-encoded id of the cluster that the call is meant for. */
+  readonly expectedCluster?: string | undefined;
   /** The caller's address, for logs. */
   readonly address: string;
   /** The name (`:authority`) that the caller used to reach us; empty if unknown. */
@@ -452,9 +454,12 @@ export interface Listener {
  */
 export type ProbeResult = 'accepted' | 'refused' | 'silent' | 'unknown';
 
+/** Returns the id of the cluster that a call of this path is meant for; undefined if any may answer. */
+export type ExpectedCluster = (path: string) => string | undefined;
+
 export interface Transport {
-  /** Connects on first use. */
-  dial(address: string): Channel;
+  /** Connects on first use. At a node of an unexpected cluster, calls fail as if nobody listened. */
+  dial(address: string, expected?: ExpectedCluster): Channel;
   /**
    * Rejects with an Error that names the address if it is in use. `name` (default: empty) is passed
    * to the handlers, so that several listeners can share the same routes.

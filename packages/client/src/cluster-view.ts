@@ -152,6 +152,9 @@ export class ClusterView {
 
   /** Applies an answer to GetMetadata. `full`: all topics were requested. */
   applyMetadata(metadata: ClusterMetadata, full: boolean): ViewChange {
+    // A broker of an older version answers even if it belongs to another cluster.
+    if (this.clusterId !== '' && ![this.clusterId, ''].includes(metadata.clusterId))
+      return NO_CHANGE;
     const known = metadata.topics.filter(({ error, topicId }) => error === 0 && topicId !== '');
     return this.apply({ ...metadata, full, topics: known, deletedTopicIds: [] });
   }

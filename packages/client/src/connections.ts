@@ -5,16 +5,22 @@
  * they grow by the time that a new connection was seen to take.
  */
 import type { Channel } from '@relevo/base/ports';
+import { MetadataService } from '@relevo/rpc/gen/client/metadata';
+import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { Dialer } from './client-ports.ts';
 
 /** The inner timeouts have room for a connection that takes this long. */
 const FAST_MS = 250;
 /** Until the first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call itself. */
 const CONNECT_ROUND_TRIPS = 7;
+/** The calls by which a client that has lost its cluster finds out whether another has replaced it. */
+const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.authenticate.path]);
 
 export class Connections {
   /** How often a broker has answered a producer, a consumer or a call. */
   answers = 0;
+  /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
+  clusterId: string | undefined;
   /** How long one attempt to connect may take. */
   readonly connectMs: number;
   readonly #transport: Dialer;
@@ -59,7 +65,9 @@ export class Connections {
   channel(address: string): Channel {
     const known = this.#channels.get(address);
     if (known !== undefined) return known;
-    const channel = this.#transport.dial(address);
+    const channel = this.#transport.dial(address, (path) =>
+      this.#watched === undefined && SEARCH_PATHS.has(path) ? undefined : this.clusterId,
+    );
     if (this.#closed) channel.close();
     else this.#channels.set(address, channel);
     return channel;

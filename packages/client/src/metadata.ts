@@ -394,6 +394,7 @@ export class Metadata {
       if (!update.full || !this.#isReplacedBy(update.clusterId)) {
         const reason = `it belongs to another cluster (${update.clusterId}, not ${known})`;
         this.#ports.logger.error('this broker belongs to another cluster', { address, reason });
+        this.#connections.checkAddress(address);
         this.#watch?.cancel(reason);
         return;
       }
@@ -402,6 +403,7 @@ export class Metadata {
       // Its versions start anew. The update then deletes the earlier topics.
       this.view.version = 0;
     }
+    if (update.clusterId !== '') this.#connections.clusterId = update.clusterId;
     this.#otherClusters.clear();
     this.#failedInARow = 0;
     this.#failures.clear();

@@ -12,6 +12,7 @@ import type {
   CallOptions,
   Channel,
   Codec,
+  ExpectedCluster,
   MessageStream,
   Method,
   StreamEvents,
@@ -56,11 +57,13 @@ export class GrpcClientChannel implements Channel {
   readonly #options: DialOptions;
   readonly #peer: HostPort;
   readonly #authorize: Authorize | undefined;
+  readonly #expected: ExpectedCluster | undefined;
   #connection: GrpcConnection | undefined;
   readonly #streams: Set<ClientStream<unknown, unknown>> = new Set();
   #closed = false;
 
-  constructor(address: string, peer: HostPort, options: DialOptions) {
+  constructor(address: string, peer: HostPort, options: DialOptions, expected?: ExpectedCluster) {
+    this.#expected = expected;
     this.address = address;
     this.#options = options;
     this.#peer = peer;
@@ -131,6 +134,7 @@ export class GrpcClientChannel implements Channel {
     const stream: ClientStream<In, Out> = new ClientStream(encoder, decoder, {
       address: this.address,
       clientId: this.#options.clientId,
+      clusterId: this.#expected?.(path),
       released: (released) => this.#streams.delete(released),
       usesCertificate: audience !== 'client' && this.#options.tls !== undefined,
       deadline,
@@ -148,12 +152,7 @@ export class GrpcClientChannel implements Channel {
       stream.refuse(events, tooLarge(body.length));
     } else {
       if (this.#connection === undefined || this.#connection.ended)
-        this.#connection = new GrpcConnection(
-          this.address,
-          this.#peer,
-          this.#options,
-          this.#connection?.lastIp,
-        );
+        this.#connection = new GrpcConnection(this.address, this.#peer, this.#options);
       stream.start(this.#connection, events, body);
     }
     return stream;
@@ -180,6 +179,8 @@ function header(name: string, value: string | undefined): Metadata {
 interface ClientStreamOptions {
   readonly address: string;
   readonly clientId: string | undefined;
+  /** The cluster that the call is meant for. */
+  readonly clusterId: string | undefined;
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** Whether the peer may authorize the call by this node's certificate. */
   readonly usesCertificate: boolean;
@@ -227,7 +228,10 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     clearTimeout(this.#deadlineTimer);
     const call = this.#options.createCall(channel);
     this.#call = call;
-    call.start(header('client-id', this.#options.clientId), {
+    const { clientId, clusterId } = this.#options;
+    const headers = header('client-id', clientId);
+    if (clusterId) headers.set('relevo-cluster-id', encodeURIComponent(clusterId));
+    call.start(headers, {
       onReceiveMetadata: () => {
         this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
         this.#connection?.heard();
@@ -310,6 +314,10 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     if (error?.code === 'CLUSTER_AUTHORIZATION_FAILED' && this.#options.usesCertificate)
       this.#connection?.close();
     if (error === undefined) this.onPeerEnd();
-    else this.finish(error);
+    else if (error.code === 'INCONSISTENT_CLUSTER_ID' && error.status === 'UNAVAILABLE') {
+      // Another cluster has the peer's address. Without the code, callers retry as after any failure to connect.
+      void this.#connection?.checkAddress();
+      this.finish(new RpcError('UNAVAILABLE', `${this.#options.address}: ${error.message}`));
+    } else this.finish(error);
   }
 }

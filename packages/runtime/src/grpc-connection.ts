@@ -21,7 +21,7 @@ import {
   REDIAL_MS,
   SILENCE_MS,
 } from './grpc-options.ts';
-import { addressesOf, probe } from './host-addresses.ts';
+import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 const { READY, SHUTDOWN, TRANSIENT_FAILURE } = connectivityState;
@@ -59,7 +59,6 @@ export class GrpcConnection {
   #silenceTimer: NodeJS.Timeout | undefined;
   /** The result of the last lookup that found anything. */
   #ips: readonly string[] = [];
-  #lastIp: string | undefined;
   #nextCheckMs = 0;
   #isResolving = false;
   #attempts: Attempt[] = [];
@@ -69,8 +68,7 @@ export class GrpcConnection {
   #unansweredSinceMs: number | undefined;
   #ended = false;
 
-  constructor(address: string, peer: HostPort, options: ConnectionOptions, lastIp?: string) {
-    this.#lastIp = lastIp;
+  constructor(address: string, peer: HostPort, options: ConnectionOptions) {
     this.#address = address;
     this.#peer = peer;
     this.#options = options;
@@ -84,11 +82,6 @@ export class GrpcConnection {
   /** Whether further calls need a new connection. */
   get ended(): boolean {
     return this.#ended;
-  }
-
-  /** Where the peer last answered. The next connection dials it if DNS does not work. */
-  get lastIp(): string | undefined {
-    return this.#lastIp;
   }
 
   /** Breaks the connection if the name has only other addresses, and somebody listens at one. */
@@ -144,20 +137,20 @@ export class GrpcConnection {
   }
 
   async #redial(): Promise<void> {
-    if (this.#isResolving) this.#useLastIp();
+    if (this.#isResolving) this.#useLastIps();
     if (this.#dialNext() || this.#isResolving) return;
     this.#isResolving = true;
     const ips = await addressesOf(this.#peer.host);
     this.#isResolving = false;
     if (this.#ended || this.#connected !== undefined) return;
-    if (ips === undefined) this.#useLastIp();
+    if (ips === undefined) this.#useLastIps();
     else if (ips.length > 0) this.#ips = ips;
     if (this.#ips.length > 0) this.#dialNext();
     else this.#fail(`cannot connect to ${this.#address}: unknown host name`);
   }
 
-  #useLastIp(): void {
-    if (this.#ips.length === 0 && this.#lastIp !== undefined) this.#ips = [this.#lastIp];
+  #useLastIps(): void {
+    if (this.#ips.length === 0) this.#ips = lastAddressesOf(this.#peer.host);
   }
 
   /** Dials an untried address, if there is one. IPv4 and IPv6 take turns, as one may be broken. */
@@ -202,7 +195,6 @@ export class GrpcConnection {
     if (attempt === this.#connected) this.close();
     else if (state === READY) {
       this.#connected = attempt;
-      this.#lastIp = attempt.ip;
       this.#probeMs += 2 * (performance.now() - attempt.startMs);
       this.#startCalls(attempt);
     } else if (
@@ -212,8 +204,6 @@ export class GrpcConnection {
     ) {
       // grpc-js tells why a channel has failed only to its calls, which it ends in this turn.
       this.#ended = true;
-      // A lookup that is only slow must get its turn, if the last address is what refuses.
-      if (this.#isResolving) this.#lastIp = undefined;
       this.#startCalls(attempt);
       setImmediate(() => channel.close());
     }

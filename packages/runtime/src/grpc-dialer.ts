@@ -2,7 +2,7 @@
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import { parseHostPort } from '@relevo/base/host-port';
 import type { HostPort } from '@relevo/base/host-port';
-import type { Channel, ProbeResult, Transport } from '@relevo/base/ports';
+import type { Channel, ExpectedCluster, ProbeResult, Transport } from '@relevo/base/ports';
 import { GrpcClientChannel } from './grpc-channel.ts';
 import type { DialOptions } from './grpc-channel.ts';
 import { probe } from './host-addresses.ts';
@@ -16,8 +16,8 @@ export class GrpcDialer implements Pick<Transport, 'dial' | 'probe'> {
     if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
   }
 
-  dial(address: string): Channel {
-    return new GrpcClientChannel(address, splitAddress(address), this.#options);
+  dial(address: string, expected?: ExpectedCluster): Channel {
+    return new GrpcClientChannel(address, splitAddress(address), this.#options, expected);
   }
 
   probe(address: string, timeoutMs: number): Promise<ProbeResult> {

@@ -312,7 +312,11 @@ class ServerCall extends GrpcStream<unknown, unknown> {
       onReceiveMetadata: (metadata) => {
         const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
         this.#userAgent = header('user-agent');
-        const told = { authorization: header('authorization'), clientId: header('client-id') };
+        const told = {
+          authorization: header('authorization'),
+          clientId: header('client-id'),
+          expectedCluster: header('relevo-cluster-id'),
+        };
         const context = { ...this.#context, ...told, isCancelled: () => this.finished };
         queue.add(() => this.#guard(() => this.#admit(context)));
       },

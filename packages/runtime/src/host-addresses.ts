@@ -7,6 +7,12 @@ import { networkInterfaces } from 'node:os';
 
 /** Callers share a running lookup, because each one blocks a thread that the disk needs too. */
 const lookups = new Map<string, Promise<readonly string[] | undefined>>();
+/** The last addresses that DNS gave for each name, with the oldest answer first. */
+const answers = new Map<string, readonly string[]>();
+const ANSWERS_MAX = 1000;
+
+/** The IP addresses that a name last had. They stand in while DNS fails or is slow. */
+export const lastAddressesOf = (host: string): readonly string[] => answers.get(host) ?? [];
 
 /** The IP addresses that a name has now. Empty if it is unknown, undefined if DNS does not work. */
 export function addressesOf(host: string): Promise<readonly string[] | undefined> {
@@ -14,12 +20,21 @@ export function addressesOf(host: string): Promise<readonly string[] | undefined
   const lookup =
     lookups.get(host) ??
     lookUp(host)
+      .then((ips) => remember(host, ips))
       .catch((error: unknown) =>
         (error as NodeJS.ErrnoException).code === 'ENOTFOUND' ? [] : undefined,
       )
       .finally(() => lookups.delete(host));
   lookups.set(host, lookup);
   return lookup;
+}
+
+function remember(host: string, ips: readonly string[]): readonly string[] {
+  answers.delete(host);
+  answers.set(host, ips);
+  const [oldest = host] = answers.keys();
+  if (answers.size > ANSWERS_MAX) answers.delete(oldest);
+  return ips;
 }
 
 async function lookUp(host: string): Promise<string[]> {

@@ -178,11 +178,24 @@ describe.runIf(process.platform === 'linux')('a peer with a host name', () => {
     await ask();
     await first.close(0);
     await soon(() => seen).toHaveLength(1);
-    await serve(OLD);
     const hanging = new Promise<string[]>((resolve) => onTestFinished(() => resolve([])));
     const failure = Object.assign(new Error('no server'), { code: 'EAI_AGAIN' });
     records = () => (how === 'hangs' ? hanging : Promise.reject(failure));
+    await expect(ask()).rejects.toThrow('ECONNREFUSED');
+    await serve(OLD);
     expect(await ask()).toBe(OLD);
+    expect(await dial().ask()).toBe(OLD);
+  });
+
+  test('is followed although its last address refuses sooner than DNS answers', async () => {
+    await serve(NEW);
+    const { ask } = dial();
+    await expect(ask()).rejects.toThrow('ECONNREFUSED');
+    let slow: Promise<string[]> | undefined;
+    records = () => (slow = new Promise((resolve) => setTimeout(resolve, 400, [NEW])));
+    await soon(() => ask().catch(String)).toBe(NEW);
+    // The next test must not share a lookup that is still running.
+    await slow;
   });
 
   test('is looked up with the other resolver of grpc-js, if its variable says so', async () => {
@@ -237,7 +250,7 @@ describe.runIf(process.platform === 'linux')('a peer with a host name', () => {
 
   test('takes one thread for a lookup that hangs, and calls still end', async () => {
     records = () => new Promise((resolve) => onTestFinished(() => resolve([])));
-    const [late, closed] = [dial({ connectMs: 600 }), dial()];
+    const [late, closed] = [dial({ connectMs: 600 }, 'new.test'), dial({}, 'new.test')];
     const { seen } = closed.open();
     await expect(late.ask()).rejects.toThrow('within 600 ms');
     closed.channel.close();

@@ -7,6 +7,7 @@ import type { NodeConfig } from './config/node-config.ts';
 import { budgeted } from './budgeted-routes.ts';
 import { guardedRoutes } from './doors/grpc/guarded-routes.ts';
 import type { GuardDeps } from './doors/grpc/guarded-routes.ts';
+import { onlyForCluster } from './peers/own-cluster.ts';
 import { routesOn, logAudience, logOpenListeners } from './security/listener-audience.ts';
 import type { Members } from './security/members.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
@@ -44,7 +45,9 @@ export class Listeners {
         routesOn(name, this.#config, routes),
         securityOf(this.#config, name),
         this.#deps,
-      ).map((route) => budgeted(route, this.#deps.fetchBudget.responses));
+      )
+        .map((route) => budgeted(route, this.#deps.fetchBudget.responses))
+        .map((route) => onlyForCluster(route, this.#config['cluster.id']));
       const listener = await transport.listen(address, served, name);
       this.#open.push(listener);
       logger.info('listening', {

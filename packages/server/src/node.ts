@@ -44,6 +44,7 @@ import {
 import { BrokerCalls } from './peers/broker-calls.ts';
 import { createQuorumNames } from './metadata/quorum-names.ts';
 import { quorumView } from './controller/quorum-view.ts';
+import { expectingCluster } from './peers/own-cluster.ts';
 import { Reachability } from './peers/reachability.ts';
 import { RunningNode } from './running-node.ts';
 import type { Assembled, Opened } from './running-node.ts';
@@ -77,11 +78,15 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const ports = { ...opened, transport, localHealth: new LocalHealth(opened) };
   const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
   const measured = { ...deps, timers: deps.localHealth.timers };
+  // A new node that meets another cluster has wrong settings, and must get the refusal that stops it.
+  const isNew = (): boolean => directory.incarnations.length <= 1 && image().brokers.size === 0;
+  const expected = (): string | undefined => (isNew() ? undefined : config['cluster.id']);
+  const inCluster = { ...deps, transport: expectingCluster(transport, expected) };
 
   // Cluster metadata and membership.
   const sessionTimeoutMs = config['broker.session.timeout.ms'];
   const controllers = (): readonly string[] => known.addresses();
-  const client = new ControllerClient(deps, { controllers, sessionTimeoutMs });
+  const client = new ControllerClient(inCluster, { controllers, sessionTimeoutMs });
   const diskHealthCheck = new DiskHealthCheck(deps, { directory: directory.root });
   const controller = config['process.roles'].includes('controller')
     ? createController(config, measured, defaults, options)
@@ -107,7 +112,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
   const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
   const isServing = (): boolean => freshness.cutOff === undefined;
-  const reachability = new Reachability(config, { ...deps, isServing });
+  const reachability = new Reachability(config, { ...inCluster, isServing });
   const addressChange = new AddressChange(config, {
     ...deps,
     reachability,
@@ -125,7 +130,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
       topicDefaults,
     );
   const health = new NodeHealth({ addressChange, freshness, directory, partitions, members });
-  const brokerCalls = new BrokerCalls(brokerId(config['node.id']), deps);
+  const brokerCalls = new BrokerCalls(brokerId(config['node.id']), inCluster);
   const below = {
     ...deps,
     controller: controllerAdmin,

@@ -6,6 +6,7 @@ import type {
   BidiHandler,
   CallOptions,
   Channel,
+  ExpectedCluster,
   Listener,
   MessageStream,
   Method,
@@ -33,8 +34,8 @@ export class MortalTransport implements Transport {
     });
   }
 
-  dial(address: string): Channel {
-    const dialled = this.#transport.dial(address);
+  dial(address: string, expected?: ExpectedCluster): Channel {
+    const dialled = this.#transport.dial(address, expected);
     const channel = new MortalChannel(dialled, this.#life, () => this.#channels.delete(channel));
     this.#channels.add(channel);
     return channel;

@@ -90,7 +90,8 @@ export class Members {
         { ...common, required: () => true },
       );
     this.transport = {
-      dial: (address) => new MemberChannel(transport.dial(address), channelDeps, common),
+      dial: (address, expected) =>
+        new MemberChannel(transport.dial(address, expected), channelDeps, common),
       listen: (address, routes, name) => transport.listen(address, routes, name),
       probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
     };

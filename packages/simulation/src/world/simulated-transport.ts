@@ -6,6 +6,7 @@ import type {
   CallOptions,
   Channel,
   Codec,
+  ExpectedCluster,
   Listener,
   MessageStream,
   Method,
@@ -40,7 +41,8 @@ export class SimulatedTransport implements Transport {
     this.#owner = owner;
   }
 
-  dial(address: string, login?: Login): Channel {
+  /** Simulated calls do not name the cluster that they are meant for. */
+  dial(address: string, _expected?: ExpectedCluster, login?: Login): Channel {
     assertAlive(this.#owner);
     parseAddress(address);
     return new SimulatedChannel(this.#network, this.#host, this.#owner, address, login);

@@ -35,7 +35,7 @@ export function logIn(
   const { transport } = ports;
   assert(transport instanceof SimulatedTransport, 'the client is simulated');
   const dial = (address: string): Channel => {
-    const channel = transport.dial(address, loginWith(sasl, ports));
+    const channel = transport.dial(address, undefined, loginWith(sasl, ports));
     onChannel?.(channel);
     return channel;
   };
