@@ -1,0 +1,23 @@
+"""Writes each line `PARTITION VALUE` with librdkafka, and prints `VALUE` or `VALUE ERROR`. Arguments: brokers, topic."""
+import sys
+import threading
+
+from confluent_kafka import Producer
+
+brokers, topic = sys.argv[1:]
+producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True, "log_level": 2})
+
+
+def report(error, record):
+    print(record.value().decode(), error.name() if error else "", flush=True)
+
+
+def poll():
+    while True:
+        producer.poll(1)
+
+
+threading.Thread(target=poll, daemon=True).start()
+for line in sys.stdin:
+    partition, value = line.split()
+    producer.produce(topic, value, partition=int(partition), on_delivery=report)
