@@ -21,6 +21,7 @@ import type {
   StreamEvents,
   Timers,
 } from '@relevo/base/ports';
+import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import {
   MemberChallengeCodec,
   MemberHelloCodec,
@@ -38,6 +39,8 @@ import type { SecretTroubles } from './secret-troubles.ts';
  * buffered bytes, `send` returns false to signal back-pressure.
  */
 const WAITING_BYTES_MAX = 8 * 2 ** 20;
+/** Older versions lack these calls. Their callers expect that, and must see UNIMPLEMENTED. */
+const OPTIONAL_CALLS = new Set([DiscoveryService.identify.path, DiscoveryService.callBack.path]);
 
 export interface MemberChannelDeps {
   readonly timers: Timers;
@@ -298,7 +301,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
         this.#goOnUnproved();
         return;
       }
-      this.#events.onEnd(this.#unserved());
+      this.#events.onEnd(OPTIONAL_CALLS.has(this.#method.path) ? error : this.#unserved());
     } else {
       this.#events.onEnd(error ?? this.#unproved('it ended the call'));
     }
