@@ -70,7 +70,7 @@ async function loseZone(release: Release, load: Load): Promise<void> {
 async function scaleDown(release: Release): Promise<void> {
   await release.upgrade({ replicas: 3 });
   assert.deepEqual(
-    (await release.healthy()).brokers.map(({ id }) => id),
+    (await release.healthy()).brokers.map(({ id }) => id).toSorted((a, b) => a - b),
     [0, 1, 2],
   );
 
