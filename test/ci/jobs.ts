@@ -250,7 +250,7 @@ const FULL: readonly Job[] = [
   job('containers-addresses', [150, 1.2], 'npm run chaos:addresses', { ...IN_CONTAINERS, covers: [...IMAGE, 'docker-compose.yml', 'test/faults/containers/addresses'] }),
   tests('containers-compose', [290, 1.2], 'containers', { ...IN_CONTAINERS, needs: [...IN_CONTAINERS.needs, 'micromamba'], covers: [...IMAGE, 'deploy', 'docker-compose.yml'] }),
 
-  kubernetes('restarts', 300, 'install,changed-setting,deleted-pod'),
+  kubernetes('restarts', 230, 'install,changed-setting,deleted-pod'),
   kubernetes('faults', 300, 'killed-container,dead-node,scale-and-lost-zone'),
   kubernetes('values', 300, 'typo,unschedulable-pod,affinity,outside-and-workers,restore'),
   kubernetes('upgrade', 300, 'upgrade', ['history', 'previous-image']),

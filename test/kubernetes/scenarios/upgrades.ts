@@ -91,6 +91,12 @@ export async function upgrade(releases: Releases): Promise<void> {
     const notes = await release.upgrade({ image: current, settings: DNS_SETTINGS });
     await assertRuns(current);
     assert.equal(await version(), oldLevel);
+    // An old broker cannot call back, and a new one must neither wait for that nor warn of it.
+    const warnings = /does not serve a call|some nodes cannot reach this one/;
+    assert.deepEqual(
+      release.logs.events().filter(({ event }) => warnings.test(event)),
+      [],
+    );
     await release.helm('rollback');
     await assertRuns(previous);
 
