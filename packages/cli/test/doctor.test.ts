@@ -6,6 +6,7 @@ import { createServer as createHttp2Server } from 'node:http2';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
 import { route } from '@relevo/base/ports';
+import { VERSION } from '@relevo/base/version';
 import type { Route } from '@relevo/base/ports';
 import {
   MetadataService,
@@ -133,7 +134,7 @@ const nodeRoute = (options: NodeOptions): Route =>
       nodeDescription({
         nodeId: options.id,
         clusterId: options.clusterId ?? CLUSTER,
-        version: options.version ?? '0.2.0',
+        version: options.version ?? VERSION,
         roles: options.roles ?? ['broker', 'controller'],
         clockMs: Date.now() + (options.aheadMs ?? 0),
         listener: 'default',
@@ -389,7 +390,7 @@ describe('brokers', () => {
     expect(named(checks, 'clock')[1]?.found).toMatch(/^its clock is (29|30)\d\d ms ahead of/);
     expect(named(checks, 'version')[0]).toMatchObject({
       status: 'warn',
-      found: 'brokers 0.2.0 (1, 3), 9.9.9 (2); this program 0.2.0',
+      found: `brokers ${VERSION} (1, 3), 9.9.9 (2); this program ${VERSION}`,
     });
   });
 
