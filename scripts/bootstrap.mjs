@@ -40,13 +40,22 @@ const PARENT_POLL_MS = 100;
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 
 /**
- * Prepares the workspace: checks the Node.js version, installs dependencies and builds packages.
+ * Prepares what the command line and its brokers need: their libraries, the bundle and the console.
+ * No types are checked, and nothing is written that the compiler could take for its own output.
  */
 export function prepare() {
   checkNode();
-  install();
-  buildPackages();
+  install('production');
+  buildBundle();
   buildConsole();
+}
+
+/** Like `prepare`, but also installs the devDependencies, and checks and compiles the packages. */
+export function prepareAll() {
+  checkNode();
+  install('all');
+  buildPackages();
+  prepare();
 }
 
 function checkNode() {
@@ -60,26 +69,32 @@ function checkNode() {
 
 // ------------------------------------------------------------------------------------------ install
 
-/** Runs `npm ci` if the installed packages do not match the lock file. */
-function install() {
+/** Installs if packages do not match the lock file. `scope` is 'all', or 'production' for no devDependencies. */
+function install(scope) {
   const lock = readFileSync(join(ROOT, 'package-lock.json'));
   const wanted = createHash('sha256').update(lock).digest('hex');
-  if (readStamp('install') === wanted) return;
-  if (!installedMatches(JSON.parse(lock.toString()))) {
-    step('installing dependencies (npm ci)', () => npm('ci'));
+  if (readStamp(`install-${scope}`) === wanted) return;
+  const all = Object.entries(JSON.parse(lock.toString()).packages);
+  const production = all.filter(([, { dev, devOptional }]) => !dev && !devOptional);
+  const flags = [scope === 'all' ? '--include=dev' : '--omit=dev', '--no-audit', '--no-fund'];
+  if (!installedMatches(production)) {
+    step('installing dependencies (npm ci)', () => npm('ci', ...flags));
+  } else if (scope === 'all' && !installedMatches(all)) {
+    // `npm ci` would first delete the libraries of a cluster that `npm start` is running.
+    step('installing devDependencies (npm install)', () => npm('install', '--no-save', ...flags));
   }
-  writeStamp('install', wanted);
+  writeStamp(`install-${scope}`, wanted);
 }
 
 /**
- * Whether node_modules has what the lock file lists, according to npm's own record. Optional
+ * Whether node_modules has these entries of the lock file, according to npm's own record. Optional
  * packages may be missing, because the lock file also lists those of other platforms.
  */
-function installedMatches(lock) {
+function installedMatches(entries) {
   const account = join(ROOT, 'node_modules', '.package-lock.json');
   if (!existsSync(account)) return false;
   const installed = JSON.parse(readFileSync(account, 'utf8')).packages;
-  return Object.entries(lock.packages).every(([path, wanted]) => {
+  return entries.every(([path, wanted]) => {
     if (!path.startsWith('node_modules/')) return true;
     const found = installed[path];
     if (found === undefined) return wanted.optional === true || wanted.peer === true;
@@ -107,16 +122,21 @@ function isPackageWanted() {
 
 // -------------------------------------------------------------------------------------------- build
 
+const packageInputs = () => [
+  ...['package-lock.json', 'tsconfig.json', 'tsconfig.base.json'].map((name) => join(ROOT, name)),
+  ...packageFolders().flatMap(sourcesOf),
+];
+
 function buildPackages() {
-  const folders = packageFolders();
-  const inputs = [
-    ...['tsconfig.json', 'tsconfig.base.json'].map((name) => join(ROOT, name)),
-    ...['bundle.mjs', 'bundle-options.mjs'].map((name) => join(ROOT, 'scripts', name)),
-    ...folders.flatMap(sourcesOf),
-  ];
-  const outputs = folders.map((folder) => join(folder, 'dist'));
-  ifOutOfDate('build', { inputs, outputs }, () => {
-    compile('packages/cli');
+  const outputs = packageFolders().map((folder) => join(folder, 'dist', '.tsbuildinfo'));
+  ifOutOfDate('compile', { inputs: packageInputs(), outputs }, () => compile('packages/cli'));
+}
+
+function buildBundle() {
+  const scripts = ['bundle.mjs', 'bundle-options.mjs', 'bundle-outside.mjs'];
+  const inputs = [...packageInputs(), ...scripts.map((name) => join(ROOT, 'scripts', name))];
+  const outputs = [join(ROOT, 'packages', 'cli', 'dist', 'relevo.cjs')];
+  ifOutOfDate('bundle', { inputs, outputs }, () => {
     const bundler = join(ROOT, 'scripts', 'bundle.mjs');
     step('bundling (scripts/bundle.mjs)', () => run(process.execPath, [bundler]));
   });
@@ -172,9 +192,11 @@ function withLock(work) {
     }
   }
   // A failed step exits the process.
-  process.once('exit', () => rmSync(lock, { force: true }));
+  const unlock = () => rmSync(lock, { force: true });
+  process.once('exit', unlock);
   work();
-  rmSync(lock, { force: true });
+  process.off('exit', unlock);
+  unlock();
 }
 
 /** Whether the process that holds the lock has exited, or never wrote its id. */
@@ -299,21 +321,21 @@ async function main([command, ...args]) {
       return;
     }
     case 'build':
-      prepare();
+      prepareAll();
       return;
     case 'package':
       if (!isPackageWanted()) return;
       checkNode();
-      install();
+      install('all');
       replaceProcess([join(ROOT, 'scripts', 'pack.mjs'), '--folders']);
       return;
     case 'test':
-      prepare();
+      prepareAll();
       replaceProcess([join(ROOT, 'node_modules', 'vitest', 'vitest.mjs'), 'run', ...args]);
       return;
     case 'simulate': {
       checkNode();
-      install();
+      install('all');
       const { bundleSimulator } = await import('./bundle-simulator.mjs');
       replaceProcess([await bundleSimulator(), ...args]);
       return;
@@ -322,7 +344,7 @@ async function main([command, ...args]) {
       const [file, ...rest] = args;
       if (file === undefined) fail('usage: node scripts/bootstrap.mjs run FILE [arguments]');
       if (!existsSync(join(ROOT, file))) fail(`${file} does not exist in ${ROOT}`);
-      prepare();
+      prepareAll();
       // Its child processes may import packages that the command line does not need.
       compile('.');
       replaceProcess(['--import', 'tsx', '--conditions=@relevo/source', file, ...rest]);

@@ -1,11 +1,11 @@
 /**
- * Bundles the build into packages/cli/dist/relevo.cjs, with V8's code cache next to it. A
+ * Bundles the sources into packages/cli/dist/relevo.cjs, with V8's code cache next to it. A
  * broker then loads in a quarter of the time (0.12 s instead of 0.5 s of CPU in a test), which
  * helps when three start on two cores. packages/cli/bin/launch.cjs runs the bundle, or the separate
  * modules if the bundle is missing or older than they are. `relevo connect` gets a second bundle.
  */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
@@ -24,7 +24,8 @@ for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
   const { metafile } = await build({
     ...BUNDLE_OPTIONS,
     absWorkingDir: ROOT,
-    entryPoints: [join(CLI, 'dist', 'process.js')],
+    entryPoints: [join(CLI, 'src', 'process.ts')],
+    conditions: ['@relevo/source'],
     outfile,
     external: OUTSIDE_THE_PACK,
     plugins: [...BUNDLE_OPTIONS.plugins, without(isLeftOut)],
@@ -39,10 +40,16 @@ for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
   for (const path of Object.keys(metafile.inputs)) bundled.add(path);
 }
 
+// V8 accepts a code cache for any text of the same length, and would run the earlier bundle's code.
+for (const file of readdirSync(join(CLI, 'dist'))) {
+  if (file.endsWith('.cache')) rmSync(join(CLI, 'dist', file));
+}
+
 const azure = await build({
   ...BUNDLE_OPTIONS,
   absWorkingDir: ROOT,
   entryPoints: [AZURE_BUNDLE.entry],
+  conditions: ['@relevo/source'],
   outfile: join(CLI, 'dist', AZURE_BUNDLE.file),
 });
 for (const path of Object.keys(azure.metafile.inputs)) bundled.add(path);

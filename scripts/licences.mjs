@@ -3,6 +3,12 @@ import { join } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '..');
 
+/**
+ * The tools that `npm start` builds with. They are listed as dependencies of the command line and the console,
+ * so that it can leave out all devDependencies. They are not part of what is published.
+ */
+export const BUILD_TOOLS = ['esbuild', 'vite'];
+
 /** The licences of all libraries in a bundle, which require that their text comes with it. */
 export function licencesOf(inputs) {
   const folders = inputs.flatMap(

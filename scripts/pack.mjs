@@ -19,7 +19,7 @@ import {
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { buildConsole, npm, prepare } from './bootstrap.mjs';
+import { buildConsole, npm, prepareAll } from './bootstrap.mjs';
 import { AZURE_BUNDLE, BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, LOADER, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
@@ -96,7 +96,7 @@ const PACKAGES = [
 const root = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
 
 async function main() {
-  if (WITH_TARBALLS) prepare();
+  if (WITH_TARBALLS) prepareAll();
   const libraries = PACKAGES.filter(({ program }) => program !== true);
   run(process.execPath, [
     join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc'),

@@ -1,7 +1,7 @@
 /** The programs of scripts/ on systems that are not at hand, with stand-ins for them. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -69,6 +69,45 @@ test('a change of the console builds only the console again', () => {
     write(`packages/console/${path}`, 'changed');
     expect(steps()).toEqual(['vite']);
   }
+});
+
+test('a start needs no compiler and no devDependencies, and a later build makes up for both', () => {
+  const production = { 'node_modules/library': { version: '1.0.0' } };
+  const all = { ...production, 'node_modules/tool': { version: '1.0.0', dev: true } };
+  write('package-lock.json', JSON.stringify({ packages: all }));
+  write('npm-cli.js', "console.log('npm got', ...process.argv.slice(2))");
+  write('node_modules/typescript/bin/tsc', "console.log('a wrong type'); process.exit(1)");
+  write('packages/cli/bin/launch.cjs', '');
+  const run = (command: string) => {
+    const { status, stderr } = spawnSync(process.execPath, ['scripts/bootstrap.mjs', command], {
+      cwd: clone,
+      env: { npm_execpath: join(clone, 'npm-cli.js') },
+      encoding: 'utf8',
+    });
+    return [status, ...(stderr.match(/npm got .*=dev|a wrong type/g) ?? [])];
+  };
+  expect(run('start')).toEqual([0, 'npm got ci --omit=dev']);
+  write('node_modules/.package-lock.json', JSON.stringify({ packages: production }));
+  expect(run('build')).toEqual([1, 'npm got install --no-save --include=dev', 'a wrong type']);
+  expect([run('start'), run('test')]).toEqual([[0], [1, 'a wrong type']]);
+});
+
+test('the launcher leaves the bundle only for modules that were changed and compiled after it', () => {
+  const launcher = 'packages/cli/bin/launch.cjs';
+  cpSync(join(ROOT, launcher), join(clone, launcher));
+  const runAfter = (path: string, seconds: number, text = '') => {
+    write(`packages/cli/${path}`, text);
+    utimesSync(join(clone, 'packages/cli', path), seconds, seconds);
+    return spawnSync(process.execPath, [launcher], { cwd: clone, encoding: 'utf8' }).stdout.trim();
+  };
+  const bundle = "exports.main = exports.loadEverything = () => console.log('bundle')";
+  const modules = "console.log('modules')";
+  write('packages/cli/dist/relevo.inputs.json', '[["packages/cli/src/main.ts", 1000]]');
+  write('packages/cli/src/main.ts', 'changed');
+  expect(runAfter('dist/relevo.cjs', 3, bundle)).toBe('bundle');
+  expect(runAfter('dist/main.js', 2, modules)).toBe('bundle');
+  expect(runAfter('dist/main.js', 4, modules)).toBe('modules');
+  expect(runAfter('src/main.ts', 1)).toBe('bundle');
 });
 
 describe('Windows', () => {

@@ -105,13 +105,16 @@ function endAtSignals(signals, ownHandlers) {
   }
 }
 
-/** Whether no module has changed since the bundle was made. */
+const modifiedMs = (name) => statSync(path.resolve(ROOT, name), { throwIfNoEntry: false })?.mtimeMs;
+
+/** Whether the bundle is the latest build: none of its sources was changed and then compiled since it was made. */
 function isFresh() {
   const list = path.join(DIST, `${NAME}.inputs.json`);
   if (!existsSync(list) || !existsSync(PACK)) return false;
   return JSON.parse(readFileSync(list, 'utf8')).every(([name, mtimeMs]) => {
-    const found = statSync(path.join(ROOT, name), { throwIfNoEntry: false });
-    return found !== undefined && found.mtimeMs === mtimeMs;
+    if (modifiedMs(name) === mtimeMs) return true;
+    const compiled = name.replace(/\/src\/(.*)\.ts$/, '/dist/$1.js');
+    return (modifiedMs(compiled) ?? 0) < modifiedMs(PACK);
   });
 }
 

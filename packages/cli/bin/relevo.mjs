@@ -8,8 +8,10 @@ import { existsSync } from 'node:fs';
 const bootstrap = new URL('../../../scripts/bootstrap.mjs', import.meta.url);
 const packed = new URL('../../../dist/packages/cli/bin/launch.cjs', import.meta.url);
 if (existsSync(bootstrap)) {
-  const { prepare } = await import(bootstrap.href);
-  prepare();
+  const { prepare, prepareAll } = await import(bootstrap.href);
+  // The drivers of connectors are devDependencies.
+  if (process.argv[2] === 'connect') prepareAll();
+  else prepare();
   await import('./launch.cjs');
 } else if (existsSync(packed)) {
   await import(packed.href);
