@@ -2,7 +2,6 @@
 import { createSecureContext } from 'node:tls';
 import type { ConnectionOptions, SecureContext } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
@@ -28,12 +27,9 @@ export interface ClientPortsOptions extends ConnectionSecurity {
   readonly logLevel?: LogLevel | undefined;
 }
 
-/** One logger per level for the whole process: each has its own stream to stderr. */
-const LOGGERS = new Map<LogLevel, Logger>();
-
 export function createClientPorts(options: ClientPortsOptions): ClientPorts {
   const { clientId, tls, sasl } = options;
-  const base = options.logger ?? sharedLogger(options.logLevel ?? 'info');
+  const base = options.logger ?? createLogger({ level: options.logLevel ?? 'info' });
   const logger = loggerWith(base, { client: clientId });
   const ports = { clock: new SystemClock(), random: new CryptoRandom(), cryptography };
   const handshake = tls && tlsConnect({ secureContext: contextOf(tls), ...tls });
@@ -64,12 +60,4 @@ function contextOf(tls: ConnectionOptions): SecureContext {
       { cause },
     );
   }
-}
-
-function sharedLogger(level: LogLevel): Logger {
-  const known = LOGGERS.get(level);
-  if (known !== undefined) return known;
-  const logger = createLogger({ level });
-  LOGGERS.set(level, logger);
-  return logger;
 }

@@ -67,8 +67,13 @@ interface Sink {
   readonly flush: () => void;
 }
 
+/** Loggers share the sink of a file descriptor, because a sink and its exit listener stay until the process ends. */
+const JSON_SINKS = new Map<number, Sink>();
+
 /** Writes in the background, so that a slow terminal or pipe does not block the event loop. */
 function jsonSink(fd: number): Sink {
+  const known = JSON_SINKS.get(fd);
+  if (known !== undefined) return known;
   const stream = destination({ fd, sync: false });
   const flush = (): void => {
     try {
@@ -78,7 +83,9 @@ function jsonSink(fd: number): Sink {
     }
   };
   process.once('exit', flush);
-  return { stream, flush };
+  const sink = { stream, flush };
+  JSON_SINKS.set(fd, sink);
+  return sink;
 }
 
 /** Writes synchronously and in order: for terminals, and for tests that read the output. */

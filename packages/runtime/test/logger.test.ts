@@ -105,3 +105,17 @@ test('no key is written twice, and a value that loses its key gets one with an u
     ].map((fields) => ({ ...own, ...fields })),
   );
 });
+
+test.each([false, true])(
+  'further loggers add no listeners to the process (pretty: %s)',
+  async (pretty) => {
+    const { stdout, stderr } = await output(
+      { pretty },
+      `const before = process.listenerCount('exit');
+     for (let i = 0; i < 20; i++) createLogger({ pretty: ${pretty} }).info('started');
+     console.log(String(process.listenerCount('exit') - before));`,
+    );
+    expect(stdout).toBe('0\n');
+    expect(stderr.match(/started/g)).toHaveLength(20);
+  },
+);
