@@ -53,6 +53,8 @@ const project = (name: string, include: string[], exclude: string[], options: ob
     include,
     exclude: ['**/node_modules/**', ...exclude],
     setupFiles: ['test/lib/property-seed.ts', 'test/lib/real-paths.ts'],
+    // The lock file holds Amazon's libraries at a version for Node.js 20, so their notice does not apply.
+    env: { AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: 'true' },
     testTimeout: 120_000,
     hookTimeout: 120_000,
     // Tests wait much of the time, so there are more workers than cores.

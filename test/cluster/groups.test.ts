@@ -33,7 +33,7 @@ const shared = (...of: readonly GroupMember[]): Promise<unknown> =>
 
 beforeAll(async () => {
   cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
-  relevo = await Relevo.connect({ brokers: cluster.bootstrap });
+  relevo = await Relevo.connect({ brokers: cluster.bootstrap, logger: console });
   connections = new GroupConnections(createPorts().transport, cluster.bootstrap);
   await relevo.admin.createTopic({ topic: 'orders', partitions: ALL.length });
 });

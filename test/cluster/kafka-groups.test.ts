@@ -36,7 +36,7 @@ const connect = async (address: string): Promise<KafkaConnection> => {
 
 beforeAll(async () => {
   cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
-  relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+  relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logger: console });
   await relevo.admin.createTopic({ topic: 'orders', partitions: PARTITIONS });
 });
 

@@ -16,7 +16,7 @@ afterAll(() => cluster.destroy());
 test('all clients use the same address of a broker', async () => {
   const { address, httpAddress, kafkaAddress } = cluster.broker(2);
   expect([httpAddress, kafkaAddress]).toEqual([address, address]);
-  const relevo = await Relevo.connect({ bootstrap: [address] });
+  const relevo = await Relevo.connect({ bootstrap: [address], logger: console });
   await relevo.admin.createTopic({ topic: 'orders', partitions: 3 });
   const receipt = await relevo.producer().send({ topic: 'orders', value: 'x'.repeat(500_000) });
   expect(receipt.syncedOn).toHaveLength(3);

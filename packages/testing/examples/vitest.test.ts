@@ -8,7 +8,7 @@ let relevo: Relevo;
 
 beforeAll(async () => {
   cluster = await startCluster({ brokers: 3 });
-  relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+  relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logger: console });
   await relevo.admin.createTopic({ topic: 'orders', partitions: 3 });
 });
 

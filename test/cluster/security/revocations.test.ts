@@ -36,7 +36,7 @@ beforeAll(async () => {
   });
   root = await Relevo.connect({ bootstrap: cluster.bootstrap, ...files.admin });
   // As in a cluster that is secured later.
-  const anonymous = await Relevo.connect({ bootstrap: cluster.bootstrap });
+  const anonymous = await Relevo.connect({ bootstrap: cluster.bootstrap, logger: console });
   await anonymous.admin.queues.alter({ group: 'older', set: { [DEAD_LETTERS]: 'b.dead' } });
   await anonymous.close();
   await run('config set acl.mode=enforce');
