@@ -24,6 +24,7 @@ x-broker: &broker
     network: host
     args:
       BASE_IMAGE: ${BASE_IMAGE:-node:24-bookworm-slim}
+      COMMIT: ${COMMIT:-}
   init: true
   restart: unless-stopped
   read_only: true

@@ -4,6 +4,7 @@
 #     docker build -f deploy/Dockerfile -t relevo-examples --target examples .
 #
 # BASE_IMAGE: any image with npm and Node.js 20.19 or newer. It also creates the code cache.
+# COMMIT: the commit that `relevo --version` names.
 ARG BASE_IMAGE=node:24-bookworm-slim
 
 FROM ${BASE_IMAGE} AS build
@@ -32,7 +33,10 @@ LABEL org.opencontainers.image.title="relevo" \
       org.opencontainers.image.description="A replicated event log" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /image /opt/relevo
-RUN ln -s /opt/relevo/packages/cli/bin/launch.cjs /usr/local/bin/relevo
+ARG COMMIT=
+LABEL org.opencontainers.image.revision="${COMMIT}"
+RUN ln -s /opt/relevo/packages/cli/bin/launch.cjs /usr/local/bin/relevo \
+    && echo "${COMMIT}" >/opt/relevo/packages/cli/dist/commit.txt
 # New volumes get the owner of these directories.
 COPY --from=build --chown=1000:1000 /data /var/lib/relevo
 COPY --from=build --chown=1000:1000 /data /var/lib/relevo-secret

@@ -1,5 +1,5 @@
 import { readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '..');
 
@@ -24,4 +24,35 @@ export function licencesOf(inputs) {
   });
   const what = 'This package contains code of these libraries, under their licences.';
   return `${[what, ...texts].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
+}
+
+/**
+ * The libraries that these folders of the workspace depend on, directly or not, according to the lock file.
+ * Native packages of all platforms count. Optional peers do not, because users install those themselves.
+ */
+export function dependenciesOf(folders) {
+  const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
+  const find = (name, from) => {
+    const path = posix.join(from, 'node_modules', name);
+    if (path in packages) return packages[path].link ? packages[path].resolved : path;
+    return from === '.' ? undefined : find(name, posix.dirname(from));
+  };
+  const reached = new Set(folders);
+  for (const path of reached) {
+    const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta } =
+      packages[path];
+    const peers = Object.keys(peerDependencies ?? {}).filter(
+      (name) => !peerDependenciesMeta?.[name]?.optional,
+    );
+    for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), ...peers]) {
+      const found = find(name, path);
+      if (found !== undefined && !BUILD_TOOLS.includes(name)) reached.add(found);
+    }
+  }
+  return [...reached]
+    .filter((path) => path.includes('node_modules/'))
+    .map((path) => {
+      const { name = path.split('node_modules/').at(-1), version, license } = packages[path];
+      return { name, version, license };
+    });
 }

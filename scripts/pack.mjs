@@ -246,6 +246,10 @@ async function createProgram(one, home, target) {
     // There are no sources next to it, so the bundle cannot be out of date.
     writeFileSync(join(target, 'dist', `${name}.inputs.json`), '[]');
   }
+  // `relevo --version` reads this file. It is empty if the sources are not a clone.
+  const describe = ['describe', '--always', '--dirty', '--abbrev=40', '--exclude=*'];
+  const { stdout } = spawnSync('git', ['--git-dir=.git', ...describe], { cwd: ROOT });
+  writeFileSync(join(target, 'dist', 'commit.txt'), stdout ?? '');
   mkdirSync(join(target, 'bin'));
   cpSync(join(home, 'bin', 'launch.cjs'), join(target, 'bin', 'launch.cjs'));
   chmodSync(join(target, 'bin', 'launch.cjs'), 0o755);

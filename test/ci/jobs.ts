@@ -264,6 +264,7 @@ const FULL: readonly Job[] = [
 
   program('tour', [300, 0.5], 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
   program('observability', [230, 0.6], 'npm run observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
+  tests('release', [240, 1.2], 'long test/cluster/release', { needs: ['engine', 'micromamba'], covers: ALL, occupies: IN_CONTAINERS.occupies }),
   job('packages', [245, 0.9], 'npm run test:packages -- --no-git', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
   job('packages-node-24', [540, 0.9], 'npm run test:packages', { needs: ['micromamba', 'node-24'], covers: ALL, occupies: 'the tarballs', whyLong: 'To install from git, npm installs all tools and builds the workspace.' }),
 ];

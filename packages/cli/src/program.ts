@@ -161,6 +161,11 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
     await out.settled().catch((lost: unknown) => {
       host.exitCode = printError(out, lost);
     });
+    if (thrown.code === 'commander.version' && host.exitCode === EXIT.ok) {
+      // The commit goes to stderr, because scripts take all of stdout for the version.
+      const { findCommit } = await import('./commit.ts');
+      host.stderr.write(`commit ${findCommit() ?? 'unknown'}\n`);
+    }
   }
 }
 
@@ -171,7 +176,7 @@ const COMPLETE = '__complete';
 async function programWith(host: Host, names: readonly (string | undefined)[]): Promise<Command> {
   const program = new Command('relevo')
     .description('A replicated event log.')
-    .version(VERSION)
+    .version(VERSION, '-V, --version', 'print the version, and on stderr the commit')
     .showSuggestionAfterError(true);
   for (const [name, { summary, load }] of Object.entries(COMMANDS)) {
     if (names.includes(name)) program.addCommand((await load())(host).summary(summary));
