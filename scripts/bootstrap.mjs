@@ -45,7 +45,8 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
  */
 export function prepare() {
   checkNode();
-  install('production');
+  // A clone that has the devDependencies keeps them when the lock file changes.
+  install(existsSync(join(ROOT, 'node_modules', 'vitest')) ? 'all' : 'production');
   buildBundle();
   buildConsole();
 }
@@ -134,7 +135,9 @@ function buildPackages() {
 
 function buildBundle() {
   const scripts = ['bundle.mjs', 'bundle-options.mjs', 'bundle-outside.mjs'];
-  const inputs = [...packageInputs(), ...scripts.map((name) => join(ROOT, 'scripts', name))];
+  // The bundle for Azure can only be made once the devDependencies are there.
+  const azure = join(ROOT, 'node_modules', '@azure', 'storage-blob', 'package.json');
+  const inputs = [...packageInputs(), azure, ...scripts.map((name) => join(ROOT, 'scripts', name))];
   const outputs = [join(ROOT, 'packages', 'cli', 'dist', 'relevo.cjs')];
   ifOutOfDate('bundle', { inputs, outputs }, () => {
     const bundler = join(ROOT, 'scripts', 'bundle.mjs');

@@ -14,6 +14,8 @@ const WITHOUT_MUTATIONS = {
 export const AZURE_BUNDLE = {
   entry: '@relevo/runtime/stores/azure-library',
   file: 'azure-library.cjs',
+  /** These are devDependencies, because they would nearly double the files that `npm start` installs. */
+  libraries: ['node_modules/@azure/identity', 'node_modules/@azure/storage-blob'],
 };
 
 const AZURE_APART = {

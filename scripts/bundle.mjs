@@ -5,7 +5,7 @@
  * modules if the bundle is missing or older than they are. `relevo connect` gets a second bundle.
  */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
@@ -45,14 +45,21 @@ for (const file of readdirSync(join(CLI, 'dist'))) {
   if (file.endsWith('.cache')) rmSync(join(CLI, 'dist', file));
 }
 
-const azure = await build({
-  ...BUNDLE_OPTIONS,
-  absWorkingDir: ROOT,
-  entryPoints: [AZURE_BUNDLE.entry],
-  conditions: ['@relevo/source'],
-  outfile: join(CLI, 'dist', AZURE_BUNDLE.file),
-});
-for (const path of Object.keys(azure.metafile.inputs)) bundled.add(path);
+const azureFile = join(CLI, 'dist', AZURE_BUNDLE.file);
+if (AZURE_BUNDLE.libraries.every((folder) => existsSync(join(ROOT, folder)))) {
+  const azure = await build({
+    ...BUNDLE_OPTIONS,
+    absWorkingDir: ROOT,
+    entryPoints: [AZURE_BUNDLE.entry],
+    conditions: ['@relevo/source'],
+    outfile: azureFile,
+  });
+  for (const path of Object.keys(azure.metafile.inputs)) bundled.add(path);
+} else {
+  const message =
+    'the libraries for Azure are not installed in this clone; run "npm run build", and start again';
+  writeFileSync(azureFile, `throw new Error(${JSON.stringify(message)});`);
+}
 
 // For the image.
 writeFileSync(

@@ -27,7 +27,7 @@ export function licencesOf(inputs) {
 }
 
 /**
- * The libraries that these folders of the workspace depend on, directly or not, according to the lock file.
+ * The libraries in these folders and all that the folders depend on, according to the lock file.
  * Native packages of all platforms count. Optional peers do not, because users install those themselves.
  */
 export function dependenciesOf(folders) {

@@ -7,6 +7,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { prepareAll } from './bootstrap.mjs';
+import { AZURE_BUNDLE } from './bundle-options.mjs';
 import { dependenciesOf } from './licences.mjs';
 
 const ROOT = join(import.meta.dirname, '..');
@@ -58,7 +59,8 @@ function packageChart() {
 
 function listDependencies() {
   const folders = [...readdirSync(join(DIST, 'packages')), 'console'];
-  const rows = dependenciesOf(folders.map((folder) => `packages/${folder}`)).map((library) => {
+  const roots = [...folders.map((folder) => `packages/${folder}`), ...AZURE_BUNDLE.libraries];
+  const rows = dependenciesOf(roots).map((library) => {
     if (library.license === undefined)
       fail(`package-lock.json names no licence for ${library.name}; use a version that states one`);
     return `${library.name},${library.version},${library.license}\n`;
