@@ -29,8 +29,8 @@ import {
 } from '@relevo/log/files/checkpoint-file';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { Reachability } from '../peers/reachability.ts';
 import type { ControllerAdminClient } from './admin-client.ts';
+import type { Reachability } from './reachability.ts';
 
 /** Has the host's IP addresses as the cluster last knew them. */
 const FILE = 'addresses';
