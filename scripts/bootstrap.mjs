@@ -43,7 +43,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
  * Prepares what the command line and its brokers need: their libraries, the bundle and the console.
  * No types are checked, and nothing is written that the compiler could take for its own output.
  */
-export function prepare() {
+function prepare() {
   checkNode();
   // A clone that has the devDependencies keeps them when the lock file changes.
   install(existsSync(join(ROOT, 'node_modules', 'vitest')) ? 'all' : 'production');
@@ -57,6 +57,18 @@ export function prepareAll() {
   install('all');
   buildPackages();
   prepare();
+}
+
+/** Prepares for a command of relevo. The drivers of connectors and the libraries for Azure are devDependencies. */
+export function prepareFor(args) {
+  const given = [...args, process.env.RELEVO_ARCHIVE_STORE ?? '', process.env.RELEVO_CONFIG ?? ''];
+  const settings = given
+    .map((arg) => arg.replace(/^--config=/, ''))
+    .filter((path) => /\.ya?ml$/.test(path) && existsSync(path) && statSync(path).isFile())
+    .map((path) => readFileSync(path, 'utf8'));
+  const usesAzure = [...given, ...settings].some((text) => /^[^#\n]*azure:\/\//m.test(text));
+  if (args[0] === 'connect' || usesAzure) prepareAll();
+  else prepare();
 }
 
 function checkNode() {
@@ -316,7 +328,7 @@ async function main([command, ...args]) {
   switch (command) {
     case 'start': {
       const parentPid = process.ppid;
-      prepare();
+      prepareFor(args);
       if (process.env.npm_lifecycle_script === START_SCRIPT) stopWith(parentPid);
       // Runs in this process, because a second one would delay the first record by 40 ms.
       process.argv.splice(2, process.argv.length - 2, 'start', ...args);

@@ -8,10 +8,8 @@ import { existsSync } from 'node:fs';
 const bootstrap = new URL('../../../scripts/bootstrap.mjs', import.meta.url);
 const packed = new URL('../../../dist/packages/cli/bin/launch.cjs', import.meta.url);
 if (existsSync(bootstrap)) {
-  const { prepare, prepareAll } = await import(bootstrap.href);
-  // The drivers of connectors are devDependencies.
-  if (process.argv[2] === 'connect') prepareAll();
-  else prepare();
+  const { prepareFor } = await import(bootstrap.href);
+  prepareFor(process.argv.slice(2));
   await import('./launch.cjs');
 } else if (existsSync(packed)) {
   await import(packed.href);
