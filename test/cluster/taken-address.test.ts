@@ -69,6 +69,14 @@ test("brokers run and restart while their last controller's address leads to ano
   expect(await ours.relevo.producer().send({ topic, value: 'a' })).toMatchObject({ offset: 0 });
 });
 
+test("the logs of one broker are not reported as another's", async () => {
+  const { cluster, admin } = await start(3);
+  await cluster.kill(3);
+  await divert(cluster.bootstrap[2], cluster.bootstrap[0]);
+  const [, , third] = await admin.describeLogDirs();
+  expect(third?.error?.message).toContain('node 1 answers there');
+});
+
 test('a mirror leaves the wrong broker of its source', async () => {
   const [source, target] = await Promise.all([start(2), start(1)]);
   const [first, second = ''] = source.cluster.kafkaBootstrap;

@@ -1,4 +1,5 @@
 /** The sizes of the logs on each broker. A broker knows only its own, so each of them is asked. */
+import { RpcError } from '@relevo/base/ports';
 import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/admin';
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
 import type { Connections } from './connections.ts';
@@ -54,7 +55,11 @@ export function describeLogDirs(
       .map(async ({ id, address }) => {
         try {
           const channel = connections.channel(address);
-          return logDir(id, await channel.call(AdminService.describeLogDirs, request, options));
+          const answer = await channel.call(AdminService.describeLogDirs, request, options);
+          if (answer.nodeId === id) return logDir(id, answer);
+          channel.checkAddress?.();
+          const why = `node ${answer.nodeId} answers there; if that lasts, check DNS and advertised.grpc`;
+          throw new RpcError('UNAVAILABLE', why);
         } catch (error) {
           const what = `asking broker ${id} at ${address} for the sizes of its logs`;
           const nothing = { directory: '', freeBytes: 0, sizeBytes: 0, logs: [] };

@@ -49,6 +49,7 @@ import type { Member } from '@relevo/raft/configuration';
 import { isMemberAddress } from '@relevo/raft/message-check';
 import { UNPINNED } from '@relevo/raft/replica-key';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
+import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import {
   RaftService,
   VoterState,
@@ -289,13 +290,23 @@ export class Introductions {
       return this.#answered(peer, response);
     } catch (error) {
       // The first release lacks this call, and remembers no starts.
-      if (error instanceof RpcError && error.status === 'UNIMPLEMENTED')
+      if (isUnimplemented(error) && (await this.#answersItself(peer)))
         this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
       peer.trouble = messageOf(error);
       return undefined;
     } finally {
       if (peer.answer === undefined) peer.channel?.checkAddress?.();
+    }
+  }
+
+  /** Stale DNS may lead to another node, which lacks the quorum's calls if it is only a broker. */
+  async #answersItself({ id, channel }: Peer): Promise<boolean> {
+    const options = { deadlineMs: overDistance(this.#deps, ANSWER_TIMEOUT_MS) };
+    try {
+      return (await channel?.call(DiscoveryService.identify, {}, options))?.nodeId === id;
+    } catch (error) {
+      return isUnimplemented(error);
     }
   }
 
@@ -482,6 +493,9 @@ export class Introductions {
     this.#deps.logger[isEarly && condition !== 'lost' ? 'info' : 'warn'](event, { ...facts, hint });
   }
 }
+
+const isUnimplemented = (error: unknown): boolean =>
+  error instanceof RpcError && error.status === 'UNIMPLEMENTED';
 
 function hangUp({ timer, channel }: Peer): void {
   timer?.cancel();
