@@ -52,6 +52,9 @@ export class Load {
   readonly writes: Write[] = [];
   readonly #release: Release;
   readonly #read = new Set<number>();
+  /** The records that the group may read once more. */
+  #repeatable = new Set<number>();
+  #expectsOutage = false;
   readonly #problems: string[] = [];
   readonly #stopped = new AbortController();
   #librdkafka: LineProcess | undefined;
@@ -95,6 +98,11 @@ export class Load {
   /** Waits until both clients have written to every partition again, and the group has read that. */
   flows(): Promise<void> {
     return this.#delivered(this.writes.length + 2 * PARTITIONS);
+  }
+
+  /** Without a quorum, the group's member loses its partitions, and reads what it could not commit again. */
+  expectOutage(): void {
+    this.#expectsOutage = true;
   }
 
   async finish(): Promise<void> {
@@ -145,11 +153,15 @@ export class Load {
     for await (const record of relevo.consumer({
       topics: [topic],
       group: topic,
+      onLost: () => {
+        if (this.#expectsOutage) this.#repeatable = new Set(this.#read);
+      },
       from: 'earliest',
       signal,
     })) {
       const index = Number(String(record.value));
-      if (this.#read.has(index)) this.#problems.push(`the group has read record ${index} twice`);
+      if (this.#read.has(index) && !this.#repeatable.delete(index))
+        this.#problems.push(`the group has read record ${index} twice`);
       this.#read.add(index);
     }
   }
