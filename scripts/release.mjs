@@ -42,9 +42,11 @@ function main(args) {
 
 /** Returns the commit that is checked out. Fails if the files differ from it. */
 function cleanCommit() {
-  const git = (...args) =>
-    ask('git', '--git-dir=.git', ...args) ??
-    fail(`git finds no commit in ${ROOT}; run the command in a clone`);
+  const git = (...args) => {
+    const answer = ask('git', '--git-dir=.git', ...args);
+    if (answer === undefined) fail(`git finds no commit in ${ROOT}; run the command in a clone`);
+    return String(answer);
+  };
   const changes = git('status', '--porcelain', '--untracked-files=normal');
   if (changes !== '')
     fail(`a release is built from one commit; commit or remove these changes:\n${changes}`);
