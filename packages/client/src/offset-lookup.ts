@@ -67,13 +67,7 @@ export const listingOf =
   (isolation: Isolation): AskLeader =>
   async (channel, partitions, deadlineMs) => {
     const request = { partitions, isolation: wireIsolation(isolation) };
-    try {
-      return (await channel.call(FetchService.listOffsets, request, { deadlineMs })).partitions;
-    } catch (error) {
-      if (!(error instanceof RpcError) || error.status !== 'UNIMPLEMENTED') throw error;
-      // Every broker serves this call, but stale DNS may lead to a node that is only a controller.
-      throw new RpcError('UNAVAILABLE', `the node at ${channel.address} is not a broker`);
-    }
+    return (await channel.call(FetchService.listOffsets, request, { deadlineMs })).partitions;
   };
 
 export interface LookupDeps {

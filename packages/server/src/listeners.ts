@@ -5,6 +5,7 @@ import type { Component } from './component.ts';
 import { securityOf } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { budgeted } from './budgeted-routes.ts';
+import { refusalsOfBrokerCalls } from './doors/grpc/broker-only-routes.ts';
 import { guardedRoutes } from './doors/grpc/guarded-routes.ts';
 import type { GuardDeps } from './doors/grpc/guarded-routes.ts';
 import { onlyForCluster } from './peers/own-cluster.ts';
@@ -38,6 +39,8 @@ export class Listeners {
   async open(): Promise<void> {
     const { transport, logger, directory, members, components } = this.#deps;
     const all = components().flatMap((component) => component.routes?.() ?? []);
+    if (!this.#config['process.roles'].includes('broker'))
+      all.push(...refusalsOfBrokerCalls(this.#config['node.id'], all));
     const routes = members?.guard(all) ?? all;
     const advertised = this.#config['advertised.grpc'];
     for (const [index, { listener: name, address }] of this.#config['listener.grpc'].entries()) {

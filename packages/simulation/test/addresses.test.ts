@@ -1,4 +1,5 @@
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
 import { plannedRestartsRun } from '#compiled/scenarios/planned-restarts';
 import { connectClient } from '#compiled/workloads/workload';
 import { World } from '@relevo/simulation/world';
@@ -133,3 +134,29 @@ test('a leader leaves a broker that it took for the coordinator of a transaction
     const writes = Promise.all(['a', 'b', 'c', 'd', 'e', 'f'].map((id) => write('orders', id)));
     expect(await world.within('the commits', 15_000, writes)).toHaveLength(6);
   }));
+
+test('a transaction and a group go on after they took a controller for a broker', async () => {
+  const world = new World({ seed: 1 });
+  const settings = (id: number) => (id === 1 ? { 'process.roles': 'controller' } : {});
+  const cluster = new SimulatedCluster(world, { brokers: 4, addressChanges: CHANGES, settings });
+  await world.run(async () => {
+    for (const id of cluster.ids) cluster.boot(id);
+    await world.sleep(3_000);
+    const { admin } = await connectClient(world, 'admin', ['broker-0:9093']);
+    await admin.createTopic({ topic: 'orders', partitions: 1 });
+    misdirect(world, 'writer');
+    const writer = await connectClient(world, 'writer', ['broker-0:9093']);
+    await writer
+      .producer({ transactionalId: 'a' })
+      .transaction((tx) => tx.send({ topic: 'orders', value: 'v' }));
+    misdirect(world, 'reader');
+    const reader = await connectClient(world, 'reader', ['broker-0:9093']);
+    const records = reader.consumer({ group: 'g', topics: ['orders'], from: 'earliest' });
+    const { value } = await world.within(
+      'a record',
+      15_000,
+      records[Symbol.asyncIterator]().next(),
+    );
+    expect(String(value.value)).toBe('v');
+  });
+});

@@ -274,6 +274,12 @@ export class BrokerCalls extends Connections implements Component {
   }
 
   #unknown(name: string): ApiError {
+    // Stale DNS can lead a broker to a node that is only a controller.
+    if (!this.#deps.image().brokers.has(this.#localId))
+      return new ApiError(
+        'COORDINATOR_NOT_AVAILABLE',
+        `node ${this.#localId} is not a broker: try again shortly`,
+      );
     const message = `broker ${this.#localId} does not know the call "${name}": it may run an older version`;
     return new ApiError('UNSUPPORTED_VERSION', message);
   }
