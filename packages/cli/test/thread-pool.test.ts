@@ -40,7 +40,7 @@ cpSync(dirname(PROGRAM), join(clone, dirname(LAUNCH)), { recursive: true });
 for (const [path, content] of Object.entries({
   'package.json': '{"type":"module"}',
   'packages/cli/dist/main.js': COMMANDS,
-  'scripts/bootstrap.mjs': 'export const prepare = () => {};',
+  'scripts/bootstrap.mjs': 'export const prepareFor = () => {};',
   'preload.mjs': "await (await import('node:fs/promises')).stat('.');",
 })) {
   mkdirSync(dirname(join(clone, path)), { recursive: true });
