@@ -6,10 +6,8 @@ import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
 import { inUsersProject } from './compiler.ts';
-import { CODE_BLOCK, lineAt, readPages } from './pages.ts';
+import { CODE_BLOCK, USERS_PAGE, lineAt, readPages } from './pages.ts';
 
-const USERS_PAGE =
-  /^(?:README|docs\/|deploy\/|packages\/(?:client|streams|connect|testing|examples|cli)\/README)/;
 const CONTEXT = `
 import type { GroupConsumer, Producer, Relevo, DefaultData, DefaultInput } from 'relevo/client';
 import type { Stream, StreamsApp } from 'relevo/streams';

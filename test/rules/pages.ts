@@ -4,6 +4,10 @@ import type { Files } from './tidy-rules.ts';
 
 export const readPages = (): Files => readWorkspace(ROOT, /\.md$/);
 
+/** Matches the path of a page of the manual. The other pages are for those who change Relevo. */
+export const USERS_PAGE =
+  /^(?:README|docs\/|deploy\/|packages\/(?:client|streams|connect|testing|examples|cli)\/README)/;
+
 /** Matches a fenced code block, also in a list. */
 export const CODE_BLOCK = /^ *(?<fence>`{3,})(?<language>\w*).*\n(?<code>[^]*?)^ *\k<fence>$/gm;
 
