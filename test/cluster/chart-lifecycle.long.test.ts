@@ -10,10 +10,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { parseAllDocuments } from 'yaml';
+import { parse, parseAllDocuments } from 'yaml';
 import { fromConda, required } from '../interop/install.ts';
 import { CLI, ROOT } from '../lib/paths.ts';
 import { freePorts } from '../lib/ports.ts';
+import { printedIn } from '../lib/printed.ts';
 import { secureFiles } from '../lib/secure-files.ts';
 import { until } from '../lib/wait.ts';
 
@@ -84,6 +85,18 @@ test('settings stay unchanged for as long as a pod uses them', () => {
   expect(typo).toContainEqual(old);
   expect(repaired).toContainEqual(old);
   expect(ofKind(render(values, running(repaired)), 'ConfigMap')).toHaveLength(1);
+});
+
+test.each([
+  ['s3://logs/orders', 'archive.s3.region', 'eks.amazonaws.com/role-arn'],
+  ['azure://logs/orders', 'archive.azure.account', 'azure.workload.identity/client-id'],
+])("the page's values for %s reach the brokers and their account", (store, setting, identity) => {
+  const all = render(parse(printedIn('deploy/kubernetes/README.md', store)));
+  expect(parse(fileOf(all, 'relevo.yaml'))).toMatchObject({
+    'archive.store': store,
+    [setting]: expect.any(String),
+  });
+  expect(ofKind(all, 'ServiceAccount')[0]?.metadata.annotations).toHaveProperty([identity]);
 });
 
 test('a large number in settings keeps its digits', () => {

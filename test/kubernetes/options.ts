@@ -14,6 +14,9 @@ export const SCENARIO_NAMES = [
   'outside-and-workers',
   'restore',
   'upgrade',
+  'first-release',
+  'console',
+  'tls',
 ] as const;
 export type ScenarioName = (typeof SCENARIO_NAMES)[number];
 

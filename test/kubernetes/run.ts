@@ -6,6 +6,7 @@ import { setDnsTtl } from './lib/kubernetes.ts';
 import { Releases } from './lib/releases.ts';
 import { readOptions, type ScenarioName } from './options.ts';
 import { deadNode, killedContainer, scaleAndLostZone } from './scenarios/faults.ts';
+import { firstRelease, forwardedConsole, tlsAndLogins } from './scenarios/guide.ts';
 import { affinity, install, outsideAndWorkers } from './scenarios/installs.ts';
 import { plannedRestarts } from './scenarios/restarts.ts';
 import { restore } from './scenarios/restore.ts';
@@ -26,6 +27,9 @@ const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   'outside-and-workers': outsideAndWorkers,
   restore,
   upgrade,
+  'first-release': firstRelease,
+  console: forwardedConsole,
+  tls: tlsAndLogins,
 };
 
 const { scenarios, restarts, dnsTtlSeconds } = readOptions();

@@ -14,7 +14,9 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { nowMs, LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
+import { ROOT } from '../../lib/paths.ts';
 import { freePorts } from '../../lib/ports.ts';
+import { printedIn } from '../../lib/printed.ts';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';
 import { untilHandedBack, Workload } from '../../lib/workload.ts';
@@ -28,6 +30,7 @@ import { dashboards, filledIn, FOLDER, metricsIn, queriesOf, read } from './sour
 import { stallTransaction } from './stalled-transaction.ts';
 import { startMirror } from './start-mirror.ts';
 
+const TEST_RULES = printedIn('deploy/observability/README.md', 'promtool test').trim();
 const JOB = 'relevo';
 /** The alerts that must fire when a broker is lost, and clear when it is back. */
 const RAISED = ['RelevoBrokerDown', 'RelevoUnderReplicated', 'RelevoOfflinePartitions'];
@@ -64,7 +67,7 @@ async function main(): Promise<number> {
   const problems = [
     ...promtool(tool, FOLDER, ['check', 'config', 'prometheus.yml']),
     ...promtool(tool, FOLDER, ['check', 'rules', 'alerts.yml']),
-    ...promtool(tool, FOLDER, ['test', 'rules', 'alerts.test.yml']),
+    ...promtool(tool, ROOT, TEST_RULES.split(' ').slice(1)),
   ];
   if (problems.length === 0) {
     console.log('promtool: configuration, rules and rule tests passed');

@@ -79,10 +79,14 @@ export async function killContainer({ spec, status }: Pod): Promise<void> {
   await run('ctr', '-a', socket, '-n', 'k8s.io', 'tasks', 'kill', '--signal=SIGKILL', id);
 }
 
-/** Creates a storage class of empty directories, each bound to a node as a local disk is. */
+/** Creates a storage class of empty directories, each bound to a node as a local disk is. The newest class is the default. */
 export async function createStorage(storageClassName: string): Promise<void> {
   await api('/apis/storage.k8s.io/v1/storageclasses', {
-    metadata: { name: storageClassName },
+    metadata: {
+      name: storageClassName,
+      annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' },
+    },
+    allowVolumeExpansion: true,
     provisioner: 'kubernetes.io/no-provisioner',
     volumeBindingMode: 'WaitForFirstConsumer',
   });

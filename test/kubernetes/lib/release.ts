@@ -3,8 +3,9 @@ import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo, type DescribedCluster } from '@relevo/client';
 import { ROOT } from '../../lib/paths.ts';
+import { printedIn, runInBash } from '../../lib/printed.ts';
 import { readOptions } from '../options.ts';
-import { api, createStorage, eventually, isReady, list, run, type Pod } from './kubernetes.ts';
+import { api, eventually, isReady, list, run, type Pod } from './kubernetes.ts';
 import { PodLogs } from './pod-logs.ts';
 
 const CHART = join(ROOT, 'deploy/kubernetes/relevo');
@@ -44,7 +45,6 @@ export class Release {
   }
 
   async install(values: object, chart = CHART): Promise<void> {
-    await createStorage(this.namespace);
     const usual = { image: imageOf('RELEVO_IMAGE'), persistence: { storageClass: this.namespace } };
     await this.helm('install', chart, ...asFlags({ ...usual, ...values }));
   }
@@ -52,6 +52,36 @@ export class Release {
   /** Returns when the hooks have run, and before the pods are replaced. */
   upgrade(values: object): Promise<string> {
     return this.helm('upgrade', CHART, '--reuse-values', ...asFlags(values));
+  }
+
+  /** The block of the chart's page that contains `text`, with this release's names. */
+  printed(text: string, replacements: Record<string, string> = {}): string {
+    const { repository, tag } = imageOf('RELEVO_IMAGE');
+    const block = printedIn('deploy/kubernetes/README.md', text, {
+      'deploy/kubernetes/relevo': CHART,
+      '-n shop': `-n ${this.namespace}`,
+      'REGISTRY/relevo': repository,
+      ...replacements,
+    });
+    return block.replaceAll(/(?<=relevo:|tag: ')\d+\.\d+\.\d+|\bNEW\b/g, tag);
+  }
+
+  /** Runs the commands of that block in this namespace. Helm also gets `values`. */
+  type(text: string, values: object = {}): Promise<string> {
+    const commands = this.printed(text);
+    this.note('steps', commands);
+    const flags = asFlags(values).map((flag) => `'${flag}'`);
+    const script = [
+      `kubectl() { command kubectl --namespace ${this.namespace} "$@"; }`,
+      `helm() { command helm --namespace ${this.namespace} "$@" ${flags.join(' ')}; }`,
+      commands,
+    ];
+    return runInBash(script.join('\n'), this.folder);
+  }
+
+  /** Writes a file for those commands. By default it is the page's block with that name. */
+  save(name: string, text = this.printed(`# ${name}`)): void {
+    writeFileSync(join(this.folder, name), text);
   }
 
   helm(command: string, ...args: string[]): Promise<string> {

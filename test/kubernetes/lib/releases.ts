@@ -1,5 +1,5 @@
 /** Gives scenarios their release. Only one runs at a time, because the nodes share the machine's cores. */
-import { NODES, api, list, run, switchNode, type Resource } from './kubernetes.ts';
+import { NODES, api, createStorage, list, run, switchNode, type Resource } from './kubernetes.ts';
 import { DNS_SETTINGS, Release } from './release.ts';
 
 export class Releases {
@@ -21,11 +21,12 @@ export class Releases {
     return release;
   }
 
-  /** Removes the current release, and returns one that has a namespace and is not installed yet. */
+  /** Removes the current release, and returns one that has a namespace and storage, and is not installed yet. */
   async fresh(name = 'orders'): Promise<Release> {
     if (this.#current !== undefined) await this.clear();
     this.#current = new Release(name, this.#logsFolder);
     await api('/api/v1/namespaces', { metadata: { name: this.#current.namespace } });
+    await createStorage(this.#current.namespace);
     return this.#current;
   }
 

@@ -38,11 +38,11 @@ export async function deadNode(releases: Releases): Promise<void> {
   });
 }
 
-/** The cluster grows to four brokers, loses the zone that then has two, and shrinks to three. */
+/** The cluster grows to four brokers, loses the zone that then has two, and shrinks to three. The commands are those of the chart's README.md. */
 export async function scaleAndLostZone(releases: Releases): Promise<void> {
   const release = await releases.shared();
   await underLoad(release, async (load) => {
-    await release.upgrade({ replicas: 4 });
+    await release.type('replicas=4');
     await release.rolledOut();
     await eventually('the balancer to use the new broker', async () =>
       (await release.describe()).brokers.some(({ id, leaders }) => id === 3 && leaders > 0),
@@ -68,7 +68,7 @@ async function loseZone(release: Release, load: Load): Promise<void> {
 }
 
 async function scaleDown(release: Release): Promise<void> {
-  await release.upgrade({ replicas: 3 });
+  await release.type('replicas=3');
   assert.deepEqual(
     (await release.healthy()).brokers.map(({ id }) => id).toSorted((a, b) => a - b),
     [0, 1, 2],

@@ -1,5 +1,7 @@
 /** What the values of a new release bring about. */
 import assert from 'node:assert/strict';
+import { connectAsync } from 'mqtt';
+import { parse } from 'yaml';
 import { api, eventually, nodeNamed, restartsOf, whyUnscheduled } from '../lib/kubernetes.ts';
 import { underLoad } from '../lib/load.ts';
 import type { Releases } from '../lib/releases.ts';
@@ -61,21 +63,15 @@ export async function affinity(releases: Releases): Promise<void> {
   assert.deepEqual(nodes.toSorted(), ['node-1', 'node-2']);
 }
 
-/** A worker imports a file, and a client reads the records through the brokers' load balancers. */
+/** A worker imports a file, a device publishes, and a client reads both through the load balancers of the chart's README.md. */
 export async function outsideAndWorkers(releases: Releases): Promise<void> {
   const release = await releases.fresh();
   // Nothing gives a load balancer an address here, so the name of its service stands for it.
   const host = `orders-outside-{id}.${release.namespace}`;
   const source = { kind: 'files', paths: 'sales.csv', format: 'csv' };
   await release.install({
-    external: {
-      enabled: true,
-      type: 'LoadBalancer',
-      host,
-      annotations: { 'example.org/name': 'broker-{id}' },
-      sourceRanges: ['192.0.2.0/24'],
-    },
-    mqtt: { enabled: true },
+    ...parse(release.printed('type: LoadBalancer', { 'orders-{id}.example.org': host })),
+    ...parse(release.printed('mqtt.topics')),
     workers: {
       shop: {
         pipelines: JSON.stringify({ name: 'sales', source, topic: 'sales' }),
@@ -91,8 +87,8 @@ export async function outsideAndWorkers(releases: Releases): Promise<void> {
       spec: { type: string };
     }>(`/api/v1/namespaces/${release.namespace}/services/orders-outside-${id}`);
     assert.deepEqual(
-      [spec.type, metadata.annotations['example.org/name']],
-      ['LoadBalancer', `broker-${id}`],
+      [spec.type, metadata.annotations['external-dns.alpha.kubernetes.io/hostname']],
+      ['LoadBalancer', host.replace('{id}', id)],
     );
   }
   const outside = `--bootstrap=${host.replace('{id}', '1')}:19093`;
@@ -102,4 +98,13 @@ export async function outsideAndWorkers(releases: Releases): Promise<void> {
     async () => (await release.relevo('consume', 'sales', outside)) || false,
   );
   assert.equal(read, '{"item":"tea","cents":"350"}\n');
+
+  const device = await connectAsync(
+    `mqtt://${release.host}:1883`,
+    { protocolVersion: 5, reconnectPeriod: 0 },
+    false,
+  );
+  await device.publishAsync('sensors/hall', 'warm', { qos: 1 });
+  await device.endAsync();
+  assert.match(await release.relevo('consume', 'readings', outside), /warm/);
 }

@@ -1,4 +1,4 @@
-/** A release with a bucket in MinIO is deleted, and comes back under another name, as the chart's README describes. */
+/** A release with a bucket in MinIO is deleted, and comes back under another name, as the chart's README.md describes. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { mkdirSync, mkdtempSync } from 'node:fs';
@@ -14,6 +14,13 @@ const ADDRESS = `${GATEWAY}:9000`;
 const SECRETS = {
   bucket: { AWS_ACCESS_KEY_ID: 'tester', AWS_SECRET_ACCESS_KEY: randomUUID() },
   encryption: { secret: randomUUID() },
+};
+const ARCHIVE = {
+  store: 's3://logs/orders',
+  region: 'us-east-1',
+  endpoint: `http://${ADDRESS}`,
+  credentialsSecret: 'bucket',
+  encryptionSecret: 'encryption',
 };
 
 export async function restore(releases: Releases): Promise<void> {
@@ -36,14 +43,18 @@ export async function restore(releases: Releases): Promise<void> {
   );
   try {
     const lost = await releases.fresh();
-    await installWithBucket(lost, {});
+    await createSecrets(lost);
+    await lost.install({ archive: ARCHIVE });
+    await lost.rolledOut();
     const load = await underLoad(lost, (running) => running.flows());
     await lost.relevo('backup', 'create');
 
     const restored = await releases.fresh('orders2');
-    await installWithBucket(restored, { 'backup.restore.wait': true });
-    assert.match(await restored.relevo('backup', 'restore', 'latest'), new RegExp(load.topic));
-    await restored.relevo('backup', 'restore', 'latest', '--execute');
+    await createSecrets(restored);
+    restored.save('image.yaml');
+    restored.save('bucket.yaml', JSON.stringify({ archive: ARCHIVE }));
+    assert.match(await restored.type('helm install orders2'), new RegExp(load.topic));
+    await restored.type('restore latest --execute');
     const relevo = await restored.connect('reader');
     await load.assertStored(relevo);
     await relevo.close();
@@ -53,21 +64,10 @@ export async function restore(releases: Releases): Promise<void> {
   }
 }
 
-async function installWithBucket(release: Release, settings: object): Promise<void> {
+async function createSecrets(release: Release): Promise<void> {
   for (const [name, stringData] of Object.entries(SECRETS))
     await api(`/api/v1/namespaces/${release.namespace}/secrets`, {
       metadata: { name },
       stringData,
     });
-  await release.install({
-    settings,
-    archive: {
-      store: 's3://logs/orders',
-      region: 'us-east-1',
-      endpoint: `http://${ADDRESS}`,
-      credentialsSecret: 'bucket',
-      encryptionSecret: 'encryption',
-    },
-  });
-  await release.rolledOut();
 }

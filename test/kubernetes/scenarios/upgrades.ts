@@ -1,4 +1,4 @@
-/** Upgrades and rollbacks, and the chart's guards against those that would do harm. */
+/** Upgrades and rollbacks with the commands of the chart's README.md, and its guards against those that would do harm. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { ROOT } from '../../lib/paths.ts';
@@ -89,7 +89,7 @@ export async function upgrade(releases: Releases): Promise<void> {
 
   await underLoad(release, async () => {
     const oldLevel = await version();
-    const notes = await release.upgrade({ image: current, settings: DNS_SETTINGS });
+    const notes = await release.type('image.tag=NEW', { settings: DNS_SETTINGS });
     await assertRuns(current);
     assert.equal(await version(), oldLevel);
     // An old broker cannot call back, and a new one must neither wait for that nor warn of it.
@@ -98,18 +98,22 @@ export async function upgrade(releases: Releases): Promise<void> {
       release.logs.events().filter(({ event }) => warnings.test(event)),
       [],
     );
-    await release.helm('rollback');
+    await release.type('helm rollback');
     await assertRuns(previous);
 
     const metadataVersion = Number(/upgrade\.metadataVersion=(\d+)/.exec(notes)?.[1]);
-    await release.upgrade({ image: current, settings: DNS_SETTINGS, upgrade: { metadataVersion } });
+    await release.type('image.tag=NEW', { settings: DNS_SETTINGS });
+    await release.healthy();
+    await release.type(`upgrade.metadataVersion=${metadataVersion}`);
     await assertRuns(current);
     await eventually('the new metadata.version', async () => (await version()) === metadataVersion);
 
     const refusal = await refused(release, () => release.helm('rollback', '2'));
     assert.match(refusal, /cannot go back to/);
     // Helm leaves the rollback pending, and the refusal has the command that ends this.
-    await run('sh', '-c', /kubectl .*pending-rollback/.exec(refusal)?.[0] ?? assert.fail(refusal));
+    const unlock = /delete secret .*pending-rollback/.exec(refusal)?.[0] ?? assert.fail(refusal);
+    assert.ok(refusal.includes(`kubectl -n ${release.namespace} ${unlock}`), refusal);
+    assert.match(await release.type(unlock), /cannot go back to/);
     assert.match(
       await refused(release, () => release.upgrade({ image: previous })),
       /does not support/,
