@@ -2,6 +2,7 @@
 import { checkPipeline } from '@relevo/connect';
 import { UNAVAILABLE } from '@relevo/connect/changes';
 import { afterAll, beforeAll, test as anyTest, expect, onTestFinished } from 'vitest';
+import { WAIT, followGuide } from '../../guides/reader.ts';
 import { CASSANDRA, startCassandra } from '../../lib/servers/cassandra.ts';
 import { until } from '../../lib/wait.ts';
 import { checkOf, connectorOf, holdingProxy, writerOf } from './by-hand.ts';
@@ -22,6 +23,17 @@ const sink = (table, settings = {}) => ({
   name: table,
   topics: table,
   sink: { ...server.sink, table, ...settings },
+});
+
+followGuide('docs/connectors/cassandra.md', async (reader) => {
+  await reader.startCluster();
+  const { hosts, username, password } = server.sink;
+  reader.replace('localhost:9042', hosts[0]);
+  Object.assign(reader.env, { CASSANDRA_USER: username, CASSANDRA_PASSWORD: password });
+  await cql(reader.take('CREATE TABLE'));
+  await reader.toTheEnd();
+  const query = reader.take('SELECT');
+  await expect.poll(() => cql(query), WAIT).toEqual([{ id: 7, item: 'cake' }]);
 });
 
 test('check says what is missing, and the statements that it names are enough', async () => {
