@@ -1,13 +1,17 @@
 /** The guides of the connectors, with real servers. Cassandra's is in test/cluster/connect/cassandra.long.test.ts, which has a node. */
+import { rmSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { DuckDb } from '../lib/duckdb.ts';
 import { freePorts } from '../lib/ports.ts';
-import { filesIn } from '../lib/servers/file-store.ts';
 import { startMinio } from '../lib/servers/minio.ts';
-import { startMongodb } from '../lib/servers/mongodb.ts';
+import { folderWithDriver, startMongodb } from '../lib/servers/mongodb.ts';
 import { postgresPrograms, startPostgres } from '../lib/servers/postgres.ts';
 import { WAIT, followGuide } from './reader.ts';
 import type { Reader } from './reader.ts';
+
+/** For a condition that starts a process. */
+const SLOWLY = { ...WAIT, interval: 2000 };
 
 followGuide('docs/connectors/files.md', async (reader) => {
   await reader.startCluster();
@@ -15,8 +19,10 @@ followGuide('docs/connectors/files.md', async (reader) => {
   onTestFinished(async () => void (await minio.kill()));
   Object.assign(reader.env, minio.environment);
   reader.replace('shop-archive', minio.sink('').bucket);
-  await reader.upTo('run archive.yaml');
-  await expect.poll(() => minio.download('orders').then(filesIn), WAIT).toHaveLength(1);
+  const worker = await reader.keepRunning('run archive.yaml');
+  const status = await reader.reach('connect status');
+  await expect.poll(() => reader.own(status.text), SLOWLY).toMatch(/ 0 records/);
+  await worker.stop();
   await reader.toTheEnd();
 
   const db = await DuckDb.open();
@@ -37,30 +43,36 @@ followGuide('docs/connectors/mongodb.md', async (reader) => {
   const { url, client, close } = await startMongodb(reader.home);
   onTestFinished(async () => void (await close()));
   reader.replace('mongodb://localhost:27017', url);
+  // This reader's project has only the driver.
+  const modules = join(reader.home, 'node_modules');
+  rmSync(modules);
+  symlinkSync(join(folderWithDriver('7.0.0'), 'node_modules'), modules, 'junction');
   await reader.toTheEnd();
   const copy = client.db('reports').collection('orders');
   await expect.poll(() => copy.find().toArray(), WAIT).toEqual([{ _id: 7, item: 'cake' }]);
 });
 
 followGuide('docs/connectors/postgres.md', async (reader) => {
-  const { url, query } = await startWithPostgres(reader);
-  reader.replace('postgres://postgres@localhost:5432/postgres', url);
+  const { port, query } = await startWithPostgres(reader);
+  reader.replace('localhost:5432', `127.0.0.1:${port}`);
   const source = await reader.keepRunning('run from-postgres.yaml');
+  await reader.upTo('run to-postgres.yaml');
+  const inTarget = (sql: string) => reader.own('psql "$REPORTS_URL" -At -v ON_ERROR_STOP=1', sql);
+  const copy = () => inTarget('TABLE orders');
+  await expect.poll(copy, SLOWLY).toBe('7|24.90\n');
+
   const outbox = await reader.keepRunning('run outbox.yaml');
   const streaming = () => query("SELECT FROM pg_stat_replication WHERE state = 'streaming'");
   await expect.poll(streaming, WAIT).toHaveLength(2);
   await query(reader.take('INSERT INTO outbox'));
 
-  await reader.upTo('run to-postgres.yaml');
-  const copy = () => query('TABLE reports.orders');
-  await expect.poll(copy, WAIT).toEqual([{ id: 7, total: '24.90' }]);
   await reader.upTo('connect verify');
 
   const widening = reader.take('ALTER TABLE');
-  await query(`SET search_path = reports; ${widening}`);
+  await inTarget(widening);
   await query(widening);
   await query('INSERT INTO orders VALUES (5000000000, 1)');
-  await expect.poll(copy, WAIT).toContainEqual({ id: '5000000000', total: '1' });
+  await expect.poll(copy, SLOWLY).toContain('5000000000|1');
 
   await Promise.all([source.stop(), outbox.stop()]);
   await reader.toTheEnd();

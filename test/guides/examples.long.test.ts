@@ -33,7 +33,9 @@ followGuide('packages/examples/README.md', async (reader) => {
 
   await reader.upTo('tsx projection.ts');
   const query = await reader.reach('SELECT');
-  await expect.poll(() => reader.own(query.text), { ...WAIT, interval: 2000 }).toMatch(query.output);
+  await expect
+    .poll(() => reader.own(query.text), { ...WAIT, interval: 2000 })
+    .toMatch(query.output);
 
   reader.replace('packages/examples', EXAMPLES);
   await expectMessageToArrive(reader, 'src/producer.ts', 'src/consumer.ts', /@0 k1: hello/);
