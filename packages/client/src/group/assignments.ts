@@ -21,12 +21,16 @@ import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { Membership } from './membership.ts';
 import type { Loss } from './membership.ts';
 import { GroupOffsets, isFenced, isGone } from './offsets.ts';
+import { SlowRecords, busyText } from './slow-records.ts';
+import type { BusyRecords } from './slow-records.ts';
 
 export interface AssignmentEvents {
   /** Records can be handed out again, after `mayRead` was false. */
   onRenewed(): void;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
+  /** What handlers and loops work on at the moment. */
+  busy?(): readonly BusyRecords[];
 }
 
 type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
@@ -38,11 +42,14 @@ const CLOSE_TIMEOUT_MS = 30_000;
 const TOPIC_WAIT_MS = 1_000;
 const TOPIC_TIMEOUT_MS = 10_000;
 const FETCH_AGAIN_MS = 100;
+const RECORDS_LOGGED_MAX = 20;
 
 export class Assignments<Key, Value> {
   readonly membership: Membership;
   readonly offsets: GroupOffsets;
   readonly callbacks: Callbacks = new Callbacks();
+  /** Records whose handlers wait for the SDK itself, so that the log must not blame them. */
+  readonly heldBack: Set<object> = new Set();
   readonly #listeners: Listeners;
   readonly #settings: GroupSettings;
   readonly #deps: PartitionSetDeps;
@@ -82,6 +89,7 @@ export class Assignments<Key, Value> {
     const { rack } = settings.reading;
     const { topics, topicPattern } = settings;
     const subscription = { topics, topicPattern };
+    const slowRecords = new SlowRecords(group, deps.ports);
     this.membership = new Membership(
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
       deps,
@@ -89,7 +97,10 @@ export class Assignments<Key, Value> {
         onTaken: (taken, reason) => this.#claimPartitions(taken, reason),
         onGivenUp: (wanted, reason) => this.#giveUp(wanted, reason),
         onLost: (loss) => this.#lose(loss),
-        onRenewed: () => events.onRenewed(),
+        onRenewed: () => {
+          slowRecords.check(this.#busy());
+          events.onRenewed();
+        },
         onFailed: (error) => events.onFailed(error),
       },
     );
@@ -412,8 +423,10 @@ export class Assignments<Key, Value> {
     const idle = Promise.all(ownerships.map((ownership) => ownership.idle()));
     if (!(await this.#isDone(idle, endMs))) {
       const partitions = ownerships.filter(({ isIdle }) => !isIdle).map(({ name }) => name);
+      const busy = this.#busy().filter(({ ownership }) => ownerships.includes(ownership));
       logger.warn('processing takes too long: giving up the partitions', {
         partitions,
+        records: busy.slice(0, RECORDS_LOGGED_MAX).map(busyText),
         timeoutMs,
       });
       for (const ownership of ownerships) ownership.abort();
@@ -469,6 +482,10 @@ export class Assignments<Key, Value> {
   }
 
   // --------------------------------------------------------------------------------------------- tools
+
+  #busy(): BusyRecords[] {
+    return this.#events.busy?.().filter(({ id }) => !this.heldBack.has(id)) ?? [];
+  }
 
   get #revocationMs(): number {
     return this.#settings.rebalanceTimeoutMs * FINISH_PART;

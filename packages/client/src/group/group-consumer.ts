@@ -90,6 +90,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
           this.#partitions.serve();
           this.#runner?.pump();
         },
+        busy: () => [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []),
         onFailed: (error) => this.#fail(error),
       },
     );

@@ -1,5 +1,6 @@
 import type { Ownership } from './ownership.ts';
 import type { OpenRecords } from './progress.ts';
+import type { BusyRecords } from './slow-records.ts';
 
 interface Returned {
   readonly ownership: Ownership;
@@ -34,6 +35,12 @@ export class LastReturned {
   /** Whether the application may still work on it, in a partition that this consumer has. */
   get isBusy(): boolean {
     return !this.#isOver && this.#items.some(({ ownership }) => !ownership.isLost);
+  }
+
+  /** What the loop works on, also in partitions that are lost. */
+  busy(): BusyRecords[] {
+    if (this.#isOver) return [];
+    return this.#items.map(({ open, ...item }) => ({ ...item, id: open, offset: open.offset }));
   }
 
   get isLost(): boolean {

@@ -24,6 +24,7 @@ import { Lanes } from './lanes.ts';
 import type { Work } from './lanes.ts';
 import type { OpenRecords } from './progress.ts';
 import type { RunSettings } from './run-options.ts';
+import type { BusyRecords } from './slow-records.ts';
 
 export interface RunnerHost<Key, Value> {
   readonly group: string;
@@ -68,6 +69,9 @@ export class Runner<Key, Value> {
   readonly #paused = new Map<Ownership, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
   readonly #ahead: number;
+  /** The tasks of each running handler. Slots are reused, which is cheaper for each record than a Set. */
+  readonly #slots: (readonly Task<Key, Value>[] | undefined)[] = [];
+  readonly #freeSlots: number[] = [];
   #running = 0;
   #isPulling = false;
   #isOver = false;
@@ -110,6 +114,16 @@ export class Runner<Key, Value> {
       for (const job of jobs) this.#again.push(job);
     }
     this.pump();
+  }
+
+  /** What the handlers work on. Lost partitions count too, because their handlers still keep others from starting. */
+  busy(): BusyRecords[] {
+    return this.#slots.flatMap((tasks = []) => {
+      const [first, last] = [tasks[0], tasks.at(-1)];
+      if (first === undefined || last === undefined) return [];
+      const { ownership, record } = first;
+      return { id: record, ownership, offset: record.offset, lastOffset: last.record.offset };
+    });
   }
 
   /** No handler starts any more. */
@@ -201,9 +215,8 @@ export class Runner<Key, Value> {
     ownership.enter();
     job.attempts++;
     try {
-      const records = tasks.map(({ record }) => record);
       const { signal } = ownership;
-      const failure = await this.#call(records, { signal, attempt: job.attempts });
+      const failure = await this.#call(tasks, { signal, attempt: job.attempts });
       // A handler that was told to stop may return without having done its work.
       if (signal.aborted) this.#lanes.done(job.work);
       else if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
@@ -222,14 +235,20 @@ export class Runner<Key, Value> {
   }
 
   async #call(
-    records: readonly ConsumedRecord<Key, Value>[],
+    tasks: readonly Task<Key, Value>[],
     context: { readonly signal: AbortSignal; readonly attempt: number },
   ): Promise<{ readonly error: unknown } | undefined> {
+    const records = tasks.map(({ record }) => record);
+    const slot = this.#freeSlots.pop() ?? this.#slots.length;
+    this.#slots[slot] = tasks;
     try {
       await this.#handle(records, context);
       return undefined;
     } catch (error) {
       return { error };
+    } finally {
+      this.#slots[slot] = undefined;
+      this.#freeSlots.push(slot);
     }
   }
 

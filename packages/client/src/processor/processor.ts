@@ -171,10 +171,15 @@ export class Processor {
   }
 
   async #handle(record: RawRecord, context: HandlerContext): Promise<void> {
-    const ownership = GroupConsumer.assignmentsOf(this.#consumer).find(record);
+    const assignments = GroupConsumer.assignmentsOf(this.#consumer);
+    const ownership = assignments.find(record);
     assert(ownership !== undefined, 'a handler starts only for an assigned partition');
     const { rewinds } = ownership;
-    for (let wait = this.#admit(); wait !== undefined; wait = this.#admit()) await wait;
+    for (let wait = this.#admit(); wait !== undefined; wait = this.#admit()) {
+      assignments.heldBack.add(record);
+      await wait;
+      assignments.heldBack.delete(record);
+    }
     // In both cases the consumer does not count the record as processed.
     if (context.signal.aborted || ownership.rewinds !== rewinds) return;
     const outbox = this.#outboxOf(ownership);
