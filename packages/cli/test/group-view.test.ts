@@ -163,3 +163,8 @@ test('--topic selects a topic or some of its partitions', () => {
   expect(topicPartitions('orders:0,3')).toEqual({ topic: 'orders', partitions: [0, 3] });
   expect(() => topicPartitions('orders:x')).toThrow('--topic orders:x');
 });
+
+test('describe says plainly that a group has nothing but offsets', () => {
+  const group = { ...GROUP, type: 'offsets', state: 'Empty', members: [] } as const;
+  expect(groupText(group, NOW_MS, NO_STYLE)).toContain('0 members, only committed offsets,');
+});

@@ -34,7 +34,8 @@ export function groupText(group: DescribedGroup, nowMs: number, style: Style): s
 
 function headline(group: DescribedGroup, style: Style): string {
   const { group: name, type, state, members, coordinator, assignor, epoch } = group;
-  const kind = type === 'consumer' ? `epoch ${epoch}, ${assignor} assignor` : `${type} group`;
+  const other = type === 'offsets' ? 'only committed offsets' : `${type} group`;
+  const kind = type === 'consumer' ? `epoch ${epoch}, ${assignor} assignor` : other;
   const who = plural(members.length, 'member');
   return `${style.bold(name)}: ${stateText(state, style)}, ${who}, ${kind}, coordinated by broker ${coordinator}`;
 }
@@ -148,7 +149,7 @@ export function stallLines(group: DescribedGroup, nowMs: number, style: Style): 
       records.length === 1
         ? records.join('')
         : `at one or more of these records:\n  ${records.join('\n  ')}`;
-    return `${style.red(`${who} has been stalled for ${forText}`)}, although it is alive: ${where}\nLook for a handler that hangs or keeps failing, or a missing commit.`;
+    return `${style.red(`${who} has been stalled for ${forText}`)}, although it is alive: ${where}\nLook for a handler that hangs or keeps failing, or a missing commit.\nRelevo's SDK names the record at which a consumer hangs: search the member's log for "processing a record takes long".`;
   });
 }
 

@@ -59,7 +59,9 @@ export function LagNotices({ partitions }: GroupLag): VNode {
         <Notice tone="warning">
           No progress in {plural(stalls, 'partition')}, although records wait. "Partitions" links to
           the first record after each commit.
-          {stalls > 1 && ' A member may hang in one partition, while its others only wait.'}
+          {stalls > 1 && ' A member may hang in one partition, while its others only wait.'} Before
+          you skip a record, search the member's log for "processing a record takes long": there,
+          Relevo's SDK names the partition and offset at which a consumer hangs.
         </Notice>
       )}
       {uncommittedPartitions > 0 && (
