@@ -32,6 +32,7 @@ export interface RawRecord extends Readonly<Record<RecordPart, Uint8Array | null
 interface Writer {
   readonly id: number;
   readonly schema: Schema;
+  readonly source: SchemaSource;
   readonly metadata?: string | undefined;
 }
 
@@ -145,7 +146,8 @@ export async function encoderOf(
 async function writerOf(get: GetSchema, query: Query): Promise<Writer> {
   const found = await get(query);
   const { parseSchema } = await import('./formats.ts');
-  return { id: found.id, metadata: found.metadata, schema: parseSchema(found.type, found) };
+  const schema = parseSchema(found.type, found);
+  return { id: found.id, metadata: found.metadata, schema, source: found };
 }
 
 /** Topics can use different contexts, in which one id has different meanings. */

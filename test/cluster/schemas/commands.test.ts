@@ -130,6 +130,25 @@ test('check tells invalid, incompatible and falsifying changes, and a record tha
   expect(await ok('schema list orders --deleted')).toContain('no subjects');
 });
 
+test('check reads records as the definition would, which drops a removed field', async () => {
+  const definition = (name, fields) =>
+    file(
+      `${name}.mts`,
+      `import { defineTopic } from '@relevo/client'; import { z } from 'zod';
+      export default defineTopic('customers', { value: z.object({ ${fields} }) });`,
+    );
+  await ok('topic create customers');
+  await ok(`schema register ${definition('v1', 'id: z.int(), fax: z.string().optional()')}`);
+  await ok('produce customers --encode', '{"id":1,"fax":"12"}');
+  await ok('produce customers', '{"id":2,"fax":"34"}');
+  expect(await ok(`schema check ${definition('v2', 'id: z.int()')} --strict --records`)).toContain(
+    '2 records read',
+  );
+  // JSON Schema cannot express this rule, so only the definition knows it.
+  const odd = definition('v3', 'id: z.int().refine((id) => id % 2 === 1)');
+  expect(await ends(3, `schema check ${odd} --records`)).toMatch(/offset 1 of customers-0.*id/);
+});
+
 test('acl gives rights on subjects', async () => {
   await ok('acl allow ci --register-schema shop/* --read-schema money --manage-schema old');
   const rules = (await client.admin.security.acls()).map(

@@ -40,10 +40,11 @@ export interface Candidate {
 export interface Use {
   readonly topic: string;
   readonly part: RecordPart;
-  /** Only a module tells these three. */
+  /** Only a module tells these four. */
   readonly keyForm?: unknown;
   readonly schemaIdIn?: unknown;
   readonly hasMaps?: boolean | undefined;
+  readonly reader?: TypedSchema<unknown>['reader'];
 }
 
 /** The topic and part for which `subject` is the default one. */
@@ -95,7 +96,8 @@ export async function candidatesIn(
           schema.schemaType,
           schema.definition,
         );
-        candidate.uses = [...(candidate.uses ?? []), { ...use, hasMaps: schema.hasMaps }];
+        const { hasMaps, reader } = schema;
+        candidate.uses = [...(candidate.uses ?? []), { ...use, hasMaps, reader }];
       }
   }
   return [...found.values()];

@@ -1,7 +1,7 @@
 /** `schema check --records`: reads what a topic has now, up to the first record that the new schema cannot read. */
 import { WriterSchemas, type Unframe } from '@relevo/schema/json-records';
-import { PayloadError, comparable, findingText } from '@relevo/schema/schema';
-import type { Finding, Schema } from '@relevo/schema/schema';
+import { comparable, findingText } from '@relevo/schema/schema';
+import type { Finding, Payload, PayloadError, Schema, SchemaSource } from '@relevo/schema/schema';
 import { rangesOf } from '../consume/ranges.ts';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
@@ -12,8 +12,9 @@ export async function checkRecords(
   { connect, out }: CommandContext,
   subject: string,
   reader: Schema,
-  { topic, part }: Use,
+  use: Use,
 ): Promise<{ readonly records: number; readonly error?: string }> {
+  const { topic, part } = use;
   const relevo = await connect();
   const { admin } = relevo;
   const whole = {
@@ -55,6 +56,7 @@ export async function checkRecords(
     onStalled: ({ partition, message }) =>
       stalled.abort(new CommandError(`cannot read ${topic}-${partition}: ${message}`)),
   });
+  const checkJson = jsonCheckOf(reader, use);
   let records = 0;
   for await (const batch of consumer.batches()) {
     const unframe = await writers.load(batch, [part]);
@@ -62,7 +64,7 @@ export async function checkRecords(
       const { [part]: bytes, partition, offset } = record;
       if (bytes === null) continue;
       records++;
-      const finding = findingIn(reader, bytes, () => unframe(record, part));
+      const finding = findingIn(reader, checkJson, bytes, () => unframe(record, part));
       if (finding === undefined) continue;
       out.progressDone();
       return {
@@ -77,24 +79,45 @@ export async function checkRecords(
   return { records };
 }
 
+type JsonCheck = (payload: Payload, writer: SchemaSource | undefined) => Finding | undefined;
+
+/**
+ * A module's definition drops the fields that it does not know, and can have rules that its JSON Schema lacks.
+ * So it reads the records itself, and throws as it would in the application.
+ */
+function jsonCheckOf(schema: Schema, { reader }: Use): JsonCheck {
+  if (reader === undefined) return (payload) => schema.check(payload);
+  const reads = new Map<SchemaSource | undefined, (payload: Payload) => unknown>();
+  return (payload, writer) => {
+    const read = reads.get(writer) ?? reader(writer);
+    reads.set(writer, read);
+    read(payload);
+    return undefined;
+  };
+}
+
 function findingIn(
   reader: Schema,
+  checkJson: JsonCheck,
   bytes: Uint8Array,
   unframe: () => ReturnType<Unframe>,
 ): Finding | undefined {
   try {
     const written = unframe();
-    if (written?.schema.type === reader.type) {
-      // JSON is read without the writer's schema.
-      const writer = reader.type === 'JSON' ? reader : comparable(written.schema);
-      if (typeof writer === 'string') return { path: '', message: `its schema ${writer}` };
-      return reader.checkRead(written.payload, writer);
-    }
-    if (written === undefined && reader.type === 'JSON')
-      return reader.check({ bytes, message: [] });
-    return { path: '', message: written ? `it is ${written.schema.type}` : 'it has no schema id' };
+    if (written !== undefined && written.schema.type !== reader.type)
+      return { path: '', message: `it is ${written.schema.type}` };
+    if (reader.type === 'JSON')
+      return checkJson(written?.payload ?? { bytes, message: [] }, written?.source);
+    if (written === undefined) return { path: '', message: 'it has no schema id' };
+    const writer = comparable(written.schema);
+    if (typeof writer === 'string') return { path: '', message: `its schema ${writer}` };
+    return reader.checkRead(written.payload, writer);
   } catch (thrown) {
-    if (thrown instanceof PayloadError) return thrown.finding;
+    if (isPayloadError(thrown)) return thrown.finding;
     throw thrown;
   }
 }
+
+/** A module has its own copy of the SDK, so only the shape tells. */
+const isPayloadError = (thrown: unknown): thrown is PayloadError =>
+  thrown instanceof Error && 'finding' in thrown;
