@@ -12,6 +12,7 @@ const GIVEN_MAX = 32;
 
 interface DoctorOptions {
   readonly broker?: readonly string[];
+  readonly strict?: boolean;
 }
 
 const collect = (value: string, before: readonly string[] = []): readonly string[] => [
@@ -28,6 +29,7 @@ export function doctorCommand(host: Host): Command {
           'or FAIL, with what to change. Exit code 0: no FAIL; 1: at least one. Results come within 12 s, or later on a slow link; if ' +
           'name servers do not answer, the process may end later.',
       )
+      .option('--strict', 'exit with 1 for a warning too')
       // The old name of --bootstrap.
       .addOption(new Option('--broker <host:port>').argParser(collect).hideHelp())
       .action(action(host, doctor)),
@@ -50,7 +52,8 @@ async function doctor(context: CommandContext, options: DoctorOptions): Promise<
   context.out.result({ checks: findings, verdict }, ({ checks }) =>
     findingsText(checks, context.out.style),
   );
-  return verdict === 'fail' ? EXIT.failed : EXIT.ok;
+  const hasFailed = verdict === 'fail' || (verdict === 'warn' && options.strict === true);
+  return hasFailed ? EXIT.failed : EXIT.ok;
 }
 
 /** Rejects when `signal` is aborted. The work itself is not cancelled; it has its own time limits. */
