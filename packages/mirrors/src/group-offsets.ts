@@ -131,7 +131,7 @@ export class GroupOffsets {
             listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
           )),
       ...finding(
-        'these groups also exist here, and get no offsets in topics that their members here read',
+        'these groups also exist here; keep their members here stopped, or they get no offsets from the source',
         found.flatMap(({ group }) => (here.has(group) ? group : [])),
       ),
     ];

@@ -109,7 +109,7 @@ export class SchemaCopy {
 
   async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
     if (link.registry === undefined) {
-      const warning = 'the source may have schemas: they are copied only with --registry URL';
+      const warning = 'if the source has schemas, they are copied only with --registry URL';
       return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
     }
     const remote = await this.#atAnyUrl(link.name, link.registry, (get) =>

@@ -272,6 +272,7 @@ async function rejoin(
   );
   if (plan.blockers.length > 0)
     throw new CommandError('the rejoin is blocked; nothing was changed');
+  if (execute && !out.json) out.line(`rejoined: this site follows ${name}`);
   hint(
     out,
     execute

@@ -64,7 +64,7 @@ function statusText(pipeline: PipelineStatus, style: Style): string {
     rows.length > 0 &&
       table(['task', 'state', 'worker', 'position', 'lag', 'records', 'dead letters'], rows, style),
     progress && `first copy ${progressText(progress)}`,
-    lastError && `last error, at ${isoTime(lastError.atMs)}: ${lastError.message}`,
+    lastError && `last error or warning, at ${isoTime(lastError.atMs)}: ${lastError.message}`,
   ]
     .filter(Boolean)
     .join('\n');

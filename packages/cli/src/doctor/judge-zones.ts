@@ -82,8 +82,8 @@ function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): st
     brokersLeft >= USUAL_REPLICAS && partitions.every(({ isr }) => isr.length <= brokersLeft);
   return isEnough
     ? 'its loss would stop and lose nothing'
-    : `its loss would lose nothing, and stop only the creation of topics with more than ${plural(brokersLeft, 'replica')}, ` +
-        'which the first group, transaction or queue of a cluster may need';
+    : `its loss would lose nothing, and reads and writes would go on; only new topics with more than ${plural(brokersLeft, 'replica')} ` +
+        'would have to wait, also the internal ones of groups, transactions and queues if they do not exist yet';
 }
 
 function partitionsOf(

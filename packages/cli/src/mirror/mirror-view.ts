@@ -129,7 +129,7 @@ export function failoverText(topics: readonly MirroredTopicStatus[], style: Styl
     ...uncopied,
     ...(aborts.length > 0 ? aborts : ['no transaction was open']),
     ...handoverLines(topics),
-    `${plural(topics.length, 'topic')} can now be written to; what the source got after these times is missing too`,
+    `${plural(topics.length, 'topic')} can now be written to; this cluster lacks the last known lag, and what the source got after the time under "as of"`,
   ].join('\n');
 }
 

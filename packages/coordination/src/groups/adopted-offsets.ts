@@ -53,7 +53,7 @@ export function* adoptOffsets(
     if (wanted.offset > end) note(BEYOND_CUT, group);
     if (offset >= 0 && offset < end && (carried || wanted.origin === 'mirror'))
       note(
-        `group "${group}" repeats what it has done at the source since these offsets`,
+        `group "${group}" goes on at these offsets, and repeats any work that it has done beyond them at the source`,
         `${partitionName(topic.name, partition)} at ${offset}`,
       );
     if (cancels || wanted !== known || offset !== known.offset)

@@ -143,9 +143,13 @@ export class StepNode implements OperatorContext {
   late(event: Event): void {
     const { writes } = this.step;
     this.task.counters.recordsLate++;
-    this.task.host.warn('records are late; see the options grace, late, lateness and idle', {
-      step: this.#name,
-    });
+    const fate = writes === undefined ? 'are dropped' : 'go to the topic of the option late';
+    this.task.host.warn(
+      `records are late, and ${fate}; see the options grace, late, lateness and idle`,
+      {
+        step: this.#name,
+      },
+    );
     if (writes === undefined) return;
     // With its own timestamp, retention could delete the record at once.
     this.task.write(writes, event.key, outputOf(unconverted(event)), {

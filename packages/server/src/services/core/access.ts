@@ -265,7 +265,12 @@ export class Access {
 
 export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
   const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
-  const message = `${operation} needs the right "${actionOf(operation, type)}" on ${resource}: ask an operator for it`;
+  // Either right gives a producer id, but only the one on a topic lets the producer write.
+  const right =
+    operation === 'initProducer'
+      ? '"write" on a topic'
+      : `"${actionOf(operation, type)}" on ${resource}`;
+  const message = `${operation} needs the right ${right}: ask an operator for it`;
   return new ApiError(REFUSALS[type] ?? 'CLUSTER_AUTHORIZATION_FAILED', message);
 }
 
