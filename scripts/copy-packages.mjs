@@ -1,7 +1,8 @@
 /** Copies installed packages with all their dependencies, in the versions of the lock file. */
 import { cpSync, existsSync, readFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { LICENCE_FILE } from './licences.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 /** Files that are not needed at run time. */
@@ -18,7 +19,9 @@ export function copyPackages(names, target) {
     copied.add(folder);
     cpSync(folder, join(target, folder.slice(ROOT.length)), {
       recursive: true,
-      filter: (path) => !LEFT_OUT.test(path) && path !== join(folder, 'node_modules'),
+      filter: (path) =>
+        (LICENCE_FILE.test(basename(path)) || !LEFT_OUT.test(path)) &&
+        path !== join(folder, 'node_modules'),
     });
     const {
       dependencies = {},

@@ -9,6 +9,11 @@ const ROOT = join(import.meta.dirname, '..');
  */
 export const BUILD_TOOLS = ['esbuild', 'vite'];
 
+export const LICENCE_FILE = /^(licen[cs]e|notice)/i;
+
+/** Libraries whose notice is the comment at the top of a source file. */
+const NOTICES_IN_CODE = { '@bufbuild/protobuf': 'dist/esm/wire/varint.js' };
+
 /** The licences of all libraries in a bundle, which require that their text comes with it. */
 export function licencesOf(inputs) {
   const folders = inputs.flatMap(
@@ -17,13 +22,27 @@ export function licencesOf(inputs) {
   const sorted = [...new Set(folders)].toSorted((a, b) => a.localeCompare(b));
   const texts = sorted.map((folder) => {
     const home = join(ROOT, folder);
-    const { name, version, license } = JSON.parse(readFileSync(join(home, 'package.json'), 'utf8'));
-    const files = readdirSync(home).filter((file) => /^(licen[cs]e|notice)/i.test(file));
-    const text = files.map((file) => readFileSync(join(home, file), 'utf8').trim());
-    return [`${name} ${version} (${license})`, ...text].join('\n\n');
+    const manifest = JSON.parse(readFileSync(join(home, 'package.json'), 'utf8'));
+    const { name, version, license } = manifest;
+    return [`${name} ${version} (${license})`, ...noticesOf(home, manifest)].join('\n\n');
   });
   const what = 'This package contains code of these libraries, under their licences.';
   return `${[what, ...texts].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
+}
+
+/** A library's licence files. Without any, all else that it says about its licence and its author. */
+function noticesOf(home, { name, author, license }) {
+  const read = (file) => readFileSync(join(home, file), 'utf8').trim();
+  const files = readdirSync(home);
+  const texts = files.filter((file) => LICENCE_FILE.test(file)).map(read);
+  if (texts.length > 0) return texts;
+  const readme = files.find((file) => /^readme/i.test(file));
+  return [
+    author && `By ${author.name ?? author}`,
+    license?.includes('Apache-2.0') && 'The text of Apache-2.0 is in the file LICENSE.',
+    name in NOTICES_IN_CODE && /^(?:\/\/.*\n)+/.exec(read(NOTICES_IN_CODE[name]))[0].trim(),
+    readme && /^#+ Licen[cs]e[^]*/im.exec(read(readme))?.[0],
+  ].filter(Boolean);
 }
 
 /**

@@ -128,6 +128,7 @@ test('brokers, packages and the chart have the same version', () => {
   expect(VERSION).toBe(version('packages/cli/package.json'));
   const chart = readFileSync(join(ROOT, 'deploy/kubernetes/relevo/Chart.yaml'), 'utf8');
   expect(chart).toContain(`appVersion: '${VERSION}'`);
+  expect(chart).toContain(`\nversion: ${VERSION}\n`);
 });
 
 test('faster.ts changes only durations and addresses', () => {
