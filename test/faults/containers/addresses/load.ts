@@ -4,7 +4,7 @@ import type { Relevo } from '@relevo/client';
 import type { Command } from '../../../interop/install.ts';
 import { LineProcess } from '../../../lib/line-process.ts';
 import { pause, until } from '../../../lib/wait.ts';
-import { PATIENCE, bootstrapAt } from './moving-cluster.ts';
+import { WAIT_LIMITS, bootstrapAt } from './moving-cluster.ts';
 
 export const TOPIC = 'orders';
 export const PARTITIONS = 3;
@@ -39,7 +39,7 @@ export class Load {
     });
     const plain = relevo.producer();
     // A transaction must outlast the stop of all brokers.
-    const transactional = relevo.producer({ transactionTimeoutMs: PATIENCE.deadlineMs });
+    const transactional = relevo.producer({ transactionTimeoutMs: WAIT_LIMITS.deadlineMs });
     const writing = this.#every(WRITE_INTERVAL_MS, (partition) => {
       librdkafka.tell(`${partition} ${this.#add('librdkafka', partition)}`);
       const value = this.#add('SDK', partition);
@@ -133,7 +133,7 @@ export class Load {
     await until(
       'writes to be acknowledged and read',
       () => this.#problems.length > 0 || (this.#writes.length >= count && !missing()),
-      { ...PATIENCE, state: missing },
+      { ...WAIT_LIMITS, state: missing },
     );
     assert.deepEqual(this.#problems.slice(0, 5), []);
   }

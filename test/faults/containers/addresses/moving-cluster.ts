@@ -10,7 +10,7 @@ import { until } from '../../../lib/wait.ts';
 import { composeOf } from '../lib/compose.ts';
 
 export const IDS: readonly number[] = [1, 2, 3];
-export const PATIENCE = { deadlineMs: 120_000, everyMs: 250 };
+export const WAIT_LIMITS = { deadlineMs: 120_000, everyMs: 250 };
 
 export const bootstrapAt = (port: number): string => IDS.map((id) => `broker-${id}:${port}`).join();
 
@@ -85,7 +85,7 @@ export class MovingCluster {
       assert.ok(answer.ok, await answer.text());
       return true;
     };
-    await until(`broker ${id} to be ready`, isReady, PATIENCE);
+    await until(`broker ${id} to be ready`, isReady, WAIT_LIMITS);
     assert.equal(await this.#inspect(id, '{{.RestartCount}}'), '0', `broker ${id} has crashed`);
   }
 

@@ -5,7 +5,7 @@ import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import type { Command } from '../../../interop/install.ts';
 import { untilHandedBack } from '../../../lib/workload.ts';
 import { Load, PARTITIONS, TOPIC } from './load.ts';
-import { IDS, PATIENCE, bootstrapAt, type MovingCluster } from './moving-cluster.ts';
+import { IDS, WAIT_LIMITS, bootstrapAt, type MovingCluster } from './moving-cluster.ts';
 
 export async function runRestarts(
   cluster: MovingCluster,
@@ -19,7 +19,7 @@ export async function runRestarts(
   await relevo.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS, replicationFactor: 3 });
   const load = new Load(relevo, writer);
   await load.flows();
-  const healthy = (): Promise<void> => untilHandedBack(relevo, PATIENCE.deadlineMs);
+  const healthy = (): Promise<void> => untilHandedBack(relevo, WAIT_LIMITS.deadlineMs);
   const wronglyFenced: unknown[] = [];
 
   async function step(name: string, stopped: readonly number[], work: () => Promise<void>) {
