@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { VERSION } from '@relevo/base/version';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { blocksOf } from '../guides/blocks.ts';
 import { fromConda, required } from '../interop/install.ts';
 import { environmentForDownloads } from '../lib/extra-authorities.ts';
 import { ROOT } from '../lib/paths.ts';
@@ -34,7 +35,7 @@ beforeAll(() => {
   sh(
     'git init && git add . && git -c user.name=test -c user.email=test@example.org commit -qm all',
   );
-  sh(`npm run release -- ${hasEngine ? '' : '--no-image'}`);
+  sh(`set -e\n${blocksOf('docs/releasing.md')[0].code}`);
 }, 1_500_000);
 
 afterAll(() => {
@@ -83,6 +84,9 @@ test.each(TARBALLS)(
       ...Object.keys(dependencies).map((name) => `${name},`),
     ];
     expect(bundled).not.toEqual([]);
+    expect(read('THIRD-PARTY-LICENSES'), 'a library without a notice').not.toMatch(
+      /-{80}\n\n.*\n\n-{80}/,
+    );
     expect(rows.filter((row) => !list.includes(`\n${row}`))).toEqual([]);
     expect(list).not.toMatch(/^(vite|esbuild|typescript|mongodb),/m);
   },

@@ -119,6 +119,13 @@ export class Reader {
     return this.#type({ text, output: /^/ }, input);
   }
 
+  /** Starts a command, and leaves it to the caller to wait for it. */
+  open(command: string, input = ''): Terminal {
+    this.#saveFilesNamedIn(command);
+    const script = this.#replaced([...this.#assignments, command].join('\n'));
+    return new Terminal(script, this.home, this.env, input);
+  }
+
   /** The first unused block that contains `text` and is not for the shell. The caller must use it. */
   take(text: string): string {
     const block = [...this.#blocks].find(({ code }) => code.includes(text));
@@ -143,7 +150,7 @@ export class Reader {
     const fails = text.includes('# fails');
     const deadline = Date.now() + (READS.test(text) ? WAIT.timeout : 0);
     for (;;) {
-      const terminal = this.#open(text, input);
+      const terminal = this.open(text, input);
       const hasFailed = (await terminal.ended) !== 0;
       const { stdout, stderr } = terminal;
       const printed = fails ? stdout + stderr : stdout;
@@ -156,7 +163,7 @@ export class Reader {
   }
 
   async #start({ text, output }: Command): Promise<Terminal> {
-    const terminal = this.#open(text);
+    const terminal = this.open(text);
     const isCluster = this.#replaced(text).includes('relevo start');
     // Its brokers have process groups of their own, so only Ctrl-C ends them.
     if (isCluster) onTestFinished(async () => void (await terminal.stop()));
@@ -164,12 +171,6 @@ export class Reader {
     const printed = () => ({ stdout: terminal.stdout, stderr: terminal.stderr });
     await expect.poll(printed, WAIT).toEqual({ stdout, stderr: expect.any(String) });
     return terminal;
-  }
-
-  #open(command: string, input = ''): Terminal {
-    this.#saveFilesNamedIn(command);
-    const script = this.#replaced([...this.#assignments, command].join('\n'));
-    return new Terminal(script, this.home, this.env, input);
   }
 
   #saveFilesNamedIn(text: string): void {
