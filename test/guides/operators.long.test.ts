@@ -12,6 +12,8 @@ import { WAIT, followGuide } from './reader.ts';
 import { createTopics, valuesOf } from './records.ts';
 
 followGuide('docs/archive.md', async (reader) => {
+  // Otherwise the first cluster would count as alive for a quarter of an hour.
+  reader.env.RELEVO_ARCHIVE_HEARTBEAT_INTERVAL_MS = '1000';
   const first = await reader.keepRunning('start');
   reader.replace('POINT', /\d{8}-\d{6}-\w+/.exec(await reader.upTo('backup create'))[0]);
   await reader.upTo('consume');
@@ -22,12 +24,14 @@ followGuide('docs/archive.md', async (reader) => {
   reader.replace('broker.yaml', 'shop/broker-1.yaml');
   expect(await reader.upTo('verify')).toContain('intact');
   expect(await reader.upTo('drill')).toContain('passed');
+  await expect.poll(() => reader.own('relevo backup folders'), WAIT).toContain('silent');
   await reader.toTheEnd();
 });
 
 followGuide('docs/erasure.md', async (reader) => {
   await reader.startCluster();
-  expect(await reader.upTo('status')).toMatch(/30 ?d/);
+  const { text } = await reader.reach('status');
+  await expect.poll(() => reader.own(text), WAIT).toMatch(/30 ?d/);
 });
 
 followGuide('docs/failover.md', async (reader) => {

@@ -38,8 +38,11 @@ followGuide('docs/mqtt.md', async (reader) => {
 
   const cluster = await reader.keepRunning('start');
   const subscriber = await reader.keepRunning('mosquitto_sub');
-  const clients = async () => JSON.parse(await reader.own('relevo mqtt clients --json')).clients;
-  await expect.poll(clients, WAIT).toMatchObject([{ subscriptions: 1 }]);
+  const subscriptions = async (): Promise<string> => {
+    const { clients } = JSON.parse(await reader.own('relevo mqtt clients --json'));
+    return reader.own(`relevo mqtt describe ${clients[0].clientId}`);
+  };
+  await expect.poll(subscriptions, WAIT).toContain('doors/#');
   expect(await reader.upTo('consume')).toBe('{"open":true}\n');
   await expect.poll(() => subscriber.stdout, WAIT).toBe('doors/front {"open":true}\n');
   await subscriber.stop();

@@ -51,6 +51,8 @@ export class Reader {
       RELEVO_BOOTSTRAP: `localhost:${port}`,
     };
     this.replace('/tmp', this.home);
+    // The home may be below /tmp itself.
+    this.replace(this.home, this.home);
     for (const step of [-1, 0, 1]) this.replace(9093 + step, port + step);
     symlinkSync(join(ROOT, 'node_modules'), join(this.home, 'node_modules'), 'junction');
     this.write('.curlrc', 'fail-with-body\nsilent\nshow-error\n');
