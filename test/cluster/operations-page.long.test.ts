@@ -128,6 +128,7 @@ test('the commands of the page work, and no record is lost, repeated or reordere
     const { voters } = await admin.describeCluster();
     expect(new Set(voters.map(({ id }) => id))).toEqual(new Set([1, 2, 5]));
     expect(await run('Change a setting')).toMatch(/log\.level +debug +broker/);
+    expect(await run('Limit the number of partitions')).toContain('max.broker.partitions');
     await run('Upgrade');
     await cluster.ready();
 

@@ -1,6 +1,7 @@
 /** The guides for those who run a cluster. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { VERSION } from '@relevo/base/version';
 import { expect, test } from 'vitest';
 import { operate } from '../cluster/backup/operator.ts';
 import { GRPCURL } from '../interop/clients.ts';
@@ -133,4 +134,13 @@ followGuide('packages/cli/README.md', async (reader) => {
   const audit = await reader.keepRunning('audit');
   await reader.own('relevo topic create t --user billing --password-file billing.password # fails');
   await expect.poll(() => audit.stdout, WAIT).toContain('billing');
+});
+
+followGuide('packages/cli/README.npm.md', async (reader) => {
+  // test/cluster/install/main.ts builds and installs this tarball.
+  await reader.reach(`npm install ./relevo-${VERSION}.tgz`);
+  await reader.keepRunning('start');
+  const consumer = await reader.keepRunning('consume');
+  await expect.poll(() => consumer.stdout, WAIT).toBe('paid\n');
+  await reader.toTheEnd();
 });

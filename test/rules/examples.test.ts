@@ -10,7 +10,7 @@ import { CODE_BLOCK, USERS_PAGE, lineAt, readPages } from './pages.ts';
 
 const CONTEXT = `
 import type { GroupConsumer, Producer, Relevo, DefaultData, DefaultInput } from 'relevo/client';
-import type { Stream, StreamsApp, Table } from 'relevo/streams';
+import type { StoredTable, Stream, StreamsApp } from 'relevo/streams';
 declare global {
   type OrderId = string & { brand: 'order' };
   type CustomerId = string & { brand: 'customer' };
@@ -28,7 +28,7 @@ declare global {
   const orders: Stream<Order, OrderId>;
   const readings: Stream<number, string>;
   const events: Stream<{ cents: number }, string>;
-  const balances: Table<number, string>;
+  const balances: StoredTable<number, string>;
   const password: string;
 
   function bill(order: Order, options?: { signal: AbortSignal }): Promise<void>;

@@ -158,7 +158,7 @@ test.each([
   ['test/interop/programs/pom.xml', 'long-logins', true],
   ['docs/operations.md', 'long-operations', true],
   ['docs/tour.md', 'tour', true],
-  ['docs/mqtt.md', 'long-mqtt', true],
+  ['docs/mqtt.md', 'long-protocol-guides', true],
   ['test/upgrade/previous-commit', 'long-last-release', true],
   ['docs/tour.md', 'chaos-brokers', false],
   ['packages/console/src/main.tsx', 'mutations-1', false],
