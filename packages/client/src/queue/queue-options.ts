@@ -30,7 +30,7 @@ export interface QueueSettings {
   readonly backoffMaxMs?: number;
   /** Gets the jobs that are rejected or out of attempts (KIP-1191). It must exist. Default: none, so they are skipped. */
   readonly deadLetterTopic?: string;
-  /** With `key`, jobs with the same key are delivered one at a time, in order. Default: none. */
+  /** With `key`, jobs with the same key and partition are delivered one at a time, in order. Default: none. */
   readonly ordering?: 'none' | 'key';
   /** How long a worker holds a job without renewing it, 100 ms to 12 hours. Default: 30,000. */
   readonly lockMs?: number;

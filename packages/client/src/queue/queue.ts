@@ -56,6 +56,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   constructor(options: QueueOptions<Key, Value>, deps: QueueDeps) {
     const settings = workerSettings(options);
     const { clientId, ports } = deps;
+    if (options.ordering === 'key' && settings.topics.length > 1)
+      ports.logger.warn(
+        'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other',
+        { group: settings.group, topics: [...settings.topics] },
+      );
     const memberId = `${clientId}-${uuidFromBytes(ports.random.bytes(16))}`;
     this.group = settings.group;
     this.memberId = memberId;

@@ -42,11 +42,15 @@ export class QueueWorld {
     this.queues = client.admin.queues;
   }
 
-  async worker(name: string, options: Partial<QueueOptions<Text, Text>> = {}): Promise<Worker> {
+  async worker(
+    name: string,
+    options: Partial<QueueOptions<Text, Text>> = {},
+    own: Partial<Ports> = {},
+  ): Promise<Worker> {
     const process = this.world.process(name);
     const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
     const client = await Relevo.over(
-      { ...ports, codecs: simulatedCodecs },
+      { ...ports, codecs: simulatedCodecs, ...own },
       { brokers: this.cluster.addresses, clientId: name },
     );
     const { string } = serializers;
