@@ -115,8 +115,12 @@ test('check tells invalid, incompatible and falsifying changes, and a record tha
   expect(await ends(3, check('{\n"type": }'))).toMatch(/invalid.*line 2/s);
   expect(await ok(check(order(4)))).toMatch(/compatible.*warning.*total.*decimal point/s);
   await ends(3, `${check(order(4))} --strict`);
+  await ok(`${check(order(4))} --existing`);
   const wider = check(order(2, { note: 'string' }));
   expect(await ends(3, wider)).toMatch(/incompatible.*note/s);
+  const mistyped = wider.replace('--topic orders', '--topic odrers');
+  await ok(mistyped);
+  expect(await ends(3, `${mistyped} --existing`)).toContain('no version to compare with');
   await ends(2, wider.replace(' --topic orders', ''));
   expect(await ok('schema settings orders-value --compatibility none')).toMatch(/NONE +set/);
   await ok(wider);

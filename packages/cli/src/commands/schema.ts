@@ -112,6 +112,7 @@ const withFiles = (command: Command): Command =>
       repeated,
     )
     .option('--records', "also read the topic's records with the new schema")
+    .option('--existing', 'do not let a new subject pass, as a mistyped topic would')
     .option('--strict', 'do not let warnings pass');
 
 const withSource = (command: Command): Command =>

@@ -21,6 +21,7 @@ import { keyMetadataOf } from './key-metadata.ts';
 interface CheckOptions extends FileOptions {
   readonly records?: boolean;
   readonly strict?: boolean;
+  readonly existing?: boolean;
 }
 
 interface Verdict extends Partial<Pick<SubjectVersion, 'version' | 'id'>> {
@@ -89,6 +90,9 @@ async function verdictsOn(
       const parse = (): Schema => parseSchema(type, sourceOf(candidate), { strict: true });
       const schema = parseImported(type, sourceOf(candidate));
       const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), parse);
+      // A new version may bring a new reference, whose subject cannot exist yet.
+      if (options.existing === true && verdict.status === 'new' && uses !== undefined)
+        verdict.errors.push('there is no version to compare with: check the name and the cluster');
       for (const use of (options.records === true && uses) || []) {
         const { records, error } = await checkRecords(context, subject, schema, use);
         verdict.records = (verdict.records ?? 0) + records;
