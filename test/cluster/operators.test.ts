@@ -105,7 +105,7 @@ test('relevo config changes the log level and the limits of a running broker', a
   expect(events()).not.toContain('client limit reached');
 
   expect(await config('get')).not.toContain('log.dir ');
-  expect(await config('get --all')).toMatch(/log\.dir .* file +needs a restart/);
+  expect(await config('get --all')).toMatch(/log\.dir .* file +a change needs a restart/);
   expect(await config('get log.levle')).toContain('did you mean log.level?');
   expect(await config('set log.level')).toContain('use NAME=VALUE');
   expect(await config('set log.level=warn --dry-run')).toContain('nothing was changed');

@@ -95,7 +95,7 @@ test('each zone gets the verdicts of the model', () => {
 
 test('too few brokers for new topics are mentioned', () => {
   const [a, b] = findingsOf({ ...HEALTHY, zones: HEALTHY.zones.with(4, 'a') });
-  expect(a?.found).toContain('the creation of topics with more than 2 replicas');
+  expect(a?.found).toContain('new topics with more than 2 replicas');
   expect(b?.found).toBe('its loss would stop and lose nothing');
 });
 

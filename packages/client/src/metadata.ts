@@ -316,8 +316,8 @@ export class Metadata {
     );
     return new RelevoError(
       'UNKNOWN_TOPIC_OR_PARTITION',
-      `topic "${name}" does not exist${near === undefined ? '' : ` (did you mean "${near}"?)`}; create it ` +
-        `first, for example with: relevo topic create ${name}`,
+      `topic "${name}" does not exist${near === undefined ? '' : ` (did you mean "${near}"?)`}; if it was deleted ` +
+        `by mistake, see "relevo topic list --deleted"; otherwise create it first, for example with: relevo topic create ${name}`,
     );
   }
 

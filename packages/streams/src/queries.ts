@@ -35,7 +35,7 @@ export const storesOf =
     const name = typeof wanted === 'string' ? wanted : wanted?.storeName;
     if (name === undefined)
       throw mistake(
-        'this step has no store; query the table or aggregation that it is computed from',
+        'this step has no store; query the table or aggregation that it is computed from, or store it with toStream().toTable(name)',
       );
     const table = graph.globalTables.find((each) => each.name === name);
     if (table !== undefined)

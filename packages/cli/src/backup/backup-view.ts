@@ -100,7 +100,7 @@ export function pointsText({ points, generation }: ListedPoints, style: Style): 
     bytesText(point.bytes),
     [
       point.isRequested && 'requested',
-      point.isEncrypted && 'encrypted',
+      point.isEncrypted && 'metadata encrypted',
       partialNote(point.stalePartitions),
     ]
       .filter(Boolean)

@@ -102,7 +102,7 @@ const settingsTable = (settings: readonly BrokerSetting[], style: Style): string
       source,
       [
         ...brokers.map((own) => `broker ${own.broker} has ${own.value}`),
-        ...(scope === 'restart' ? ['needs a restart'] : []),
+        ...(scope === 'restart' ? ['a change needs a restart'] : []),
         ...(note === '' ? [] : [`a stored value is ignored: ${note}`]),
       ].join('; '),
     ]),

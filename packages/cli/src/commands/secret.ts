@@ -31,7 +31,7 @@ function createSecret(context: CommandContext, given: string): Promise<void> {
   }
   context.out.result({ file, created }, () =>
     created
-      ? `created a new secret in ${file}; copy it to every node and set cluster.secret.file to its path`
+      ? `created a new secret in ${file}; copy it to every node, and name it in the setting that it is for, such as cluster.secret.file or archive.secret.file`
       : `${file} already exists and was not changed`,
   );
   return Promise.resolve();
