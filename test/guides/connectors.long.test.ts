@@ -16,7 +16,7 @@ const SLOWLY = { ...WAIT, interval: 2000 };
 followGuide('docs/connectors/files.md', async (reader) => {
   await reader.startCluster();
   const minio = await startMinio(reader.home, 'eu-central-1');
-  onTestFinished(async () => void (await minio.kill()));
+  onTestFinished(() => minio.kill());
   Object.assign(reader.env, minio.environment);
   reader.replace('shop-archive', minio.sink('').bucket);
   const worker = await reader.keepRunning('run archive.yaml');
@@ -41,7 +41,7 @@ followGuide('docs/connectors/http.md', async (reader) => {
 followGuide('docs/connectors/mongodb.md', async (reader) => {
   await reader.startCluster();
   const { url, client, close } = await startMongodb(reader.home);
-  onTestFinished(async () => void (await close()));
+  onTestFinished(close);
   reader.replace('mongodb://localhost:27017', url);
   // This reader's project has only the driver.
   const modules = join(reader.home, 'node_modules');
@@ -107,5 +107,5 @@ async function startWithPostgres(reader: Reader) {
   const server = await startPostgres();
   onTestFinished(server.stop);
   reader.install('psql', `exec "${postgresPrograms()}/psql" "$@"`);
-  return server;
+  return { ...server, query: (sql: string) => server.query(sql) };
 }

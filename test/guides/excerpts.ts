@@ -6,7 +6,7 @@ import * as testing from '@relevo/testing';
 import { transformSync } from 'esbuild';
 
 /** `variables` are in scope, as are the exports of the libraries. Resolves to the value of the expression `result`. */
-export function runExcerpt(code: string, variables: object, result: string): Promise<any> {
+export function runExcerpt(code: string, variables: object, result: string) {
   const body = code
     .replaceAll(/^import (\{.*\}) from ('.*');/gm, 'const $1 = await load($2);')
     .replaceAll(/^export /gm, '');

@@ -32,7 +32,8 @@ followGuide('docs/archive.md', async (reader) => {
 followGuide('docs/erasure.md', async (reader) => {
   await reader.startCluster();
   const { text } = await reader.reach('status');
-  await expect.poll(() => reader.own(text), WAIT).toMatch(/30 ?d/);
+  await expect.poll(() => reader.own(text), WAIT).not.toContain('problem');
+  expect(await reader.own('relevo config get erasure.deadline.ms --json')).toContain('2592000000');
 });
 
 followGuide('docs/failover.md', async (reader) => {

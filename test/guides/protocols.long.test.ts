@@ -13,7 +13,8 @@ followGuide('docs/http.md', async (reader) => {
   reader.replace('TOKEN', JSON.parse(await reader.upTo('take')).token);
   const headers = { source: 'web' };
   await relevo.producer().send({ topic: 'orders', value: '{"total":101}', headers });
-  expect(await reader.upTo('search')).toContain('{"total":101}');
+  for (const filter of ['"text"', '"cel"'])
+    expect(await reader.upTo(filter)).toContain('{"total":101}');
 
   const fields = [
     { name: 'id', type: 'long' },
@@ -55,7 +56,6 @@ followGuide('docs/mqtt.md', async (reader) => {
   const counts = () => sensor.stdout.match(/(?<=^openings\/doors\/front .*"value":)\d/gm) ?? [];
   await expect.poll(() => counts().join(), WAIT).toMatch(/^(?:2|1,1)$/);
 
-  await reader.own('mosquitto_sub -p 1883 -c -i pump-17 -q 1 -t commands/pump -E');
   expect(await reader.upTo('clients')).toContain('pump-17');
   expect(await reader.upTo('describe')).toContain('commands/pump');
   await reader.toTheEnd();

@@ -137,7 +137,7 @@ export class Reader {
   }
 
   /** Runs the TypeScript block that contains `text`, as `runExcerpt` describes. */
-  excerpt(text: string, variables: object = {}, result = ''): Promise<any> {
+  excerpt(text: string, variables: object = {}, result = '') {
     return runExcerpt(this.take(text), variables, result);
   }
 

@@ -18,7 +18,7 @@ export async function createTopics(relevo: Relevo, ...topics: string[]): Promise
 
 /** Globals for an excerpt, so that the test sees what it prints, and can send it signals. */
 export function ownGlobals() {
-  const printed: any[][] = [];
+  const printed: unknown[][] = [];
   const log = (...values: unknown[]): number => printed.push(values);
   return { printed, console: { log, error: log }, process: new EventEmitter() };
 }
