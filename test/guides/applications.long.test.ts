@@ -57,6 +57,12 @@ followGuide('docs/schemas/json-schema.md', async (reader) => {
   await expect(relevo.producer().send({ topic, value: { cents: -5 } })).rejects.toThrow('cents');
 });
 
+followGuide('docs/schemas/protobuf.md', (reader) => {
+  // The workspace has the SDK under its scoped name.
+  reader.replace('schema types', 'schema types --sdk @relevo/client');
+  return typeAll(reader);
+});
+
 followGuide('docs/schemas/contexts.md', async (reader) => {
   await reader.startCluster();
   reader.write('order.avsc', '{"type":"record","name":"Order","fields":[]}');
