@@ -244,7 +244,8 @@ const FULL: readonly Job[] = [
   program('slow-readers', [445, 1], 'npm run stress -- --slow-readers --quick --shapes ordinary --routes leader', 'test/faults/stress', { whyLong: 'Each of ten kinds of reader gets a new cluster, so that peaks of memory are its own.' }),
   job('history-checker', [5, 'spare'], 'python3 -B test/faults/history/test_check.py', { needs: ['python'], covers: ['test/faults/history'] }),
 
-  containers('kills', [140, 1.2], '--only kill-leader,kill-controller,kill-both,kill-all,freeze-leader,restart-leader,empty-volume'),
+  // A broker must start and be healthy within 15 s, and on a busy machine its container gets little CPU time.
+  containers('kills', [140, 'all'], '--only kill-leader,kill-controller,kill-both,kill-all,freeze-leader,restart-leader,empty-volume'),
   containers('network', [220, 1.2], '--only cut-off-leader,cut-off-follower,cut-off-controller,leader-hears-nobody,leader-is-not-heard,lossy-leader,narrow-leader,slow-leader', ['go']),
   containers('disks-clocks', [120, 1.2], '--only disk-full-leader,disk-full-follower,disk-full-controller,clock-ahead,clock-behind,clock-of-controller', ['apt']),
   containers('upgrade', [120, 1.2], '--only rolling-upgrade --previous $PREVIOUS_IMAGE', ['history', 'previous-image']),
