@@ -6,6 +6,7 @@ import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ALL_CASES, CASES } from './cases/all.ts';
+import { GROUPS } from './cases/groups.ts';
 import { VALUES } from './cases/settings.ts';
 import { compare } from './comparison.ts';
 import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
@@ -51,6 +52,11 @@ test('the documented differences are those that the test allows', () => {
 });
 
 test('Relevo answers as Kafka does, or the difference is documented', async () => {
-  const used = compare(await answersOf(address, CASES), DIFFERENCES);
+  // Other cases delete topics. That brings the periodic clean-up of groups forward, which could remove
+  // an empty group between two requests of a case. So the cases of groups come first.
+  const ofGroups = CASES.filter(({ api }) => GROUPS.some((base) => base.api === api));
+  const others = CASES.filter((each) => !ofGroups.includes(each));
+  const answers = [...(await answersOf(address, ofGroups)), ...(await answersOf(address, others))];
+  const used = compare(new Map(answers), DIFFERENCES);
   expect(DIFFERENCES.filter((rule) => !used.has(rule))).toEqual([]);
 }, 300_000);
