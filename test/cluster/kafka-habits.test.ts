@@ -176,6 +176,11 @@ describe.each([
       expect(responses[0].partitionResponses[0].errorCode).toBe(
         errorNumber(needs ? 'NOT_ENOUGH_REPLICAS' : 'OUT_OF_ORDER_SEQUENCE_NUMBER'),
       );
+      const transactional = { ...batch('sequence_gap', 2), transactionalId: 't' };
+      const refused = await client.call(ProduceApi, transactional, BY_NAME);
+      expect(refused.responses[0].partitionResponses[0].errorCode).toBe(
+        errorNumber('OUT_OF_ORDER_SEQUENCE_NUMBER'),
+      );
     },
     short_subscription: (client, needs) => join(client, 1, needs ? '' : '00000000'),
     empty_rack: (client, needs) => join(client, 3, `00000000ffffffff${needs ? '0000' : 'ffff'}`),

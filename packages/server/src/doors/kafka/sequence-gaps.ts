@@ -2,10 +2,14 @@
  * The workaround `sequence_gap`. A broker that becomes the leader between two batches refuses the
  * first, and finds a gap before the second. librdkafka would then start a new epoch, and write again
  * what the old leader has replicated but not acknowledged. So it is only told to retry.
+ *
+ * A transactional producer is told of the gap. It aborts, so nothing is doubled. And after a batch
+ * that was refused for good, only this error makes it ask for the new epoch that closes the gap.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
 import { ProduceApi } from '@relevo/kafka/gen/apis';
+import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
 import type { PartitionProduceResponse, ProduceResponse } from '@relevo/kafka/gen/produce-response';
 import type { KafkaApi, KafkaClient } from './api.ts';
 import { errorNumber } from './error-numbers.ts';
@@ -33,9 +37,11 @@ export function retryingSequenceGaps(
   const wrap = (api: KafkaApi): KafkaApi => ({
     ...api,
     serve: (request, call, respond) => {
-      if (call.client.isLibrdkafka !== true) return api.serve(request, call, respond);
+      // The casts are safe, because only Produce is wrapped.
+      const { transactionalId } = request as ProduceRequest;
+      if (call.client.isLibrdkafka !== true || transactionalId)
+        return api.serve(request, call, respond);
       return api.serve(request, call, (untyped, onSent) => {
-        // The cast is safe, because only Produce is wrapped.
         const response = untyped as ProduceResponse | undefined;
         if (!response?.responses.some(hasError)) return respond(response, onSent);
         const responses = response.responses.map((topic) => ({
