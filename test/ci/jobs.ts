@@ -162,7 +162,7 @@ const FULL: readonly Job[] = [
   withFreshSeeds(tests('fresh-properties', [125, 1.9], `unit,integration,simulations ${SEEDED_IN_GATE.join(' ')}`, { needs: ['node-24'] })),
   tests('node-24', [70, 1.8], 'features,integration packages/{runtime/,testing/,cli/test/thread-pool} test/cluster/', { needs: ['node-24'], covers: [...BROKERS, ...CONSOLE] }),
 
-  tests('operators', [100, 1.6], 'operations test/cluster/{testing,replaced,taken,bad-input,doctor,operators,metrics,many-topics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
+  tests('operators', [120, 1.6], 'operations test/cluster/{testing,replaced,taken,dns-outage,bad-input,doctor,operators,metrics,many-topics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
   withFreshSeeds(tests('doors', [115, 1.9], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] })),
   tests('applications', [135, 1.5], 'operations test/cluster/{streams,schemas/,connect/,examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
   tests('security', [80, 0.8], 'operations test/cluster/security/'),

@@ -1,6 +1,6 @@
 /**
  * Sets up what a node's configuration needs from the real machine: secrets from files, the object
- * store, network options with TLS, and the HTTP server.
+ * store, network options with TLS, the IP addresses of nodes, and the HTTP server.
  */
 import { createHash } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
@@ -8,10 +8,12 @@ import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { parseHostPort } from '@relevo/base/host-port';
+import { hasHostName, parseHostPort } from '@relevo/base/host-port';
 import { StoreError, type Cipher, type ObjectStore } from '@relevo/base/object-store';
 import { savedText } from '@relevo/base/saved-text';
+import type { ClusterImage } from '@relevo/controller/image';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
+import { addressesOf } from '@relevo/runtime/host-addresses';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import type { NetworkOptions } from '@relevo/runtime/network';
 import type { ProcessPorts } from '@relevo/runtime/ports';
@@ -279,4 +281,29 @@ export function serveHttp(
     unready: (excluded) => node.unready(excluded),
     warnings: () => node.warnings(),
   });
+}
+
+/**
+ * Returns a listener for images that looks up the names of nodes before they are needed. While DNS
+ * is down, only a name with an earlier answer works, and a failover makes a node call names that it
+ * has never called: a new controller even calls its own.
+ *
+ * It looks them up when a broker starts to serve, because until then DNS may give an old address.
+ */
+export function prefetchAddresses(config: NodeConfig): (image: ClusterImage) => void {
+  const voters = config['controller.quorum.voters'].map(({ address }) => address);
+  let before: ClusterImage['brokers'] | undefined;
+  return ({ brokers }) => {
+    if (brokers === before) return;
+    const started = [...brokers.values()].filter(({ id, fenced, epoch }) => {
+      const earlier = before?.get(id);
+      return !fenced && (earlier?.epoch !== epoch || earlier.fenced);
+    });
+    before = brokers;
+    if (started.length === 0) return;
+    for (const address of [...started.map(({ peerAddress }) => peerAddress), ...voters]) {
+      const host = parseHostPort(address)?.host;
+      if (host !== undefined && hasHostName(address)) void addressesOf(host);
+    }
+  };
 }

@@ -16,7 +16,14 @@ import { sourceLogins } from '@relevo/runtime/source-logins';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
-import { networkOptions, openStore, probeStore, readSecrets, serveHttp } from './machine-setup.ts';
+import {
+  networkOptions,
+  openStore,
+  prefetchAddresses,
+  probeStore,
+  readSecrets,
+  serveHttp,
+} from './machine-setup.ts';
 import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
 import { StartError } from './start-error.ts';
@@ -76,6 +83,7 @@ export async function runBroker(
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
   const stop = stopSignal(ports);
+  const prefetch = prefetchAddresses(config);
   const node = createNode(
     config,
     {
@@ -87,7 +95,13 @@ export async function runBroker(
       codecs,
       ipAddresses: ownAddresses(),
     },
-    options,
+    {
+      ...options,
+      onImage(image): void {
+        prefetch(image);
+        options.onImage?.(image);
+      },
+    },
   );
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));
   node.settings.onChange((current) => Object.assign(clientLimits, clientLimitsOf(current)));

@@ -92,7 +92,7 @@ export interface StartOptions {
   readonly snapshotEntries?: number;
   /** Extra components of brokers, in this process; for tests and `relevo backup drill`. */
   readonly components?: (parts: BrokerParts) => readonly Component[];
-  /** Called with each image that the node applies, before its components see it; for tests. */
+  /** Called with each image that the node applies, before its components see it. */
   readonly onImage?: (image: ClusterImage) => void;
   /**
    * The feature levels that the node supports, so that a test can imitate another version of
