@@ -252,7 +252,8 @@ const FULL: readonly Job[] = [
   containers('disks-clocks', [120, 1.2], '--only disk-full-leader,disk-full-follower,disk-full-controller,clock-ahead,clock-behind,clock-of-controller', ['apt']),
   containers('upgrade', [120, 1.2], '--only rolling-upgrade --previous $PREVIOUS_IMAGE', ['history', 'previous-image']),
   containers('five', [100, 'all'], '--brokers 5 --only kill-both,freeze-leader,cut-off-controller,kill-all'),
-  job('containers-addresses', [150, 1.2], 'npm run chaos:addresses', { ...IN_CONTAINERS, covers: [...IMAGE, 'docker-compose.yml', 'test/faults/containers/addresses'] }),
+  // No running broker may be fenced, but one that stalls for lack of CPU time must be.
+  job('containers-addresses', [150, 'all'], 'npm run chaos:addresses', { ...IN_CONTAINERS, covers: [...IMAGE, 'docker-compose.yml', 'test/faults/containers/addresses'] }),
   tests('containers-compose', [690, 1.2], 'containers', { whyLong: "It builds the manual's images, and its clusters share fixed ports.", ...IN_CONTAINERS, needs: [...IN_CONTAINERS.needs, 'micromamba'], covers: [...IMAGE, 'deploy', 'docker-compose.yml'] }),
 
   kubernetes('restarts', 230, 'install,changed-setting,deleted-pod'),
