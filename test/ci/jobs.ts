@@ -170,9 +170,7 @@ const FULL: readonly Job[] = [
   tests('other-clients', [120, 1.7], 'interop test/interop/{aiokafka,kafka-python,kcat,platformatic}', { needs: ['python', 'apt'] }),
   tests('kafka-tools-mqtt', [60, 1.8], 'interop test/interop/{java-shares,kafka-tools,mqtt/}', { needs: [...CLIENTS, 'micromamba'] }),
 
-  withFreshSeeds(tests('long-models', [160, 0.8], 'long packages/{client,controller,log,quorum,replicas}', { covers: [] })),
-  // It limits CPU time, and the same work takes more of that on a busy machine.
-  withFreshSeeds(tests('long-json-schema', [50, 'all'], 'long packages/schema', { covers: [] })),
+  withFreshSeeds(tests('long-models', [220, 0.8], 'long packages/{client,controller,log,quorum,replicas,schema}', { covers: [] })),
   withFreshSeeds(tests('long-simulations', [100, 0.8], 'long packages/simulation', { covers: [] })),
   tests('long-commands', [260, 0.5], 'long packages/cli/'),
   tests('long-examples', [105, 0.6], 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
