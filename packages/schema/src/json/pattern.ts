@@ -5,6 +5,7 @@
  */
 import { RegExpParser, RegExpSyntaxError } from '@eslint-community/regexpp';
 import type { AST } from '@eslint-community/regexpp';
+import { defined } from '@relevo/base/assert';
 import { DEPTH_MAX } from '../limits.ts';
 import type { Budget } from './budget.ts';
 import type { Matcher } from './node.ts';
@@ -71,19 +72,31 @@ interface Instruction {
 
 interface State {
   readonly instructions: readonly Instruction[];
-  /** The successors by character code plus one. The end of the text comes first. A boolean is the verdict. */
-  readonly next: (State | boolean | undefined)[];
+  /** The successors for characters beyond ASCII, by their code minus `ASCII_SIZE`. */
+  readonly next: (number | undefined)[];
 }
 
+/** A successor is the index of a state, or a verdict. Nothing leads to the start, so 0 also means "not known yet". */
+const START = 0;
+const MATCH = -1;
+const NO_MATCH = -2;
+
 const END = -1;
+const ASCII_SIZE = 128;
+const EMPTY_TABLE = new Int32Array(0);
+/** A state's row has the end of the text, and then the characters of ASCII. */
+const cellOf = (state: number, code: number): number => state * (ASCII_SIZE + 1) + code - END;
+
 const atStart: Assertion = (_, at) => at === 0;
 const atEnd: Assertion = (text, at) => at === text.length;
 
 class Automaton {
   buildSteps = 0;
   #size = 0;
-  readonly #states = new Map<string, State>();
-  readonly #start: State;
+  readonly #states: State[];
+  readonly #stateIndexes = new Map<string, number>();
+  /** The successors for ASCII. With an array for each state, many patterns would overflow the CPU's caches. */
+  #table = EMPTY_TABLE;
   readonly #unicode: boolean;
   readonly #nested: boolean;
   readonly #backward: boolean;
@@ -100,30 +113,35 @@ class Automaton {
     const first = this.#alternatives(tree.alternatives, this.#add([]), depth, budget);
     // A match may begin anywhere in the text.
     if (!this.#nested) first.next.push(this.#add([first], { reads: () => true }));
-    this.#start = { instructions: [first], next: [] };
+    this.#states = [{ instructions: [first], next: [] }];
   }
 
   matches(text: string, from: number, budget: Budget): boolean {
     const direction = this.#backward ? -1 : 1;
-    let state: State | boolean = this.#start;
+    let state = START;
     let at = from;
-    while (typeof state !== 'boolean') {
+    while (state >= START) {
       const index = direction < 0 ? at - 1 : at;
       let code = index >= 0 && index < text.length ? text.charCodeAt(index) : END;
-      if (code > 0x7f) {
+      if (code >= ASCII_SIZE) {
         budget.spend(1);
         const point = text.codePointAt(direction < 0 ? at - 2 : at) ?? 0;
         if (point > 0xffff && this.#unicode) code = point;
       }
-      state = state.next[code + 1] ?? this.#advance(state, code, text, at, budget);
+      state = this.#successor(state, code) || this.#advance(state, code, text, at, budget);
       at += code > 0xffff ? 2 * direction : direction;
     }
     budget.spend(2 + (Math.abs(at - from) >> 2));
-    return state;
+    return state === MATCH;
   }
 
-  #advance(state: State, code: number, text: string, at: number, budget: Budget): State | boolean {
-    const reached = new Set(state.instructions);
+  #successor(state: number, code: number): number {
+    if (code < ASCII_SIZE) return this.#table[cellOf(state, code)] ?? 0;
+    return this.#states[state]?.next[code - ASCII_SIZE] ?? 0;
+  }
+
+  #advance(state: number, code: number, text: string, at: number, budget: Budget): number {
+    const reached = new Set(defined(this.#states[state], 'the state').instructions);
     const after = new Set<Instruction>();
     let [matched, cacheable] = [false, true];
     budget.spend(20);
@@ -138,23 +156,39 @@ class Automaton {
       if (reads !== undefined && (code === END || !reads(code))) continue;
       for (const instruction of next) (reads === undefined ? reached : after).add(instruction);
     }
-    const result = matched || (after.size > 0 && this.#state([...after], budget));
-    if (cacheable) {
-      const slots = Math.max(8, Math.min(1024, code - state.next.length));
-      allocate(12 * slots);
-      budget.spend(slots >> 3);
-      state.next[code + 1] = result;
-    }
-    return result;
+    const verdict = matched ? MATCH : NO_MATCH;
+    const successor = matched || after.size === 0 ? verdict : this.#state([...after], budget);
+    if (cacheable) this.#remember(state, code, successor, budget);
+    return successor;
   }
 
-  #state(instructions: Instruction[], budget: Budget): State {
+  #remember(state: number, code: number, successor: number, budget: Budget): void {
+    if (code >= ASCII_SIZE) {
+      const { next } = defined(this.#states[state], 'the state');
+      const slots = Math.max(8, Math.min(1024, code - ASCII_SIZE - 1 - next.length));
+      allocate(12 * slots);
+      budget.spend(slots >> 3);
+      next[code - ASCII_SIZE] = successor;
+      return;
+    }
+    budget.spend(1);
+    if (cellOf(state, code) >= this.#table.length) {
+      const grown = new Int32Array(cellOf(2 * (state + 1), END));
+      allocate(grown.byteLength - this.#table.byteLength);
+      grown.set(this.#table);
+      this.#table = grown;
+    }
+    this.#table[cellOf(state, code)] = successor;
+  }
+
+  #state(instructions: Instruction[], budget: Budget): number {
     const key = instructions.map(({ id }) => id).join();
-    let state = this.#states.get(key);
+    let state = this.#stateIndexes.get(key);
     if (state === undefined) {
       budget.spend(20);
       allocate(200 + 16 * instructions.length);
-      this.#states.set(key, (state = { instructions, next: [] }));
+      state = this.#states.push({ instructions, next: [] }) - 1;
+      this.#stateIndexes.set(key, state);
     }
     return state;
   }
