@@ -167,7 +167,11 @@ function run(text, otherText, bytes) {
   };
 }
 
+/** The arguments name the cases to run. Without any, all run. */
+const isWanted = (name) => process.argv.length === 2 || process.argv.includes(name);
+
 for (const [name, make] of Object.entries(CASES)) {
+  if (!isWanted(name)) continue;
   const [text, json] = make(0).map(textOf);
   console.log(JSON.stringify({ name, ...run(text, textOf(make(1)[0]), Buffer.from(json)) }));
 }
@@ -205,7 +209,9 @@ const junk = (depth) => {
     : Object.fromEntries(values.map((value) => [KEYWORDS[below(KEYWORDS.length)], value]));
 };
 const junkSchema = () => textOf({ ...(below(2) && { $schema }), ...junk(1 + below(3)) });
-const times = list(50_000, () =>
-  Math.max(...run(junkSchema(), junkSchema(), Buffer.from(JSON.stringify(junk(3)))).ms),
-);
-console.log(JSON.stringify({ name: 'random keywords', ms: [Math.max(...times)], messages: [] }));
+if (isWanted('random keywords')) {
+  const times = list(50_000, () =>
+    Math.max(...run(junkSchema(), junkSchema(), Buffer.from(JSON.stringify(junk(3)))).ms),
+  );
+  console.log(JSON.stringify({ name: 'random keywords', ms: [Math.max(...times)], messages: [] }));
+}
