@@ -167,13 +167,31 @@ function run(text, otherText, bytes) {
   };
 }
 
+/**
+ * A case may take a second. But a shared host's memory can be several times slower for minutes, so
+ * a case above that is compared with 20 million random reads, which take about a second otherwise.
+ */
+function report(name, { ms, messages }) {
+  const limitMs = Math.max(...ms) < 1000 ? 1000 : Math.max(1000, timed(readAtRandom).ms);
+  console.log(JSON.stringify({ name, ms, limitMs, messages }));
+}
+
+function readAtRandom() {
+  const size = 2 ** 19;
+  // This linear congruential generator visits every index.
+  const next = new Int32Array(size).map((_, index) => (index * 1664525 + 1013904223) % size);
+  let at = 0;
+  for (let count = 0; count < 20e6; count++) at = next[at];
+  return at;
+}
+
 /** The arguments name the cases to run. Without any, all run. */
 const isWanted = (name) => process.argv.length === 2 || process.argv.includes(name);
 
 for (const [name, make] of Object.entries(CASES)) {
   if (!isWanted(name)) continue;
   const [text, json] = make(0).map(textOf);
-  console.log(JSON.stringify({ name, ...run(text, textOf(make(1)[0]), Buffer.from(json)) }));
+  report(name, run(text, textOf(make(1)[0]), Buffer.from(json)));
 }
 
 const KEYWORDS =
@@ -213,5 +231,5 @@ if (isWanted('random keywords')) {
   const times = list(50_000, () =>
     Math.max(...run(junkSchema(), junkSchema(), Buffer.from(JSON.stringify(junk(3)))).ms),
   );
-  console.log(JSON.stringify({ name: 'random keywords', ms: [Math.max(...times)], messages: [] }));
+  report('random keywords', { ms: [Math.max(...times)], messages: [] });
 }

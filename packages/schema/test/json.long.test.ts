@@ -33,12 +33,12 @@ function runWorstCases(names: string[] = []) {
   return output
     .trim()
     .split('\n')
-    .map((line) => JSON.parse(line) as { name: string; ms: number[]; messages: string[] });
+    .map((line) => JSON.parse(line));
 }
 
-const isSlow = ({ ms }) => Math.max(...ms) >= 1000;
+const isSlow = ({ ms, limitMs }) => Math.max(...ms) >= limitMs;
 
-test('no schema or payload takes a second of CPU, or a heap of 256 MiB', () => {
+test('no schema or payload takes more than about a second of CPU, or a heap of 256 MiB', () => {
   const cases = runWorstCases();
   expect(cases.at(-1)?.name).toBe('random keywords');
   // A shared host adds to the CPU time, so the best of three rounds counts. Each has a new process, with cold caches.
