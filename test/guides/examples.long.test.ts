@@ -3,18 +3,15 @@ import { cpSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { fromNpm, required } from '../interop/install.ts';
+import { required } from '../interop/install.ts';
+import { NODE_RDKAFKA } from '../interop/node-rdkafka.ts';
 import { ROOT } from '../lib/paths.ts';
 import { freePorts } from '../lib/ports.ts';
 import { WAIT, followGuide } from './reader.ts';
 import type { Reader } from './reader.ts';
 
 const EXAMPLES = join(ROOT, 'packages/examples');
-/** It takes minutes to compile, so the benchmarks' copy is shared. */
-const [RDKAFKA_MODULES] = required('bench/node-rdkafka', {
-  ...fromNpm('', 'node-rdkafka@3.6.1'),
-  command: (folder) => [join(folder, 'node_modules')],
-});
+const [RDKAFKA] = required('bench/node-rdkafka', NODE_RDKAFKA);
 
 followGuide('packages/examples/README.md', async (reader) => {
   // The microservices ask for three replicas.
@@ -45,7 +42,7 @@ followGuide('packages/examples/README.md', async (reader) => {
     cpSync(join(EXAMPLES, 'node-rdkafka', name), join(folder, name));
     reader.replace(name, join(folder, name));
   }
-  symlinkSync(RDKAFKA_MODULES, join(folder, 'node_modules'), 'junction');
+  symlinkSync(join(RDKAFKA, 'node_modules'), join(folder, 'node_modules'), 'junction');
   // This group also reads the message of the first producer.
   await expectMessageToArrive(reader, 'producer.mjs', 'consumer.mjs', /k1: hello\n.*k1: hello/);
 });

@@ -1,7 +1,8 @@
 /** What a user of Node.js can choose from: the SDK on Relevo, and Kafka's clients on Kafka, both as shipped. */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
-import { fromNpm, installed } from '../../interop/install.ts';
+import { fromNpm, installed, type Installation } from '../../interop/install.ts';
+import { NODE_RDKAFKA } from '../../interop/node-rdkafka.ts';
 import type { Figures } from '../../lib/figures.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { shown } from '../comparison.ts';
@@ -12,11 +13,14 @@ import { options, sized, systems } from './options.ts';
 import { eachOf, shared, type Plan, type PreparedRow, type Stage } from './stage.ts';
 
 const PROGRAM = join(import.meta.dirname, 'node-clients.mjs');
-/** node-rdkafka compiles librdkafka when it is installed. */
-const VERSIONS = {
-  kafkajs: '2.2.4',
-  '@platformatic/kafka': '1.35.0',
-  ...(!options.quick && { 'node-rdkafka': '3.6.1' }),
+const inFolder = (name: string): Installation => ({
+  ...fromNpm('', name),
+  command: (folder) => [folder],
+});
+const INSTALLATIONS = {
+  kafkajs: inFolder('kafkajs@2.2.4'),
+  '@platformatic/kafka': inFolder('@platformatic/kafka@1.35.0'),
+  ...(!options.quick && { 'node-rdkafka': NODE_RDKAFKA }),
 };
 const ARRAYS = { action: 'send', callers: 4, perCall: 500 };
 const SEND_MS = 2000;
@@ -52,7 +56,7 @@ async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promi
     isReadOnly,
     keepsTopics: true,
     runs: eachOf(all, (client) => client({ ...load, topic })),
-    bars: [...Object.keys(VERSIONS), 'before'].map((name) => shown('recordsPerS', name)),
+    bars: [...Object.keys(INSTALLATIONS), 'before'].map((name) => shown('recordsPerS', name)),
     end: () => Promise.all(clusters.map(({ kafka }) => deleteTopic(kafka, topic))),
   };
 }
@@ -69,11 +73,8 @@ const clients = shared(async (stage) => {
   };
   if (stage.beforeRoot !== undefined)
     all.before = start(stage, stage.beforeRoot, '@relevo/client', String(before.cluster.bootstrap));
-  for (const [name, version] of Object.entries(VERSIONS)) {
-    const found = installed(`bench/${name}`, {
-      ...fromNpm('', `${name}@${version}`),
-      command: (folder) => [folder],
-    });
+  for (const [name, installation] of Object.entries(INSTALLATIONS)) {
+    const found = installed(`bench/${name}`, installation);
     if ('missing' in found) console.log(`SKIPPED: ${name}, because ${found.missing}`);
     else all[name] = start(stage, found.command[0], name, kafka);
   }
