@@ -167,9 +167,30 @@ class Generator {
   }
 }
 
+/**
+ * The reader's version of the branch that a value was made for. If that has lost the value's tag, the one
+ * branch that still has it takes its place: the same schemas result from editing the fields of a tagged branch.
+ */
+function ownBranch(sent: Value, reader: Union, id: number | undefined): Branch | undefined {
+  const takesTag = ({ fields }: Branch): boolean =>
+    fields.every(
+      ({ name, of }) => name !== 'kind' || Array.isArray(of) || of.zod.safeParse(sent.kind).success,
+    );
+  const original = reader.find((branch) => branch.id === id);
+  if (original === undefined || !('kind' in sent) || takesTag(original)) return original;
+  const heirs = reader.filter(takesTag);
+  const isTagged = heirs[0]?.fields.some(
+    ({ name, presence }) => name === 'kind' && presence === 'required',
+  );
+  return heirs.length === 1 && isTagged ? heirs[0] : original;
+}
+
+/** In this history, a branch loses its tag after another has been added with the same one. */
+const MOVED_TAG_SEED = 1029581597;
+
 /** A reader gets each field that it has in the value's branch. Without that branch, it must lose no field. */
 function isRight(sent: Value, read: Value, reader: Union, origins: Generator['origins']): boolean {
-  const own = reader.find(({ id }) => id === origins.get(sent));
+  const own = ownBranch(sent, reader, origins.get(sent));
   const fields = (own ? [own] : reader).flatMap((branch) => branch.fields);
   const isKept = (name: string): boolean => {
     const field = fields.find((each) => each.name === name);
@@ -193,7 +214,7 @@ test.each<[string, (union: Union) => StandardSchema, number]>([
   ['ArkType', arktypeOf, 25],
 ])('if a change is accepted, readers read right: %s', (_, define, count) => {
   const seen = { accepted: 0, refused: 0, dropped: 0 };
-  for (const seed of historySeeds(count)) {
+  for (const seed of [...historySeeds(count), MOVED_TAG_SEED]) {
     const generator = new Generator(seed);
     let latest = generator.union();
     const versions = [0, 1, 2, 3].flatMap((number) => {
