@@ -187,6 +187,8 @@ function ownBranch(sent: Value, reader: Union, id: number | undefined): Branch |
 
 /** In this history, a branch loses its tag after another has been added with the same one. */
 const MOVED_TAG_SEED = 1029581597;
+/** In this history, two branches differ only in a field that a nested object requires. */
+const NESTED_FIELD_SEED = 1029586444;
 
 /** A reader gets each field that it has in the value's branch. Without that branch, it must lose no field. */
 function isRight(sent: Value, read: Value, reader: Union, origins: Generator['origins']): boolean {
@@ -214,7 +216,7 @@ test.each<[string, (union: Union) => StandardSchema, number]>([
   ['ArkType', arktypeOf, 25],
 ])('if a change is accepted, readers read right: %s', (_, define, count) => {
   const seen = { accepted: 0, refused: 0, dropped: 0 };
-  for (const seed of [...historySeeds(count), MOVED_TAG_SEED]) {
+  for (const seed of [...historySeeds(count), MOVED_TAG_SEED, NESTED_FIELD_SEED]) {
     const generator = new Generator(seed);
     let latest = generator.union();
     const versions = [0, 1, 2, 3].flatMap((number) => {

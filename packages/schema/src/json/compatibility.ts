@@ -70,6 +70,8 @@ interface Writer {
   readonly unions: readonly Union[];
   /** The branches that come before this one in the unions at which the writer has been split. */
   readonly earlier: readonly Node[];
+  /** Whether its objects count as open, nested ones too. */
+  readonly isOpened?: boolean;
 }
 
 const EVERYTHING: Writer = { parts: [], types: ALL_TYPES, excluded: [], unions: [], earlier: [] };
@@ -83,6 +85,12 @@ const opened = (node: Node): Node =>
   node.additionalProperties === NEVER && node.bounds.length === 0
     ? Object.assign(new Node(), node, { additionalProperties: undefined })
     : node;
+
+const openedWriter = (writer: Writer): Writer => ({
+  ...writer,
+  parts: writer.parts.map(opened),
+  isOpened: true,
+});
 
 const isStrict = ({ raw }: Node): boolean => notesOf(raw, 'strict').length > 0;
 
@@ -541,7 +549,7 @@ class Proof {
   #isTagged(chosen: readonly Node[], branches: readonly Node[]): boolean {
     const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
     return this.#containers(chosen).every((node) => {
-      const kept = this.#and(EVERYTHING, [opened(node)]);
+      const kept = openedWriter(this.#and(EVERYTHING, [node]));
       return others.every((other) => this.#disjoint(kept, other));
     });
   }
@@ -624,7 +632,8 @@ class Proof {
     if (types !== TYPES.object) return false;
     const required = this.#names([reader, ...writer.parts], (node) => node.required);
     return [...required].some((name) => {
-      const written = this.#and(EVERYTHING, this.#property(writer, name));
+      const property = this.#and(EVERYTHING, this.#property(writer, name));
+      const written = writer.isOpened ? openedWriter(property) : property;
       return (
         written.types === 0 ||
         propertySchemas(reader, name, this.#budget).some((each) =>
