@@ -157,23 +157,34 @@ describe('many messages at once', () => {
     expect(turns).toBeLessThan(COUNT / 2);
   });
 
-  test('a burst of new calls starts over many turns, and loses no message', async () => {
-    const seen: string[] = [];
-    let [inTurn, mostInTurn] = [0, 0];
-    const channel = await serve(
-      route(echoStream, () => {
+  test.each(['start', 'first message'])(
+    'a burst of calls with a costly %s takes many turns, and loses no message',
+    async (costly) => {
+      const seen: string[] = [];
+      let [inTurn, mostInTurn] = [0, 0];
+      const work = (step: string): void => {
+        if (step !== costly) return;
         if (inTurn === 0) setImmediate(() => (inTurn = 0));
         mostInTurn = Math.max(mostInTurn, ++inTurn);
         compute(4);
-        return { onMessage: (text) => void seen.push(text), onEnd: () => undefined };
-      }),
-    );
-    const texts = Array.from({ length: 60 }, (_, at) => String(at));
-    for (const text of texts) channel.open(echoStream, new Recorder<string>()).send(text);
-    await vi.waitFor(() => expect(seen.length).toBe(texts.length), 20_000);
-    expect(new Set(seen)).toEqual(new Set(texts));
-    expect(mostInTurn).toBeLessThan(15);
-  });
+      };
+      const onMessage = (text: string): void => {
+        work('first message');
+        seen.push(text);
+      };
+      const channel = await serve(
+        route(echoStream, () => {
+          work('start');
+          return { onMessage, onEnd: () => undefined };
+        }),
+      );
+      const texts = Array.from({ length: 60 }, (_, at) => String(at));
+      for (const text of texts) channel.open(echoStream, new Recorder<string>()).send(text);
+      await vi.waitFor(() => expect(seen.length).toBe(texts.length), 20_000);
+      expect(new Set(seen)).toEqual(new Set(texts));
+      expect(mostInTurn).toBeLessThan(15);
+    },
+  );
 
   test('the end comes after all messages', async () => {
     const channel = await serve(
