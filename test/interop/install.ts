@@ -51,12 +51,16 @@ export function required(name: string, installation: Installation): Command {
   return found.command;
 }
 
-function run(folder: string, program: string, ...args: string[]): void {
+function run(folder: string, ...command: Command): void {
+  runWithin(INSTALL_MS_MAX, folder, ...command);
+}
+
+export function runWithin(limitMs: number, folder: string, ...[program, ...args]: Command): void {
   const options = {
     cwd: folder,
     env: environmentForDownloads(),
     encoding: 'utf8',
-    timeout: INSTALL_MS_MAX,
+    timeout: limitMs,
   } as const;
   const { status, stderr, stdout, error } = spawnSync(program, args, options);
   if (status === 0) return;

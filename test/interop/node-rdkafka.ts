@@ -1,7 +1,5 @@
 /** The installation of node-rdkafka, which the examples' test and the benchmarks share. */
-import { execFileSync } from 'node:child_process';
-import { environmentForDownloads } from '../lib/extra-authorities.ts';
-import { fromNpm } from './install.ts';
+import { fromNpm, runWithin } from './install.ts';
 import type { Installation } from './install.ts';
 
 /** It compiles all of librdkafka. Beside other jobs, that takes longer than a download may. */
@@ -14,12 +12,7 @@ export const NODE_RDKAFKA: Installation = {
   ...download,
   install: (folder) => {
     download.install(folder);
-    execFileSync('npm', ['rebuild', '--prefix', folder, 'node-rdkafka'], {
-      cwd: folder,
-      env: environmentForDownloads(),
-      stdio: 'pipe',
-      timeout: COMPILE_MS_MAX,
-    });
+    runWithin(COMPILE_MS_MAX, folder, 'npm', 'rebuild', '--prefix', folder, 'node-rdkafka');
   },
   command: (folder) => [folder],
 };
