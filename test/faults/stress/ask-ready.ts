@@ -43,5 +43,11 @@ async function ask(address: string): Promise<void> {
 
 process.once('message', () => (isRunning = false));
 process.once('disconnect', () => process.exit());
-await Promise.all(process.argv.slice(2).map(ask));
+const addresses = process.argv.slice(2);
+// The first request loads the HTTP client, and its time says nothing about the broker.
+await Promise.all(
+  addresses.map(async (address) => (await fetch(`http://${address}/readyz`)).text()),
+);
+process.send?.('started');
+await Promise.all(addresses.map(ask));
 process.send?.(seen, () => process.disconnect());

@@ -59,7 +59,7 @@ export async function fuzz(
   const pids = cluster.brokers.map(({ pid }) => pid);
   const before = await residentBytes(cluster);
   const probe = new ReadinessProbe(cluster);
-  probe.start();
+  await probe.start();
 
   const prng = new Prng(seed);
   const generator = new Generator(prng, { topicId, words: [TOPIC, topicId, ...cluster.bootstrap] });

@@ -116,7 +116,7 @@ async function underWatch(cluster: TestCluster, relevo: Relevo): Promise<Watch> 
   await until('the first acknowledgements', () => workload.acks.length > RATE_PER_SECOND * 3);
   const before = await residentBytes(cluster);
   const probe = new ReadinessProbe(cluster);
-  probe.start();
+  await probe.start();
   return { workload, probe, before };
 }
 

@@ -7,6 +7,7 @@ import { until } from '../../lib/wait.ts';
 import type { Readiness } from './ask-ready.ts';
 
 const ASKER = fileURLToPath(new URL('ask-ready.ts', import.meta.url));
+const START_MS_MAX = 60_000;
 
 /** Polls every broker's /readyz from another process between `start` and `stop`. */
 export class ReadinessProbe {
@@ -17,8 +18,10 @@ export class ReadinessProbe {
     this.#addresses = cluster.brokers.map(({ httpAddress }) => httpAddress);
   }
 
-  start(): void {
+  /** Resolves when the polls begin, so that they see the first moments of the stress. */
+  async start(): Promise<void> {
     this.#asker = fork(ASKER, this.#addresses, { execArgv: process.execArgv });
+    await once(this.#asker, 'message', { signal: AbortSignal.timeout(START_MS_MAX) });
   }
 
   /** Returns the results. Prints why brokers were not ready. */
