@@ -485,13 +485,7 @@ export class BrokerLifecycle {
     });
     this.#tellFenced();
     const nowMs = clock.monotonicMs();
-    const oldest = Math.max(session.heard, session.sequence - UNCOUNTED_MAX) + 1;
-    const oldestMs = session.sent.get(oldest)?.atMs;
-    // Extend the timeout if this node has been stalling. Reopening the heartbeat stream takes
-    // several round trips, so such a node waits up to a whole session timeout before it reconnects.
-    const sessionMs = stretched(this.#deps, sessionTimeoutMs);
-    const limitMs = Math.min(stretched(this.#deps, sessionMs / 3), sessionMs);
-    if (oldestMs !== undefined && nowMs - oldestMs > limitMs) {
+    if (this.#isUnanswered(session, nowMs)) {
       // Heartbeats go unanswered, so the controller or the network hangs. Reconnect now, because
       // the broker's session would time out before the connection is reset.
       this.#broken(session, new RpcError('DEADLINE_EXCEEDED', 'heartbeats are not answered'));
@@ -515,6 +509,19 @@ export class BrokerLifecycle {
         addressPending: this.#deps.isAddressPending?.() ?? false,
       }),
     );
+  }
+
+  /** Whether the oldest heartbeat without a reply has waited so long that the stream seems to hang. */
+  #isUnanswered(session: Session, nowMs: number): boolean {
+    const oldest = Math.max(session.heard, session.sequence - UNCOUNTED_MAX) + 1;
+    const sentMs = session.sent.get(oldest)?.atMs;
+    if (sentMs === undefined) return false;
+    // Reopening the stream takes several round trips, so a node that stalls waits longer, up to a
+    // whole session timeout. Timers run before input is read: after a stall the reply may be
+    // waiting in the socket, and would be lost with the stream.
+    const sessionMs = stretched(this.#deps, this.#options.sessionTimeoutMs);
+    const stalledMs = this.#deps.localHealth?.stalledMs(sentMs) ?? 0;
+    return nowMs - sentMs > Math.min(stretched(this.#deps, sessionMs / 3) + stalledMs, sessionMs);
   }
 
   /**
