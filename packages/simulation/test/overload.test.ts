@@ -91,6 +91,29 @@ test.each([3, 8])('a starved cluster is soon ready after a restart (seed %i)', a
   });
 });
 
+test('a broker keeps its stream of heartbeats if only its own stall delays a reply', async () => {
+  const world = new World({ seed: 1, logLevel: 'debug' });
+  const cluster = new SimulatedCluster(world);
+  const lines = world.recordLines();
+  await world.run(async () => {
+    await cluster.start();
+    const elected = lines.findLast(({ event }) => event === 'leader of the quorum elected');
+    const other = cluster.ids.find((id) => id !== elected?.fields['leader']);
+    const broker = defined(other, 'a broker that is not the controller');
+    const before = lines.length;
+    // One heartbeat is still on its way when the stall begins, so the timers run before its reply.
+    cluster.cut(broker, { out: true, into: true });
+    await world.sleep(250);
+    cluster.process(broker).pause();
+    await world.sleep(600);
+    cluster.process(broker).resume();
+    world.network.heal();
+    await world.sleep(2_000);
+    const events = lines.slice(before).map(({ event }) => event);
+    expect(events.filter((event) => /session (stream|timeout)/.test(event))).toEqual([]);
+  });
+});
+
 test('a lone broker does not fence itself, wherever a stall hits it', async () => {
   const world = new World({ seed: 1 });
   const cluster = new SimulatedCluster(world, { brokers: 1 });
