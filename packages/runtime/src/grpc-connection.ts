@@ -24,7 +24,7 @@ import {
 import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
-const { READY, SHUTDOWN, TRANSIENT_FAILURE } = connectivityState;
+const { READY, TRANSIENT_FAILURE } = connectivityState;
 /** If the name still has a connection's address after this long, that was not a stale answer. */
 const STALE_DNS_MS_MAX = 10 * 60_000;
 
@@ -187,7 +187,8 @@ export class GrpcConnection {
   #follow(attempt: Attempt): void {
     const { channel } = attempt;
     const state = channel.getConnectivityState(false);
-    if (this.#ended || state === SHUTDOWN) return;
+    const isDropped = attempt !== this.#connected && !this.#attempts.includes(attempt);
+    if (this.#ended || isDropped) return;
     // grpc-js calls back in the middle of its change of state, when the channel must not be closed.
     channel.watchConnectivityState(state, Infinity, () =>
       process.nextTick(() => this.#follow(attempt)),
@@ -205,7 +206,7 @@ export class GrpcConnection {
       // grpc-js tells why a channel has failed only to its calls, which it ends in this turn.
       this.#ended = true;
       this.#startCalls(attempt);
-      setImmediate(() => channel.close());
+      closeSoon(channel);
     }
   }
 
@@ -217,7 +218,7 @@ export class GrpcConnection {
   #stopDialling(kept?: Attempt): void {
     clearTimeout(this.#connectTimer);
     clearInterval(this.#redialTimer);
-    for (const attempt of this.#attempts) if (attempt !== kept) attempt.channel.close();
+    for (const attempt of this.#attempts) if (attempt !== kept) closeSoon(attempt.channel);
     this.#attempts = [];
   }
 
@@ -248,6 +249,12 @@ export class GrpcConnection {
     return (await probe({ host: ip, port: this.#peer.port }, this.#probeMs)) === 'silent';
   }
 }
+
+/**
+ * grpc-js hands a new channel its address in an immediate. If the channel is closed before that, it
+ * connects all the same, and then stays connected or goes on dialling for ever.
+ */
+const closeSoon = (channel: GrpcChannel): void => void setImmediate(() => channel.close());
 
 const hasFailed = ({ channel }: Attempt): boolean =>
   channel.getConnectivityState(false) === TRANSIENT_FAILURE;

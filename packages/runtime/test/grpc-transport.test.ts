@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { connect as connectHttp2 } from 'node:http2';
+import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
 import type { Settings } from 'node:http2';
 import { createServer, connect as connectTcp } from 'node:net';
 import type { AddressInfo } from 'node:net';
@@ -18,7 +18,7 @@ import type {
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WINDOW_BYTES } from '@relevo/runtime/grpc-options';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { echo, echoStream, textCodec } from './transport-peer.ts';
 
 const LOCAL = '127.0.0.1:0';
@@ -668,6 +668,26 @@ describe('listeners', () => {
     expect(await events.received(1)).toStrictEqual(['still here']);
     expect(await channel.call(echo, 'and here', { deadlineMs: 5000 })).toBe('and here');
   });
+});
+
+test('a channel that is closed just as it begins to dial leaves no connection behind', async () => {
+  const server = createHttp2Server((_, response) => response.end());
+  const sessions = new Set<unknown>();
+  server.on('session', (session) => {
+    sessions.add(session);
+    session.once('close', () => sessions.delete(session));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const [early, late] = [dial(address), dial(address)];
+  early.open(echoStream, new Recorder<string>());
+  await Promise.resolve();
+  early.close();
+  // A connection of the first channel would be there before this answer.
+  await expect(late.call(echo, 'hello', { deadlineMs: 20_000 })).rejects.toThrow(RpcError);
+  late.close();
+  await vi.waitFor(() => expect(sessions.size).toBe(0), 5_000);
 });
 
 describe('probe', () => {
