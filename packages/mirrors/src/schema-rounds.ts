@@ -7,7 +7,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { sleep, sleepOrYield } from '@relevo/base/sleep';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -62,7 +62,7 @@ export class SchemaRounds {
     if (registry === undefined) return schemaCopy.copy(this.#link);
     this.#next ??= this.#turns.run(async () => {
       // Sleep in short steps, because promoting a topic shortens the pause between schema syncs.
-      while (this.#waitMs > 0) await sleepOrYield(timers, Math.min(this.#waitMs, PAUSE.minMs));
+      while (this.#waitMs > 0) await sleep(timers, Math.min(this.#waitMs, PAUSE.minMs));
       this.#next = undefined;
       const coordinator = coordinatorOf(image()) ?? nodeId;
       if (coordinator === nodeId) return (this.#last = this.#round());
