@@ -246,7 +246,7 @@ export async function victimOf(
   pick: (count: number) => number,
 ): Promise<ContainerBroker> {
   for (let election = 0; election < ELECTIONS_MAX; election++) {
-    const { controllerId } = await relevo.admin.describeCluster();
+    const controllerId = await activeController(relevo);
     const { partitions } = await relevo.admin.describeTopic(topic);
     const leaders = new Set(partitions.map(({ leader }) => leader));
     const fits = cluster.brokers.filter(({ id }) => {
@@ -271,4 +271,14 @@ export async function victimOf(
     await untilWhole();
   }
   throw new Error(`no broker has the role ${role} after ${ELECTIONS_MAX} elections`);
+}
+
+/** A broker names no controller during an election, or after it has lost touch with it. */
+async function activeController(relevo: Relevo): Promise<number> {
+  let id = -1;
+  await until('an active controller', async () => {
+    id = (await relevo.admin.describeCluster()).controllerId;
+    return id >= 0;
+  });
+  return id;
 }
