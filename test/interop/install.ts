@@ -10,6 +10,8 @@ import { environmentForDownloads } from '../lib/extra-authorities.ts';
 
 const PROGRAMS = join(import.meta.dirname, 'programs');
 const INSTALL_MS_MAX = 300_000;
+/** Beside other jobs, a compiler takes longer than a download may. */
+const COMPILE_MS_MAX = 15 * 60_000;
 
 /** The command that runs a program of `programs/`, without the addresses of the brokers. */
 export type Command = readonly [program: string, ...args: string[]];
@@ -55,7 +57,11 @@ function run(folder: string, ...command: Command): void {
   runWithin(INSTALL_MS_MAX, folder, ...command);
 }
 
-export function runWithin(limitMs: number, folder: string, ...[program, ...args]: Command): void {
+export function compile(folder: string, ...command: Command): void {
+  runWithin(COMPILE_MS_MAX, folder, ...command);
+}
+
+function runWithin(limitMs: number, folder: string, ...[program, ...args]: Command): void {
   const options = {
     cwd: folder,
     env: environmentForDownloads(),
@@ -204,7 +210,7 @@ export const fromGo = (program: string, modfile = 'go.mod'): Installation => ({
     .join(''),
   install: (folder) => {
     const options = [...QUICK_GO, `-modfile=${modfile}`, '-o', join(folder, program)];
-    run(GO, 'env', 'CGO_ENABLED=0', 'go', 'build', ...options, `./${program}`);
+    compile(GO, 'env', 'CGO_ENABLED=0', 'go', 'build', ...options, `./${program}`);
   },
   command: (folder) => [join(folder, program)],
 });
@@ -214,7 +220,7 @@ export const fromGoProxy = (path: string, version: string, flags = QUICK_GO): In
   needs: 'go',
   version,
   install: (folder) =>
-    run(
+    compile(
       folder,
       'env',
       'CGO_ENABLED=0',
