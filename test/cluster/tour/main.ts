@@ -22,6 +22,15 @@ const BLOCK = /^```(sh|ts)\n([\s\S]*?)^```/gm;
 const ENDLESS_S = 5;
 /** Runs such a command. `timeout` exits with 124 after its signal. */
 const INTERRUPTED = `interrupted() { timeout -s INT ${ENDLESS_S} "$@" </dev/null || (($? == 124)); }`;
+/** Runs such a command until it has printed something. SIGALRM makes `timeout` send its signal now. */
+const ANSWERED = `answered() {
+  : >printed
+  timeout -s INT 120 "$@" </dev/null >printed &
+  while [[ ! -s printed ]] && kill -0 $!; do sleep 0.2; done
+  kill -ALRM $!
+  wait $! || (($? == 124))
+  cat printed
+}`;
 /** Stands for the id that the reader gets from InitProducerId. */
 const PRODUCER_ID = '2099302421';
 /** Runs the processor of the examples until it has written an output. */
@@ -82,6 +91,7 @@ async function untilHealthy(): Promise<void> {
 /** What the reader types, with an end to commands that run until Ctrl-C. */
 function typed(block: string): string {
   return block
+    .replaceAll(/^npx relevo (?=.*--share)/gm, 'answered npx relevo ')
     .replaceAll(/^npx relevo (?=.*--(?:follow|watch))/gm, 'interrupted npx relevo ')
     .replaceAll(/^(npx relevo broker .*)$/gm, '$1 >/dev/null 2>&1 &')
     .replaceAll(/\bpkill -9 -f data\//g, `pkill -9 -f ${home}/data/`);
@@ -110,7 +120,7 @@ function run(program: string, args: string[], input = ''): string {
 }
 
 const shell = (block: string): string =>
-  run('bash', ['-s'], `set -e -o pipefail\n${INTERRUPTED}\n${typed(block)}`);
+  run('bash', ['-s'], `set -e -o pipefail\n${INTERRUPTED}\n${ANSWERED}\n${typed(block)}`);
 
 function runProgram(block: string): string {
   // `npm run test:packages` covers the installation. Here the packages have their names in the workspace.
