@@ -127,7 +127,10 @@ test('an instance that is removed from its group joins again', async () => {
   await relevo.producer().send([...lines, END].map((value) => ({ topic: 'logs', value })));
   const before = await total();
   const child = start();
-  await until('the first counts', async () => (await total()) > before);
+  await until('the first counts', async () => (await total()) > before, {
+    everyMs: 200,
+    state: () => ({ exitCode: child.exitCode, errors }),
+  });
   for (const { memberId } of await members())
     await relevo.admin.removeGroupMember({ group, memberId });
   const isOver = async (): Promise<boolean> =>
