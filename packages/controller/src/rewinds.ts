@@ -26,6 +26,16 @@ export const rewindsOf = (topic: StoredTopic | undefined, partition: number): Pa
     }))
     .filter(({ offset }) => offset >= 0);
 
+/** Whether a rewind has removed records of this batch. A replica that has yet to hear of it still has them. */
+export const isRewound = (
+  topic: StoredTopic | undefined,
+  partition: number,
+  batch: { readonly leaderEpoch: number; readonly nextOffset: number },
+): boolean =>
+  rewindsOf(topic, partition).some(
+    ({ offset, afterEpoch }) => batch.leaderEpoch <= afterEpoch && batch.nextOffset > offset,
+  );
+
 /**
  * Whether the manifest lists rewound records beyond the pointer's end. The controller cannot write
  * another manifest in its decision, so the next leader does that before it begins to lead.

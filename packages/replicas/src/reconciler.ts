@@ -189,7 +189,10 @@ export class Reconciler {
     if (!this.#registered) return;
     // Removals first: a new topic may have the same name.
     for (const topic of delta.purgedTopics) this.#addAll(topic);
-    for (const { topic, partition } of delta.partitions) this.#add(topic.id, partition);
+    for (const { topic, partition } of delta.partitions) {
+      this.#add(topic.id, partition);
+      this.#idleIfRewound(topic.id, partition);
+    }
     const hasNewRack = delta.brokers.some(
       ({ before, after }) => before && before.rack !== after.rack,
     );
@@ -261,6 +264,15 @@ export class Reconciler {
     this.#unplaced.start();
     for (const topic of image().storedTopics.values()) this.#addAll(topic);
   };
+
+  /**
+   * This cannot wait for the partition's turn. Queues and sessions go on as soon as the image has the
+   * rewind, and would read the records that it removes.
+   */
+  #idleIfRewound(topicId: Uuid, partition: number): void {
+    const replica = this.#deps.table.find(topicId, partition);
+    if (replica?.isOpen === true && replica.dueRewinds.length > 0) replica.becomeIdle();
+  }
 
   #addAll(topic: StoredTopic): void {
     for (const number of topic.partitions.keys()) this.#add(topic.id, number);

@@ -10,6 +10,8 @@ import { MirrorStage, mirrored } from './mirrors-stage.ts';
 const SETTINGS = { 'listener.mqtt': '0.0.0.0:1883' };
 const BOTH = { source: SETTINGS, target: SETTINGS };
 const PROMOTION = { execute: true, quietMs: 1 };
+/** Longer than the coordinator of retained messages takes to start reading. */
+const LATE_MS = 3000;
 const DEAD_LETTERS = 'errors.deadletterqueue.topic.name';
 
 const MOVES = {
@@ -214,6 +216,50 @@ eachMove('MQTT sessions, shares and retained messages survive a %s, and the way 
     expect(await visit(source, 'last', subscribe('door'))).toEqual(['new', 'suback', 'one']);
   }, BOTH),
 );
+
+test.each(['failover', 'rejoin'])(
+  'a %s removes a retained message, also if the leader hears late of the rewind',
+  (step) =>
+    mirrored(async (stage) => {
+      const { source, target, world } = stage;
+      await source.create('slow', {});
+      await visit(source, 'sensor', publish('kept', { retain: true }));
+      await stage.create();
+      await stage.untilMoment();
+      // The copy reaches no later moment while it lacks a record of one topic.
+      await stage.mirrors.alter('old', stage.definition({ excludedTopics: ['slow'] }));
+      await stage.untilMoment();
+      await source.write('slow', 0, 1);
+      await visit(source, 'sensor', publish('removed', { retain: true }));
+      await stage.untilCopied('mqtt');
+
+      if (step === 'rejoin') await MOVES.failover(stage);
+      const site = step === 'rejoin' ? source : target;
+      const late = delayRewind(site, 'mqtt');
+      await (step === 'rejoin' ? rejoined(stage) : MOVES.failover(stage));
+      await world.sleep(LATE_MS);
+      expect(late.changes).toBeGreaterThan(0);
+      expect(await visit(site, 'lamp', subscribe('door'))).toEqual(['new', 'suback', 'kept']);
+
+      // This one gets the offset of the removed message.
+      await visit(target, 'sensor', publish('later', { retain: true }));
+      await world.sleep(LATE_MS);
+      expect(await visit(site, 'bell', subscribe('door'))).toEqual(['new', 'suback', 'later']);
+    }, BOTH),
+);
+
+/** Once the topic is rewound, the site's replicas get their metadata later than its coordinators. */
+function delayRewind({ cluster, world }: Stage, name: string) {
+  const { partitions } = cluster.parts(0);
+  const applyImage = partitions.applyImage.bind(partitions);
+  const late = { changes: 0 };
+  partitions.applyImage = (delta, image) => {
+    if (!image.topicsByName.get(name)?.rewinds?.length) return applyImage(delta, image);
+    late.changes++;
+    void world.sleep(LATE_MS).then(() => applyImage(delta, image));
+  };
+  return late;
+}
 
 test('a QoS 2 message that is repeated after a promotion is in the log once', () =>
   mirrored(async (stage) => {

@@ -88,6 +88,24 @@ test('a reader beyond the rewind is told where its records diverge', SLOW, () =>
   }),
 );
 
+test('a leader serves no read from the moment that its broker knows of the rewind', SLOW, () =>
+  rewinding(async (stage) => {
+    await stage.create('t', {});
+    await stage.write('t', 0, 30);
+    const { io, at } = stage.led('t');
+    const applyImage = io.applyImage.bind(io);
+    const reads = [];
+    io.applyImage = (delta, image) => {
+      applyImage(delta, image);
+      if (image.topicsByName.get('t').rewinds?.length > 0)
+        reads.push(io.read(at, { offset: 20, leaderEpoch: -1, maxBytes: 1, atLeastOne: true }));
+    };
+    await stage.rewind(10);
+    await stage.reopen();
+    expect(await reads[0]).toMatchObject({ kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER' });
+  }),
+);
+
 test.each([
   ['is open again, and is aborted', { 'archive.store': '' }, 6],
   ['is removed if uploads may know its outcome', {}, 5],

@@ -12,6 +12,7 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { whyNoLeader } from '@relevo/controller/no-leader';
+import { isRewound } from '@relevo/controller/rewinds';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { FetchedBatches, OffsetLookUp } from '../../peers/leaders.ts';
 import type { Access } from '../core/access.ts';
@@ -20,7 +21,7 @@ import type { FetchBudget } from '../core/fetch-budget.ts';
 import type { Reservation } from '../core/memory-pool.ts';
 import { checkCount } from '../core/request-limits.ts';
 import { inMessages, sizeOf } from './consumed-messages.ts';
-import type { BatchDecoder } from './decoded-batches.ts';
+import type { BatchDecoder, DecodedBatch } from './decoded-batches.ts';
 import { expectedBytes } from './decoded-batches.ts';
 import type { LeaderFetches } from './leader-fetches.ts';
 import type { LeaderOffsets } from './leader-offsets.ts';
@@ -516,6 +517,7 @@ export class PlainConsumer {
       position.offset ?? 0,
       this.#decodedBytes,
     );
+    this.#checkNotRewound(position, batches);
     reservation.set(memoryBytes);
     if (memoryBytes > 0) this.#decodedBytes *= 2;
     for (const { nextOffset, leaderEpoch, records } of batches) {
@@ -535,6 +537,18 @@ export class PlainConsumer {
     // An unreadable batch with a valid CRC was written that way, and not damaged in transit.
     const onTheWay = afterDamage === undefined || damage.code === 'BAD_CRC';
     return { onTheWay, error: new ReadError('damaged', damage.wireCode, message) };
+  }
+
+  /**
+   * Throws a retriable error if the leader has sent records that a rewind has removed. It may hear of
+   * the rewind after this broker, and these fetches name no leader epoch by which it could tell.
+   */
+  #checkNotRewound({ partition }: Position, batches: readonly DecodedBatch[]): void {
+    const topic = this.#deps.image().topicsById.get(this.#topic.id);
+    if (topic?.rewinds === undefined) return;
+    if (!batches.some((batch) => isRewound(topic, partition, batch))) return;
+    const name = partitionName(topic.name, partition);
+    throw new ApiError('UNKNOWN_LEADER_EPOCH', `the leader of ${name} has yet to rewind its log`);
   }
 
   /** Tries these partitions again after a delay. */
