@@ -58,6 +58,8 @@ export class Scene {
       brokers,
       settings: {
         ...LONG_TIMEOUTS,
+        // A worker gives up its jobs when their leader is silent for most of this time.
+        'group.consumer.disconnect.grace.ms': 10_000,
         'cluster.id': name,
         'default.replication.factor': brokers,
         'http.api': true,
