@@ -13,6 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
+import { activeController } from '../../lib/active-controller.ts';
 import { nowMs, LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { freePorts } from '../../lib/ports.ts';
@@ -251,7 +252,7 @@ async function alertsFireAndClear(
   const atRest = await ours();
   const problems = atRest.map((name) => `${name} fires although the cluster is healthy`);
 
-  const { controllerId } = await relevo.admin.describeCluster();
+  const controllerId = await activeController(relevo);
   const victim = cluster.broker(controllerId);
   const killedMs = nowMs();
   await victim.kill();

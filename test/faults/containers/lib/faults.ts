@@ -1,6 +1,7 @@
 /** The faults for containers, each with a way to undo it. */
 import { messageOf } from '@relevo/base/errors';
 import type { Relevo } from '@relevo/client';
+import { activeController } from '../../../lib/active-controller.ts';
 import { until } from '../../../lib/wait.ts';
 import { DATA } from './broker-container.ts';
 import { FaultMissed, PROXY_PORT } from './container-cluster.ts';
@@ -271,14 +272,4 @@ export async function victimOf(
     await untilWhole();
   }
   throw new Error(`no broker has the role ${role} after ${ELECTIONS_MAX} elections`);
-}
-
-/** A broker names no controller during an election, or after it has lost touch with it. */
-async function activeController(relevo: Relevo): Promise<number> {
-  let id = -1;
-  await until('an active controller', async () => {
-    id = (await relevo.admin.describeCluster()).controllerId;
-    return id >= 0;
-  });
-  return id;
 }
