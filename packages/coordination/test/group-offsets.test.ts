@@ -381,6 +381,19 @@ describe('offsets expire', () => {
   });
 });
 
+test('an empty group outlasts the deletion of other topics, until the regular check', () => {
+  const coordinator = withOrders();
+  new Member(coordinator, 'a').join().leave();
+  const groups = [];
+  for (let round = 0; round < 3; round++) {
+    coordinator.topics.set('other', 1);
+    coordinator.changeTopics((topics) => topics.delete('other'), 'other');
+    coordinator.advance(4 * 60_000);
+    groups.push(coordinator.call('listGroups', undefined).length);
+  }
+  expect(groups).toEqual([1, 1, 0]);
+});
+
 test('records of unknown types do no harm', () => {
   const coordinator = withOrders();
   const record = { key: new Uint8Array([0, 99, 1]), value: new Uint8Array([0, 0]) };

@@ -75,6 +75,8 @@ export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
   #sweep: Generator<readonly CoordinatorRecord[], void> | undefined;
   #lastSweepMs = -Infinity;
+  /** The time of the next regular check. The deletion of a topic adds an earlier sweep. */
+  #nextCheckMs = 0;
   #nextSweepMs = 0;
 
   constructor(settings: GroupSettings, deps: GroupOffsetsDeps) {
@@ -279,7 +281,8 @@ export class GroupOffsets {
 
   /** The first search for expired offsets comes after the usual interval. */
   loaded(now: Now): void {
-    this.#nextSweepMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
+    this.#nextCheckMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
+    this.#nextSweepMs = this.#nextCheckMs;
   }
 
   /** Offsets of deleted topics go soon. */
@@ -296,8 +299,11 @@ export class GroupOffsets {
     if (this.#sweep === undefined) {
       if (now.monotonicMs < this.#nextSweepMs) return [];
       this.#lastSweepMs = now.monotonicMs;
-      this.#nextSweepMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
-      this.#sweep = this.#expired(now.wallMs);
+      const isRegular = now.monotonicMs >= this.#nextCheckMs;
+      if (isRegular)
+        this.#nextCheckMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
+      this.#nextSweepMs = this.#nextCheckMs;
+      this.#sweep = this.#expired(now.wallMs, isRegular);
     }
     const next = this.#sweep.next();
     if (next.done !== true) return next.value;
@@ -305,11 +311,16 @@ export class GroupOffsets {
     return [];
   }
 
-  *#expired(nowMs: number): Generator<readonly CoordinatorRecord[], void> {
+  /**
+   * A group without members goes with its last offset. One that had none goes only in a regular
+   * check, as in Kafka: the deletion of a topic is nothing to it.
+   */
+  *#expired(nowMs: number, isRegular: boolean): Generator<readonly CoordinatorRecord[], void> {
     let records: CoordinatorRecord[] = [];
     let checked = 0;
     for (const group of this.#deps.groupIds()) {
       let isEmpty = true;
+      let hadOffsets = false;
       let rules = this.#deps.rulesOf(group);
       for (const [topic, offsets] of this.committed.topics(group)) {
         if (checked >= EXPIRY_SLICE) {
@@ -324,12 +335,13 @@ export class GroupOffsets {
           (partition) => !this.#pending.has({ group, topic, partition }),
         );
         for (const partition of expired) records.push(tombstone(group, topic, partition));
+        hadOffsets = true;
         if (expired.length < offsets.count) isEmpty = false;
         const renewal = this.mirrored.renewal(group, topic, offsets, rules, nowMs);
         records.push(...renewal.records);
         checked += offsets.count + (EXPIRY_SLICE * renewal.bytes) / COMMIT_BYTES_MAX;
       }
-      if (isEmpty) {
+      if (isEmpty && (hadOffsets || isRegular)) {
         const deletion = rules.deletion();
         records.push(...deletion);
         checked += deletion.length;
