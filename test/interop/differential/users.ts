@@ -20,6 +20,11 @@ const ACTIONS = {
 };
 const SEEDS = 16;
 const RULES_PER_TYPE = 6;
+/**
+ * A larger request can lock the rights of all users. On a busy machine, it then overtakes the
+ * change of another user's case, which Relevo refuses as delayed (invariant K9).
+ */
+const ACLS_PER_REQUEST = 100;
 
 interface Rule {
   readonly type: number;
@@ -132,7 +137,8 @@ export async function createUser(
       permissionType: rule.denies === true ? 2 : 3,
     }));
   });
-  await admin.must('CreateAcls', { creations });
+  for (let at = 0; at < creations.length; at += ACLS_PER_REQUEST)
+    await admin.must('CreateAcls', { creations: creations.slice(at, at + ACLS_PER_REQUEST) });
   await admin.must('AlterUserScramCredentials', { upsertions: [{ name, ...CREDENTIAL }] });
   await admin.caughtUp();
   await admin.end();
