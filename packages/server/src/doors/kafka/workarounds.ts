@@ -27,6 +27,11 @@ export const WORKAROUNDS = {
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
   /** After a sequence gap, the producer renumbers even written batches. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
+  /**
+   * When its follower becomes the leader, a consumer with a rack may fetch from the old leader for
+   * ever, whatever error it gets there. See `apis/01-fetch.ts`.
+   */
+  stale_leader: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5593' },
   /** The producer does not compress unless the broker announces version 0 of Produce. */
   produce_v0: { clients: 'librdkafka before 2.11.1', upstream: 'confluentinc/librdkafka#4956' },
   /** The last SCRAM message has the client's nonce twice. See `sasl.ts`. */

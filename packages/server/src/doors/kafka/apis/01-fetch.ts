@@ -60,7 +60,7 @@ export function fetch(deps: ApiDeps): KafkaApi {
 
 function responseOf(
   deps: ApiDeps,
-  { isolationLevel }: FetchRequest,
+  { isolationLevel, rackId }: FetchRequest,
   { caller, client }: KafkaCall,
   { isIncremental, sessionId }: FetchAsked,
   parts: readonly FetchedPart[],
@@ -74,7 +74,11 @@ function responseOf(
   for (const part of parts) {
     const { target } = part;
     if (!(target instanceof ReadPartition)) continue;
-    const data = dataOf(deps, caller, target, part.outcome, listsAborted);
+    let data = dataOf(deps, caller, target, part.outcome, listsAborted);
+    if (staysAtOldLeader(deps, client, rackId, target, data)) {
+      deps.workarounds.count('stale_leader');
+      data = { ...data, errorCode: 0, preferredReadReplica: data.currentLeader.leaderId };
+    }
     const { leaderId } = data.currentLeader;
     if (leaderId >= 0) leaders.add(leaderId);
     if (!tell(target, data) && isIncremental) continue;
@@ -91,6 +95,23 @@ function responseOf(
       return found === undefined ? [] : [nodeEndpoint(found)];
     }),
   });
+}
+
+/**
+ * Whether librdkafka knows that another broker leads, in its own zone, and yet fetches here. It then
+ * believes that it is at that leader, so no error moves it. Only a preferred read replica does.
+ */
+function staysAtOldLeader(
+  { endpoints, config }: ApiDeps,
+  client: KafkaCall['client'],
+  rackId: string,
+  { leaderEpoch: knownEpoch }: ReadPartition,
+  { errorCode, currentLeader: { leaderId, leaderEpoch } }: PartitionData,
+): boolean {
+  if (errorCode === 0 || client.isLibrdkafka !== true || client.onlyBroker !== undefined)
+    return false;
+  if (leaderId < 0 || leaderId === config['node.id'] || knownEpoch !== leaderEpoch) return false;
+  return endpoints.find(leaderId, client)?.rack === rackId;
 }
 
 /**
