@@ -48,6 +48,28 @@ test.each([1, 2, 3, 4])('the start of starvation causes no election (seed %i)', 
   });
 });
 
+test.each([
+  { state: 'its controller', stopped: 0 },
+  { state: 'no controller once its quorum is lost', stopped: 2 },
+])('a starved cluster names $state', async ({ stopped }) => {
+  const world = new World({ seed: 1 });
+  const cluster = new SimulatedCluster(world);
+  const lines = world.recordLines();
+  await world.run(async () => {
+    await cluster.start();
+    const { admin } = await connectClient(world, 'client', cluster.addresses);
+    const elected = lines.findLast(({ event }) => event === 'leader of the quorum elected');
+    for (const id of cluster.ids.slice(0, stopped)) await cluster.stop(id);
+    const starvation = { forMs: 300_000, waitMaxMs: 900 };
+    for (const id of cluster.ids.slice(stopped))
+      void starve(world, cluster.process(id), starvation);
+    await world.sleep(10_000);
+    const named = [];
+    while (named.length < 10) named.push((await admin.describeCluster()).controllerId);
+    expect(named).toEqual(Array(10).fill(stopped === 0 ? elected?.fields['leader'] : -1));
+  });
+});
+
 const LONG_TIMEOUTS = {
   settings: () => ({
     'controller.quorum.election.timeout.ms': '5000',

@@ -13,6 +13,8 @@ import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { isMutated } from '@relevo/base/mutations';
 import type { Method, Ports } from '@relevo/base/ports';
 import { subjectsOf } from '@relevo/controller/claims';
@@ -105,7 +107,7 @@ export interface MorePartitions {
  */
 const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
-export interface AdminClientDeps extends Pick<Ports, 'crc32c'> {
+export interface AdminClientDeps extends Pick<Ports, 'crc32c'>, LocalHealthDeps {
   readonly image: () => ClusterImage;
   readonly order: ChangeOrder;
 }
@@ -291,8 +293,16 @@ export class ControllerAdminClient {
     return (await this.#send(methods.commitCheckpoints, { proposals }, NO_CLAIM)).index;
   }
 
+  /**
+   * A timeout is reported to users as a cluster without a controller. So a node that stalls waits
+   * longer, but no longer than for other admin calls, because its client must still get the answer.
+   */
   describeCluster(): Promise<ClusterDescription> {
-    return this.#call(methods.describeCluster, describeClusterRequest(), NO_CLAIM, DESCRIBE_LIMITS);
+    const limits = {
+      deadlineMs: Math.min(stretched(this.#deps, DESCRIBE_LIMITS.deadlineMs), DEADLINE_MS),
+      tryMs: Math.min(stretched(this.#deps, DESCRIBE_LIMITS.tryMs), TRY_MS),
+    };
+    return this.#call(methods.describeCluster, describeClusterRequest(), NO_CLAIM, limits);
   }
 
   /**
