@@ -307,6 +307,18 @@ test('jobs run side by side as far as cores and shared things allow', async () =
   expect(rounds).toEqual(['busy waits spare1 spare2', 'large ports spare3', 'alone']);
 });
 
+test('two cores run at most three jobs with time limits, however light they are on average', async () => {
+  const light = ['a', 'b', 'c', 'd', 'e'].map((name) => job(name, '', { cores: 0.3 }));
+  const atEachStart: number[] = [];
+  let running = 0;
+  await schedule(light, { cores: 2, secondsLeft: () => Infinity }, async () => {
+    atEachStart.push(++running);
+    await new Promise(setImmediate);
+    running--;
+  });
+  expect(atEachStart).toEqual([1, 2, 3, 3, 3]);
+});
+
 test('a job has passed although it sets the mode that a file already has, as npx does', async () => {
   const table = [job('a', 'chmod u+r a/main.ts')];
   expect((await run('full', table)).code).toBe(0);

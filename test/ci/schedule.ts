@@ -3,6 +3,11 @@ import type { Job } from './job.ts';
 
 /** A job's cores are an average, and its idle moments would be wasted without a little more. */
 const OVERCOMMIT = 1.15;
+/**
+ * How many more jobs than cores may run. Even a job that mostly waits needs whole cores while its
+ * brokers start, and the average of a job that was starved is too low.
+ */
+const EXTRA_JOBS_MAX = 1;
 
 export interface Limits {
   readonly cores: number;
@@ -37,6 +42,7 @@ function fits(job: Job, running: readonly Job[], cores: number): boolean {
   const isSpare = (each: Job): boolean => each.cores === 'spare';
   if (isSpare(job)) return running.filter(isSpare).length < cores;
   const others = running.filter((each) => !isSpare(each));
+  if (others.length >= cores + EXTRA_JOBS_MAX) return false;
   const load = [job, ...others].reduce(
     (sum, each) => sum + (typeof each.cores === 'number' ? each.cores : Infinity),
     0,
