@@ -267,7 +267,9 @@ async function deadLetters({ api, has, shares }: Clients, name: string) {
     // On a busy machine, a request may run out of time, and says so.
     const trace = await until('a complete answer', async () => {
       const answer = await api.ok(`GET /v1/topics/${name}/partitions/${partition}/records/0`);
-      return !/Only a part|did not answer/.test(answer.notes.join()) && answer;
+      if (/Only a part|did not answer/.test(answer.notes.join()))
+        throw new Error(answer.notes.join());
+      return answer;
     });
     expect(trace.deadLetters, trace.notes.join()).toMatchObject([{ group: name, attempts: 2 }]);
   }

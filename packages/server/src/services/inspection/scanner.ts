@@ -21,6 +21,8 @@ import type { PartitionAddress } from '../core/topics.ts';
 
 const READ_BYTES = 512 * 1024;
 const SLICE_MS = 10;
+/** Of longer work, only this much causes a pause, because it was mostly waiting. */
+const COUNTED_MS_MAX = 10 * SLICE_MS;
 /**
  * How long scans pause after each time slice, as a multiple of the slice's duration. `busy` applies
  * while producers write to this broker.
@@ -134,8 +136,16 @@ export class Scanner {
    * records may go beyond the scan's end.
    */
   async next(scan: Scan): Promise<Decoded> {
+    return this.#decodeNext(scan, await this.#readNext(scan));
+  }
+
+  async #readNext(scan: Scan): Promise<FetchedBatches> {
     const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
     scan.bytes += fetched.batches.length;
+    return fetched;
+  }
+
+  async #decodeNext(scan: Scan, fetched: FetchedBatches): Promise<Decoded> {
     const decoded = await this.decode(fetched, scan.to, scan.end);
     if (decoded.next !== scan.to) return decoded;
     throw new ApiError(
@@ -186,7 +196,12 @@ export class Scanner {
     { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: Visitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;
-    const { records, next, skipped } = await this.inTurn(() => this.next(scan));
+    // A small read is little work, however long the answer of a distant or busy leader takes.
+    const fetched = await this.inTurn(
+      () => this.#readNext(scan),
+      ({ batches }) => Math.min(1, batches.length / READ_BYTES),
+    );
+    const { records, next, skipped } = await this.inTurn(() => this.#decodeNext(scan, fetched));
     onSkipped?.(skipped);
     let at = 0;
     let shouldContinue = true;
@@ -217,21 +232,25 @@ export class Scanner {
 
   /**
    * Throttles scans: runs `work` after the pause that is due, and adds a pause in proportion to the
-   * time that it took.
+   * time that it took. `sizeOf` gives the size of the work from 0 to 1, which limits the pause.
    */
-  async inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+  async inTurn<Result>(
+    work: () => Promise<Result>,
+    sizeOf: (result: Result) => number = () => 1,
+  ): Promise<Result> {
     const { clock, timers, produces } = this.#deps;
     await sleepOrYield(timers, this.#readyMs - clock.monotonicMs());
     const startMs = clock.monotonicMs();
+    let countedMsMax = COUNTED_MS_MAX;
     try {
-      return await work();
+      const result = await work();
+      countedMsMax *= sizeOf(result);
+      return result;
     } finally {
       const nowMs = clock.monotonicMs();
       const factor = PAUSE_FACTOR[nowMs - produces.lastArrivalMs < BUSY_MS ? 'busy' : 'idle'];
-      // Delay the next scan work in proportion to the time just used. That time is capped, because
-      // work that took many time slices was mostly waiting.
       this.#readyMs =
-        Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, 10 * SLICE_MS);
+        Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, countedMsMax);
     }
   }
 }
