@@ -207,10 +207,16 @@ const options = {
 const unique = (_: unknown, items: unknown[]): boolean =>
   items.every((a, index) => items.findIndex((b) => a === b || isDeepStrictEqual(a, b)) === index);
 /** Inside `if` and `not`, ajv skips the keywords beside a tuple that is longer than the array. In `allOf` it has none. */
-function withTupleApart(_key: string, node: unknown): unknown {
+function withTupleApart(node: unknown): unknown {
   if (!isTree(node) || !Array.isArray(node['prefixItems'] ?? node['items'])) return node;
   const { prefixItems, items, additionalItems, allOf = [], ...others } = node;
   return { ...others, allOf: [allOf, { prefixItems, items, additionalItems }].flat() };
+}
+
+/** For an empty array, the `contains` of ajv repeats its verdict on the array before. `minItems` does not. */
+function withImpliedMinItems(node: unknown): unknown {
+  if (!isTree(node) || !('contains' in node) || node['minContains'] === 0) return node;
+  return { ...node, minItems: Math.max(1, Number(node['minItems'] ?? 0)) };
 }
 
 function oracle(schema: Tree): (value: unknown) => boolean {
@@ -220,7 +226,9 @@ function oracle(schema: Tree): (value: unknown) => boolean {
   return ajv
     .removeKeyword('uniqueItems')
     .addKeyword({ keyword: 'uniqueItems', type: 'array', validate: unique })
-    .compile(JSON.parse(JSON.stringify(schema), withTupleApart));
+    .compile(
+      JSON.parse(JSON.stringify(schema), (_key, node) => withTupleApart(withImpliedMinItems(node))),
+    );
 }
 
 /** Judges each pair in both directions, and counts the verdicts. */
