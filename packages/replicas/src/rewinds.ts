@@ -77,9 +77,13 @@ export class Rewinds {
 
 /** The route that tells how far the usable replicas of a topic are compacted before its rewind. */
 export const compactionRoute = (table: PartitionTable): Route =>
-  route(methods.describeCompaction, async ({ topicId }) => {
+  route(methods.describeCompaction, async ({ topicId, isForecast }) => {
     const held = [...table.values()].filter((one) => one.topicId === topicId && !one.failure);
-    if (held.some((one) => !one.isOpen || one.rewindFloor > 0 || one.dueRewinds.length > 0))
+    if (
+      held.some(
+        (one) => !one.isOpen || (one.rewindFloor > 0 && !isForecast) || one.dueRewinds.length > 0,
+      )
+    )
       throw new RpcError('UNAVAILABLE', 'this broker is not ready for the rewind yet');
     return {
       replicas: held.map(({ number, log }) => ({

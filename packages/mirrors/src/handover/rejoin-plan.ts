@@ -2,6 +2,7 @@
  * Plans the way back of an old site: which of its topics have a successor at the source, and where
  * their timelines part.
  */
+import { Semaphore } from '@relevo/base/semaphore';
 import { forkBetween, timelineOf } from '@relevo/base/timeline';
 import type { TopicTransition } from '@relevo/controller/mirror-changes';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
@@ -18,12 +19,19 @@ import { describeAtSource, NEEDS_RELEVO } from '../moments/ask-source.ts';
 import { planDefinition } from '../plans.ts';
 import type { PlansDeps } from '../plans.ts';
 import { boundsOf, selectedTopics } from '../source-topics.ts';
+import { unlessRefused } from '../source/source.ts';
 import type { SourceMetadata } from '../source/source.ts';
+import { countOffsets, courseOf, warningsOf } from './rejoin-course.ts';
+import { rewindOffsets } from './rewind-offsets.ts';
 import { savedTopicFor, STRANDED_PREFIX } from './stranded-records.ts';
+
+const TOPICS_AT_ONCE = 16;
 
 export interface RejoinPlan extends MirrorPlan {
   readonly transitions: readonly TopicTransition[];
 }
+
+type Forecast = Pick<MirrorPlan, 'topics' | 'warnings'>;
 
 export async function planRejoin(
   deps: PlansDeps,
@@ -64,6 +72,8 @@ export async function planRejoin(
   const topics = usual.topics.filter(({ name }) => !image.topicsByName.has(name));
   const transitions: TopicTransition[] = [];
   const sourceEnds = await boundsOf(link.source, selected, 'latest');
+  const slots = new Semaphore(TOPICS_AT_ONCE);
+  const forecasts: Promise<Forecast>[] = [];
   for (const topic of own) {
     const { id: topicId, name } = topic;
     const [successor, ends = []] = [described.get(name), sourceEnds.get(name)];
@@ -73,20 +83,11 @@ export async function planRejoin(
       blockers.push(`topic "${name}": ${cut}`);
       continue;
     }
-    const beyondCut = (offsets: readonly number[]): number =>
-      offsets.reduce((sum, end, at) => sum + Math.max(end - (cut.ends[at] ?? 0), 0), 0);
-    const stranded = beyondCut(
-      await Promise.all(topic.partitions.map((_, at) => deps.offsets.find(name, at, 'latest'))),
-    );
-    if (stranded > 0)
-      warnings.push(
-        `topic "${name}" has ${offsetsText(stranded)} that the source lacks: their records move to a topic "${STRANDED_PREFIX}…"`,
-      );
+    forecasts.push(slots.run(() => forecast(deps, link, topic, cut, ends)));
     if (timelineOf(topic).ancestors.some(({ id }) => id === successor.timeline?.id))
       warnings.push(
         `topic "${name}" was promoted HERE, and goes back to its old source: unless you are ending a drill, run this command at the other site`,
       );
-    topics.push({ name, partitions: ends.length, lag: beyondCut(ends) });
     const savedTopic = savedTopicFor({ name, topicId }, deps);
     transitions.push({
       topicId,
@@ -95,7 +96,58 @@ export async function planRejoin(
       cut: { ...cut, savedTopic },
     });
   }
+  for (const one of await Promise.all(forecasts)) {
+    topics.push(...one.topics);
+    warnings.push(...one.warnings);
+  }
   return { groups: usual.groups, topics, warnings, blockers, transitions };
+}
+
+/** Tells what a rejoin would now copy, save and lose of one topic. */
+async function forecast(
+  deps: PlansDeps,
+  { source }: Link,
+  { id, name, partitions }: LiveTopic,
+  cut: Cut,
+  sourceEnds: readonly number[],
+): Promise<Forecast> {
+  const logs = await Promise.all(
+    partitions.map(async (_, partition) => ({
+      partition,
+      startOffset: await deps.offsets.find(name, partition, 'earliest'),
+      endOffset: await deps.offsets.find(name, partition, 'latest'),
+    })),
+  );
+  const warnings: string[] = [];
+  // A broker of an earlier release gives no forecast.
+  const reachable = async (wanted: readonly number[]): Promise<readonly number[]> => {
+    const offsets = await unlessRefused(rewindOffsets(deps, id, wanted, cut));
+    if (offsets === undefined)
+      warnings.push(
+        `topic "${name}" may have to be saved and copied whole: a broker here does not tell how far it has compacted`,
+      );
+    return offsets ?? wanted;
+  };
+  const course = await courseOf({ name, cut, logs }, { source, clock: deps.clock, reachable });
+  warnings.push(...warningsOf(name, cut, course));
+  const stranded = countOffsets(course, ({ startOffset, endOffset }, at) => [
+    Math.max(startOffset, cut.ends[at] ?? 0),
+    endOffset,
+  ]);
+  if (stranded > 0)
+    warnings.push(
+      `topic "${name}" has ${offsetsText(stranded)} that the source lacks: their records move to a topic "${STRANDED_PREFIX}…", unless they are aborted or expire first`,
+    );
+  const shared = countOffsets(course, ({ startOffset, endOffset, copyFrom }, at) => [
+    Math.max(startOffset, copyFrom),
+    Math.min(endOffset, cut.ends[at] ?? 0),
+  ]);
+  if (shared > 0)
+    warnings.push(
+      `topic "${name}" gets ${offsetsText(shared)} again from the source: the old copy is saved first in a topic "${STRANDED_PREFIX}…", which needs room here`,
+    );
+  const lag = countOffsets(sourceEnds, (end, at) => [course[at]?.copyFrom ?? 0, end]);
+  return { topics: [{ name, partitions: sourceEnds.length, lag }], warnings };
 }
 
 /** Returns where the topic must be cut to follow `successor`, or why it cannot. */

@@ -12,6 +12,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
+import type { Cut } from '@relevo/controller/parts/mirrors';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { BrokerCalls } from '../broker-services.ts';
 
@@ -24,17 +25,20 @@ export interface RewindOffsetsDeps {
 
 /**
  * Returns for each partition the highest offset up to `wanted` that it can be rewound to; -1 stays.
- * Call it while the topic awaits its rewind, and again if it rejects.
+ * Call it while the topic awaits its rewind, and again if it rejects. With `plannedCut`, it
+ * gives a forecast for a topic that has yet to rejoin.
  */
 export async function rewindOffsets(
   deps: RewindOffsetsDeps,
   topicId: Uuid,
   wanted: readonly number[],
+  plannedCut?: Cut,
 ): Promise<number[]> {
   const image = deps.image();
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
   if (entry?.phase === 'rewinding') return [...wanted];
-  if (entry?.phase !== 'rejoining' || topic === undefined)
+  const isForecast = plannedCut !== undefined;
+  if ((entry?.phase !== 'rejoining' && !isForecast) || topic === undefined)
     throw new ApiError('LEADER_NOT_AVAILABLE', `topic ${topicId} awaits no rewind`);
   const holders = topic.partitions.flatMap(({ replicas }, at) =>
     (wanted[at] ?? -1) > 0 ? replicas : [],
@@ -45,7 +49,7 @@ export async function rewindOffsets(
       const { replicas } = await deps.brokerCalls.call(
         broker,
         methods.describeCompaction,
-        { topicId },
+        { topicId, isForecast },
         DEADLINE_MS,
       );
       return replicas.map((replica) => ({ ...replica, broker }));
@@ -64,7 +68,9 @@ export async function rewindOffsets(
     const reach = Math.max(...replicas.map((replica) => replica.reach));
     const usesOutcomes =
       image.archive !== undefined || reach > 0 || replicas.some((one) => one.isCompacted);
-    const offset = usesOutcomes ? Math.min(end, entry.cut?.stables[number] ?? end) : end;
+    const offset = usesOutcomes
+      ? Math.min(end, (plannedCut ?? entry?.cut)?.stables[number] ?? end)
+      : end;
     return reach > offset ? 0 : offset;
   });
 }

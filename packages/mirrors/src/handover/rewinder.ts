@@ -3,7 +3,7 @@
  * stand still, saves the records beyond the cut, sets the groups, queues and sessions, and only then
  * has the logs rewound. Every step can be repeated, so any coordinator can take over.
  */
-import { messageOf } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
@@ -14,21 +14,21 @@ import type {
   MirrorEntry,
   MirrorPhase,
 } from '@relevo/controller/parts/mirrors';
-import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { abridged, finding } from '../copy-support.ts';
+import { abridged, finding, groupBy } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { readState } from '../moments/stored-state.ts';
 import type { StoredStateDeps } from '../moments/stored-state.ts';
-import { boundsOf, settingsOf } from '../source-topics.ts';
 import type { StateImport } from '../state/state-import.ts';
 import type { ClusterProgress } from '../status.ts';
+import { courseOf, warningsOf } from './rejoin-course.ts';
+import type { OwnLog, PartitionCourse } from './rejoin-course.ts';
 import { rewindOffsets } from './rewind-offsets.ts';
 import type { RewindOffsetsDeps } from './rewind-offsets.ts';
-import { StrandedRecords } from './stranded-records.ts';
+import { oldCopiesOf, StrandedRecords } from './stranded-records.ts';
 import type { StrandedRecordsDeps } from './stranded-records.ts';
 
 const PARTITIONS_AT_ONCE = 16;
@@ -121,6 +121,14 @@ export class Rewinder {
       for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
     }
     const isWhole = short.size === 0 && entries.every((one) => one.moment?.isReached !== false);
+    const inexact = all.filter(
+      ({ cut }) => phase === 'rewinding' && !(cut.isConsistent && isWhole),
+    );
+    for (const note of finding(
+      'if a rejoin had not copied everything again, the missing records are in its old copy',
+      inexact.flatMap(({ topic }) => oldCopiesOf(image, topic)),
+    ))
+      this.#notes.add(note);
     const topics = all.map((one, at) => {
       const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
       const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
@@ -151,49 +159,54 @@ export class Rewinder {
     logs: readonly PartitionProgress[],
   ): Promise<{ ends: number[]; savedRecords: number }> {
     const { entry, topic, cut } = one;
-    const stranded = new StrandedRecords(topic, cut, this.#deps);
-    const counts = await allEnded(logs.map((log) => this.#slots.run(() => stranded.save(log))));
-    const ends =
-      entry.phase === 'rejoining'
-        ? await this.#slots.run(() => this.#resumable(one, logs))
-        : cut.ends;
+    const savedRecords = await this.#save(new StrandedRecords(topic, cut, this.#deps), logs);
+    if (entry.phase === 'rejoining')
+      return { ends: await this.#prepareRejoin(one, logs), savedRecords };
     const wanted = logs.map(({ partition, endOffset }) => {
-      const end = ends[partition] ?? 0;
+      const end = cut.ends[partition] ?? 0;
       return end < endOffset ? end : -1;
     });
-    return {
-      ends: await rewindOffsets(this.#deps, topic.id, wanted),
-      savedRecords: counts.reduce((sum, count) => sum + count, 0),
-    };
+    return { ends: await rewindOffsets(this.#deps, topic.id, wanted), savedRecords };
   }
 
-  /**
-   * Returns the offsets from which a rejoining topic can follow its source. That is the cut, or 0
-   * if the source may have lost records or tombstones that came after it, or if this site has
-   * deleted records before it that the source still has and that have not expired.
-   */
-  async #resumable(
-    { topic: { name }, cut }: Rewound,
-    logs: readonly PartitionProgress[],
-  ): Promise<readonly number[]> {
-    const { source } = this.#link;
-    const found = [...(await source.metadata([name])).topics.values()];
-    // A topic that the source has deleted must not hold up the others. Its copy reports that later.
-    if (found.every(({ error }) => error === 'UNKNOWN_TOPIC_OR_PARTITION')) return cut.ends;
-    const settings = topicSettings((await settingsOf(source, found))(name).config);
-    const awayMs = this.#deps.clock.wallMs() - cut.timeMs;
-    // The other half of the time is left for the copy to catch up.
-    if (isCompacted(settings) && awayMs > settings.deleteRetentionMs / 2) return [];
-    const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
-    const expires = !isCompacted(settings) && settings.retentionMs >= 0;
-    const expiredMs = Math.floor(this.#deps.clock.wallMs() - settings.retentionMs);
-    const needed =
-      expires && expiredMs > 0 ? (await boundsOf(source, found, expiredMs)).get(name) : starts;
-    return logs.map(({ partition, startOffset }) => {
-      const end = cut.ends[partition] ?? 0;
-      const lacksHead = Math.min(startOffset, end) > (needed?.[partition] ?? 0);
-      return lacksHead || (starts[partition] ?? 0) > end ? 0 : end;
-    });
+  /** Saves the old copy of what a rejoining topic gets again, and returns where it is rewound to. */
+  async #prepareRejoin({ topic, cut }: Rewound, logs: readonly OwnLog[]): Promise<number[]> {
+    const { id, name } = topic;
+    const deps = {
+      clock: this.#deps.clock,
+      source: this.#link.source,
+      reachable: (wanted: readonly number[]) => rewindOffsets(this.#deps, id, wanted),
+    };
+    const decide = (): Promise<PartitionCourse[]> =>
+      this.#slots.run(() => courseOf({ name, cut, logs }, deps));
+    const course = await decide();
+    const notes: string[] = [];
+    for (const [kind, all] of groupBy(course, ({ whyWhole }) => (whyWhole ? 'whole' : 'tail'))) {
+      const oldCopy = new StrandedRecords(topic, cut, this.#deps, kind);
+      const parts = all.map((log) => ({
+        ...log,
+        startOffset: Math.max(log.startOffset, log.copyFrom),
+      }));
+      if ((await this.#save(oldCopy, parts)) > 0)
+        notes.push(
+          `the old copy of topic "${name}" is saved in "${oldCopy.savedTopic}": delete that when the mirror has caught up`,
+        );
+    }
+    const ends = course.map(({ rewindTo }) => rewindTo);
+    // A save can take long, and no log must be emptied for a source that was lost meanwhile.
+    if (notes.length > 0 && (await decide()).some(({ rewindTo }, at) => rewindTo !== ends[at]))
+      throw new ApiError(
+        'OFFSET_NOT_AVAILABLE',
+        `the cut of topic "${name}" has moved during its save`,
+      );
+    for (const note of [...warningsOf(name, cut, course), ...notes]) this.#notes.add(note);
+    return ends;
+  }
+
+  /** Returns the number of saved records. */
+  async #save(records: StrandedRecords, logs: readonly OwnLog[]): Promise<number> {
+    const counts = await allEnded(logs.map((log) => this.#slots.run(() => records.save(log))));
+    return counts.reduce((sum, count) => sum + count, 0);
   }
 }
 

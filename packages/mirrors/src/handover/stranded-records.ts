@@ -2,6 +2,9 @@
  * Saves the records that a rewind would remove, in a topic of their own with the same partitions.
  * Those are the records beyond the cut, and the earlier ones of transactions that the cut has
  * aborted although they went on here. Records that this log knows to be aborted are left out.
+ *
+ * A rejoin may also remove records that both sites share, to copy them again. This old copy is saved
+ * apart from the stranded records, because it is needed only if the source is lost meanwhile.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -18,7 +21,6 @@ import { BatchBuilder } from '@relevo/record/batch-builder';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type {
   BrokerCalls,
   Controller,
@@ -28,6 +30,7 @@ import type {
 } from '../broker-services.ts';
 import { LogCursor } from '../comparison/log-cursor.ts';
 import type { CursorDeps } from '../comparison/log-cursor.ts';
+import type { OwnLog } from './rejoin-course.ts';
 
 /** It comes first in the name, so that no pattern or ACL for the original topic covers the saved one. */
 export const STRANDED_PREFIX = 'stranded.';
@@ -46,6 +49,15 @@ const SETTINGS: ReadonlyMap<string, string> = new Map([
   ['message.timestamp.after.max.ms', UNLIMITED],
   ['message.timestamp.before.max.ms', UNLIMITED],
 ]);
+
+/** The records of a tiered topic may not fit on the disks, so the saved ones are tiered as well. */
+const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
+
+/**
+ * The old copy of whole logs, or of their tails from the first transaction that was open at the cut.
+ * Each has its own topic, since a later attempt may need the whole log, and a save only goes forward.
+ */
+export type OldCopy = 'whole' | 'tail';
 
 export interface StrandedRecordsDeps extends CursorDeps {
   readonly image: () => ClusterImage;
@@ -72,6 +84,12 @@ export function savedTopicFor(
   return `${STRANDED_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
 }
 
+/** Names the topics in which rejoins have saved an old copy of this one. */
+export const oldCopiesOf = (image: ClusterImage, { id, name }: LiveTopic): string[] =>
+  [...image.topicsByName.keys()].filter((one) =>
+    [name, id].includes(/^stranded\.(?:whole|tail)\.[^.]+\.(.+)/.exec(one)?.[1] ?? ''),
+  );
+
 /** The leader's side of a save. The expected offset keeps a second saver from doubling records. */
 export const saveRoute = (partitions: PartitionIo): Route =>
   route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
@@ -96,23 +114,33 @@ export const saveRoute = (partitions: PartitionIo): Route =>
 
 /** The saving of one topic. After a failure, another one goes on behind the last saved record. */
 export class StrandedRecords {
+  readonly savedTopic: string;
+  readonly #isOldCopy: boolean;
   readonly #topic: LiveTopic;
   readonly #cut: Cut;
   readonly #deps: StrandedRecordsDeps;
   #creation: Promise<void> | undefined;
 
-  constructor(topic: LiveTopic, cut: Cut, deps: StrandedRecordsDeps) {
+  /** With `oldCopy`, it saves the records that are not stranded. */
+  constructor(topic: LiveTopic, cut: Cut, deps: StrandedRecordsDeps, oldCopy?: OldCopy) {
+    this.savedTopic = oldCopy ? cut.savedTopic.replace('.', `.${oldCopy}.`) : cut.savedTopic;
+    this.#isOldCopy = oldCopy !== undefined;
     this.#topic = topic;
     this.#cut = cut;
     this.#deps = deps;
   }
 
   /** Saves one partition, whose log must stand still. Returns the number of saved records. */
-  async save({ partition, startOffset, endOffset }: PartitionProgress): Promise<number> {
+  async save({ partition, startOffset, endOffset }: OwnLog): Promise<number> {
     const { stables, ends, committed } = this.#cut;
-    const [start, cutEnd] = [Math.max(stables[partition] ?? 0, startOffset), ends[partition] ?? 0];
-    if (isMutated('stranded-unsaved') || start >= endOffset) return 0;
-    const markers = await markersIn(this.#cursor(this.#topic.id, partition, start, endOffset));
+    const [stable, cutEnd] = [stables[partition] ?? 0, ends[partition] ?? 0];
+    const start = this.#isOldCopy ? startOffset : Math.max(stable, startOffset);
+    const end = this.#isOldCopy ? Math.min(cutEnd, endOffset) : endOffset;
+    if (isMutated('stranded-unsaved') || start >= end) return 0;
+    const markers = await markersIn(
+      this.#cursor(this.#topic.id, partition, start, endOffset),
+      cutEnd,
+    );
     const saved = await this.#savedSoFar(partition);
     const builder = new BatchBuilder();
     const flush = async (): Promise<void> => {
@@ -121,8 +149,8 @@ export class StrandedRecords {
         await this.#append(partition, saved.count, builder.build({}, this.#deps.crc32c));
       saved.count += count;
     };
-    const cursor = this.#cursor(this.#topic.id, partition, start, endOffset);
-    for (await cursor.nextBatch(); cursor.offset < endOffset;) {
+    const cursor = this.#cursor(this.#topic.id, partition, start, end);
+    for (await cursor.nextBatch(); cursor.offset < end;) {
       const { header } = cursor;
       const { producerId, baseOffset, isTransactional } = header;
       const later = (isTransactional && markers.get(producerId)) || [];
@@ -133,7 +161,8 @@ export class StrandedRecords {
         isTransactional &&
         (marker?.offset ?? Infinity) >= cutEnd &&
         !committed.includes(producerId);
-      if (header.isControl || marker?.isAbort === true || (baseOffset < cutEnd && !isTorn)) {
+      const isShared = header.nextOffset <= stable || (baseOffset < cutEnd && !isTorn);
+      if (header.isControl || marker?.isAbort === true || isShared !== this.#isOldCopy) {
         await cursor.nextBatch();
         continue;
       }
@@ -162,7 +191,7 @@ export class StrandedRecords {
   }
 
   get #saved(): LiveTopic | undefined {
-    return this.#deps.image().topicsByName.get(this.#cut.savedTopic);
+    return this.#deps.image().topicsByName.get(this.savedTopic);
   }
 
   async #savedSoFar(partition: number): Promise<{ count: number; readonly lastOffset: number }> {
@@ -192,13 +221,16 @@ export class StrandedRecords {
   async #create(): Promise<void> {
     const { controller, admin, random, image } = this.#deps;
     if (this.#saved !== undefined) return;
-    const { partitions } = this.#topic;
+    const { partitions, config } = this.#topic;
+    const tiering = [...config].filter(
+      ([name]) => this.#isOldCopy && image().archive && TIERING.test(name),
+    );
     // A broker that is down must not hold up a failover.
     const live = [...image().brokers.values()].filter(({ fenced }) => !fenced).length;
     await controller.createTopic({
-      name: this.#cut.savedTopic,
+      name: this.savedTopic,
       topicId: uuidFromBytes(random.bytes(16)),
-      config: SETTINGS,
+      config: new Map([...SETTINGS, ...tiering]),
       partitions: partitions.length,
       replicationFactor: Math.min(partitions[0]?.replicas.length ?? 1, live),
       assignment: [],
@@ -216,7 +248,7 @@ export class StrandedRecords {
     if (leader !== NO_BROKER) return leader;
     throw new ApiError(
       'LEADER_NOT_AVAILABLE',
-      `${topic?.name ?? this.#cut.savedTopic}-${partition} has no leader`,
+      `${topic?.name ?? this.savedTopic}-${partition} has no leader`,
     );
   }
 
@@ -240,17 +272,19 @@ export class StrandedRecords {
   }
 }
 
-/** Returns the markers of each producer, the latest first. */
-async function markersIn(cursor: LogCursor): Promise<Map<number, Marker[]>> {
+/**
+ * Returns the markers of each producer, the latest first. A whole log may have very many, so of
+ * equal ones in a row before the cut, only the last is kept.
+ */
+async function markersIn(cursor: LogCursor, cutEnd: number): Promise<Map<number, Marker[]>> {
   const markers = new Map<number, Marker[]>();
   for (await cursor.nextBatch(); cursor.offset < Infinity; await cursor.nextBatch()) {
     const { isControl, producerId } = cursor.header;
     if (!isControl) continue;
     const ofProducer = markers.get(producerId) ?? [];
-    ofProducer.push({
-      offset: cursor.offset,
-      isAbort: decodeControlBatch(cursor.batch, 0).type === 'abort',
-    });
+    const isAbort = decodeControlBatch(cursor.batch, 0).type === 'abort';
+    if (cursor.offset < cutEnd && ofProducer.at(-1)?.isAbort === isAbort) ofProducer.pop();
+    ofProducer.push({ offset: cursor.offset, isAbort });
     markers.set(producerId, ofProducer);
   }
   for (const ofProducer of markers.values()) ofProducer.reverse();

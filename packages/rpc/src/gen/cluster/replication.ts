@@ -1184,6 +1184,8 @@ function readDivergingEpoch(decoder: Decoder, end: number): DivergingEpoch {
 
 export interface DescribeCompactionRequest {
   readonly topicId: string;
+  /** The rewind is only planned, so compaction need not have stopped. */
+  readonly isForecast: boolean;
 }
 
 /** Creates a DescribeCompactionRequest. Missing fields get proto3's default. */
@@ -1191,6 +1193,7 @@ export const describeCompactionRequest = (
   init: Partial<DescribeCompactionRequest> = {},
 ): DescribeCompactionRequest => ({
   topicId: init.topicId ?? '',
+  isForecast: init.isForecast ?? false,
 });
 
 export const DescribeCompactionRequestCodec: MessageCodec<DescribeCompactionRequest> = messageCodec(
@@ -1205,6 +1208,7 @@ function sizeDescribeCompactionRequest(
 ): number {
   let size = 0;
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.isForecast) size += 1 + 1;
   return size;
 }
 
@@ -1216,22 +1220,30 @@ function writeDescribeCompactionRequest(
     encoder.byte(10);
     encoder.string(message.topicId);
   }
+  if (message.isForecast) {
+    encoder.byte(16);
+    encoder.bool(message.isForecast);
+  }
 }
 
 function readDescribeCompactionRequest(decoder: Decoder, end: number): DescribeCompactionRequest {
   let topicId: string = '';
+  let isForecast: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         topicId = decoder.string();
         break;
+      case 16:
+        isForecast = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId };
+  return { topicId, isForecast };
 }
 
 export interface DescribeCompactionResponse {

@@ -1,0 +1,123 @@
+/**
+ * Decides from which offsets a rejoining topic is copied, and tells the operator what that costs.
+ * The plan and its execution both ask here, so they differ only if the facts change in between.
+ */
+import type { Ports } from '@relevo/base/ports';
+import type { Cut } from '@relevo/controller/parts/mirrors';
+import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
+import { finding, groupBy } from '../copy-support.ts';
+import { offsetsText } from '../leftovers.ts';
+import { boundsOf, settingsOf } from '../source-topics.ts';
+import type { Source } from '../source/source.ts';
+
+const WHY_WHOLE = {
+  tombstones: 'it was away for over half its delete.retention.ms',
+  gap: 'the source has deleted records after the cut',
+  head: 'this site has deleted records that the source still has',
+  compaction: 'this site has compacted beyond the cut',
+};
+
+export interface OwnLog {
+  readonly partition: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
+}
+
+export interface RejoiningTopic {
+  readonly name: string;
+  readonly cut: Cut;
+  readonly logs: readonly OwnLog[];
+}
+
+export interface PartitionCourse extends OwnLog {
+  /** The log is rewound to this offset; -1 leaves it as it is. */
+  readonly rewindTo: number;
+  /** The first offset that is then copied from the source. */
+  readonly copyFrom: number;
+  /** Why the log is emptied although the sites share a part of it, if it is. */
+  readonly whyWhole: string | undefined;
+}
+
+interface CourseDeps extends Pick<Ports, 'clock'> {
+  readonly source: Source;
+  /** Lowers the wanted offsets to those that the replicas can go back to, as `rewindOffsets` does. */
+  readonly reachable: (wanted: readonly number[]) => Promise<readonly number[]>;
+}
+
+export async function courseOf(
+  topic: RejoiningTopic,
+  deps: CourseDeps,
+): Promise<PartitionCourse[]> {
+  const { cut, logs } = topic;
+  const { starts, reasons } = await compareWithSource(topic, deps);
+  const wanted = logs.map(({ partition, endOffset }) => {
+    const end = reasons[partition] === undefined ? (cut.ends[partition] ?? 0) : 0;
+    return end < endOffset ? end : -1;
+  });
+  const offsets = await deps.reachable(wanted);
+  return logs.map(({ partition, startOffset, endOffset }) => {
+    const rewindTo = offsets[partition] ?? -1;
+    const isCompactedTooFar = (cut.stables[partition] ?? cut.ends[partition] ?? 0) > 0;
+    const why = reasons[partition] ?? (isCompactedTooFar ? WHY_WHOLE.compaction : undefined);
+    const whyWhole = rewindTo === 0 && (cut.ends[partition] ?? 0) > 0 ? why : undefined;
+    const copyFrom = Math.max(rewindTo < 0 ? endOffset : rewindTo, starts[partition] ?? 0);
+    return { partition, startOffset, endOffset, rewindTo, copyFrom, whyWhole };
+  });
+}
+
+/** Names the partitions that are copied whole, and the stranded records that are already gone. */
+export function warningsOf(name: string, cut: Cut, course: readonly PartitionCourse[]): string[] {
+  const whole = course.filter(({ whyWhole }) => whyWhole !== undefined);
+  const warnings = groupBy(whole, ({ whyWhole }) => whyWhole).flatMap(([why, all]) =>
+    finding(
+      `topic "${name}" is emptied here and copied whole, because ${why}; partitions`,
+      all.map(({ partition }) => String(partition)),
+    ),
+  );
+  const deleted = countOffsets(course, (log) => [cut.ends[log.partition] ?? 0, log.startOffset]);
+  if (deleted > 0)
+    warnings.push(
+      `topic "${name}" had ${offsetsText(deleted)} that the source lacks, but retention or a deletion has removed their records here: they cannot be saved`,
+    );
+  const torn = countOffsets(course, ({ partition, startOffset }) => [
+    cut.stables[partition] ?? Infinity,
+    Math.min(cut.ends[partition] ?? 0, startOffset),
+  ]);
+  if (torn > 0)
+    warnings.push(
+      `topic "${name}" no longer has the first records of transactions that were open at the cut: they cannot be saved`,
+    );
+  return warnings;
+}
+
+/** Adds up the lengths of one range of offsets for each item. */
+export const countOffsets = <Item>(
+  items: readonly Item[],
+  rangeOf: (item: Item, at: number) => readonly [start: number, end: number],
+): number => items.map(rangeOf).reduce((sum, [start, end]) => sum + Math.max(end - start, 0), 0);
+
+/** Returns the source's log starts, and for each partition why it cannot go on at the cut. */
+async function compareWithSource(
+  { name, cut, logs }: RejoiningTopic,
+  { source, clock }: CourseDeps,
+): Promise<{ starts: readonly number[]; reasons: (string | undefined)[] }> {
+  const found = [...(await source.metadata([name])).topics.values()];
+  // A topic that the source has deleted must not hold up the others. Its copy reports that later.
+  if (found.every(({ error }) => error === 'UNKNOWN_TOPIC_OR_PARTITION'))
+    return { starts: [], reasons: [] };
+  const settings = topicSettings((await settingsOf(source, found))(name).config);
+  const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
+  // The other half of the time is left for the copy to catch up.
+  if (isCompacted(settings) && clock.wallMs() - cut.timeMs > settings.deleteRetentionMs / 2)
+    return { starts, reasons: logs.map(() => WHY_WHOLE.tombstones) };
+  const expires = !isCompacted(settings) && settings.retentionMs >= 0;
+  const expiredMs = Math.floor(clock.wallMs() - settings.retentionMs);
+  const needed =
+    expires && expiredMs > 0 ? (await boundsOf(source, found, expiredMs)).get(name) : starts;
+  const reasons = logs.map(({ partition, startOffset }) => {
+    const end = cut.ends[partition] ?? 0;
+    if ((starts[partition] ?? 0) > end) return WHY_WHOLE.gap;
+    return Math.min(startOffset, end) > (needed?.[partition] ?? 0) ? WHY_WHOLE.head : undefined;
+  });
+  return { starts, reasons };
+}
