@@ -4,7 +4,7 @@ import { standardSchema } from '@relevo/schema/json/standard';
 import { streams, testDriver } from '@relevo/streams';
 import { toStandardJsonSchema } from '@valibot/to-json-schema';
 import * as v from 'valibot';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { parsed } from '../packages/schema/test/json-generators.ts';
 
@@ -47,6 +47,61 @@ test.each([
   });
   for (const each of [19.5, 50_000]) await driver.send(a, { key: 'k', value: { amount: each } });
   expect(driver.read(b).map(({ value }) => value.amount)).toEqual(expected);
+});
+
+describe('a stream whose first record is read as 500 euros', () => {
+  const Order = z.object({ amount: euros, note: z.string().optional() });
+  async function through(steps, value: z.ZodType = Order, of = (amount): unknown => ({ amount })) {
+    const [a, b] = ['a', 'b'].map((name) => defineTopic(name, { value }));
+    const driver = testDriver(() => {
+      const app = streams({ id: 'app' });
+      steps(app.stream(a), app).to(b);
+      return app;
+    });
+    for (const cents of [50_000, 20_000, 50_000])
+      await driver.send(a, { key: 'k', value: of(cents) });
+    return driver.read(b).map((record) => record.value.amount ?? record.value);
+  }
+  const charged = (order) => ({ ...order, amount: 500 });
+
+  test.each([
+    ['alone', (s) => s.map(() => ({ amount: 500 }))],
+    ['over a copy', (s) => s.map(charged)],
+    ['by a tariff', (s) => s.map(({ amount }) => ({ amount: amount > 100 ? 500 : 0 }))],
+    [
+      'in two steps',
+      (s) =>
+        s
+          .map(charged)
+          .filter(Boolean)
+          .map((fee) => ({ ...fee, note: 'fee' })),
+    ],
+    ['in one of two branches', (s) => s.peek(Boolean) && s.map(charged)],
+    ['in flatMap', (s) => s.flatMap((order) => [charged(order)])],
+    ['in a join', (s, app) => s.leftJoin(app.table('rates'), charged)],
+    ['in a table', (s) => s.toTable('orders').map(charged).toStream()],
+  ])('writes a fee of 500 cents %s', async (_, steps) => {
+    expect(await through(steps)).toEqual([5, 5, 5]);
+  });
+
+  test('tells a bare fee from a bare amount', async () => {
+    const bare = (map) => through((s) => s.map(map), euros, Number);
+    expect(await bare(() => 500)).toEqual([5, 5, 5]);
+    expect(await bare((amount) => amount)).toEqual([500, 200, 500]);
+    expect(await bare((amount) => Math.min(amount, 999))).toEqual([500, 200, 500]);
+  });
+
+  test.each([
+    ['a spread', (order) => ({ ...order })],
+    ['a field', ({ amount }) => ({ amount })],
+    ['a clone', (order) => structuredClone(order)],
+    ['JSON', (order) => JSON.parse(JSON.stringify(order))],
+    ['a parser', (order) => z.object({ amount: z.number() }).parse(order)],
+    ['a limit', ({ amount }) => ({ amount: Math.min(amount, 999) })],
+    ['rounding', ({ amount }) => ({ amount: Number(amount.toFixed(2)) })],
+  ])('does not take the amount for a fee after %s', async (_, copy) => {
+    await expect(through((s) => s.map(copy))).rejects.toThrow(/was read.*takes/);
+  });
 });
 
 const refund = z.object({ cents: z.int(), reason: z.string() });

@@ -199,7 +199,7 @@ test('a number is refused if it could be a known input or the one that was read'
   const driver = driverOf((app) =>
     app
       .stream(a)
-      .map(() => 500)
+      .mapAsync(async () => 500)
       .to(b),
   );
   await driver.send(a, { value: 1999 });

@@ -21,6 +21,8 @@ export interface Forwarding {
   readonly kind: 'read' | 'derived' | 'input' | 'output';
   /** The JSON of the record that was read, if a definition has changed it. */
   readonly source?: unknown;
+  /** Whether a field that equals the one in `source` is known to be no copy of it. This may be slow. */
+  readonly isConstant?: (path: readonly (string | number)[]) => boolean;
 }
 
 /** A field whose transform keeps its type, so that its value could be an input or an output. */

@@ -9,7 +9,10 @@ import type { Fields, Topic, TopicPart } from './topic.ts';
 import { warnerOf } from './warnings.ts';
 
 /** The key and the value of a record, where its definition has changed them. */
-export type Readings = { readonly [Part in RecordPart]?: Reading | undefined };
+export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
+  /** Whether a field of a value that was made from the record is known to be no copy. It runs the user's code again. */
+  readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
+};
 
 /** Returns undefined if the decoded key and value are what the record holds. */
 export function readingsOf(
@@ -37,20 +40,32 @@ function partReading(
 
 /** What the part's schema must encode for this key or value. Throws a `PayloadError`. */
 export function inputFor(
-  { name, schema }: TopicPart,
+  part: TopicPart,
   data: unknown,
   takes: Topic['takes'],
-  reading: Reading | undefined,
+  read: Readings | undefined,
 ): unknown {
+  const { name, schema } = part;
+  const reading = read?.[name];
   if (schema?.inputOf === undefined) return data;
   const source = reading?.input;
   if (name === 'value' && takes !== undefined)
     return takes === 'input' ? data : schema.inputOf(data, { kind: takes, source });
   if (reading === undefined) return data;
   // A stream has its keys as text, so they have no identity.
-  const isRead = name === 'key' || Object.is(data, reading.output);
-  return schema.inputOf(data, { kind: isRead ? 'read' : 'derived', source });
+  if (name === 'key') return schema.inputOf(data, { kind: 'read', source });
+  const isConstant = (path: readonly (string | number)[]): boolean =>
+    read?.isConstant?.(data, path) === true;
+  const isEqual = Object.is(data, reading.output);
+  if (isEqual && typeof data !== 'object' && !takesBareCopies.has(part)) {
+    if (isConstant([])) return data;
+    takesBareCopies.add(part);
+  }
+  return schema.inputOf(data, { kind: isEqual ? 'read' : 'derived', source, isConstant });
 }
+
+/** A stream that passes bare numbers or strings on would otherwise run its steps twice for every record. */
+const takesBareCopies = new WeakSet<TopicPart>();
 
 const warned = new WeakSet<TopicPart>();
 

@@ -44,7 +44,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   if (same(asInput, value)) return value;
   const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
-    if (from.kind === 'derived') return value;
+    if (from.kind === 'derived' || from.isConstant?.(path)) return value;
     // A value that is no object counts as read merely because it is equal.
     if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
   }
@@ -63,7 +63,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
     const output = part.run(inside);
     if (from.kind !== 'derived' || output === INVALID) return restored;
     if (same(part.run(restored), output)) return inside;
-    throw refusal(path, AMBIGUOUS);
+    if (!from.isConstant?.(path)) throw refusal(path, AMBIGUOUS);
   }
   if (entry && from.kind === 'derived' && from.inputs && from.inputs.size < INPUTS_MAX)
     from.inputs.add(entry);

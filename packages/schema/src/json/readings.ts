@@ -3,6 +3,8 @@ import { DEPTH_MAX } from '../limits.ts';
 import { memberOf } from './parts/part.ts';
 import { isRecord } from './payload.ts';
 
+export { memberOf };
+
 export interface Reading {
   /** What the reader got. */
   readonly output: unknown;

@@ -1,5 +1,6 @@
 import { packEvent, readingsIn, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
+import { derived, mapped } from '../constants.ts';
 import { keyText } from '../values.ts';
 import { synchronous, withValue } from './operator.ts';
 import type { CreateOperator, EventHandler } from './operator.ts';
@@ -9,15 +10,16 @@ export const pass: CreateOperator = (context) => ({ onEvent: (event) => context.
 export const map =
   (handler: EventHandler): CreateOperator =>
   (context) => ({
-    onEvent: (event) => context.emit(withValue(event, synchronous(handler(event.value, event)))),
+    onEvent: (event) => context.emit(mapped(event, (value) => synchronous(handler(value, event)))),
   });
 
 export const flatMap =
   (handler: EventHandler<Iterable<unknown>>): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      for (const value of [...synchronous(handler(event.value, event))])
-        context.emit(withValue(event, value));
+      const resultsOf = (value: unknown): unknown[] => [...synchronous(handler(value, event))];
+      for (const [index, result] of resultsOf(event.value).entries())
+        context.emit(derived(event, (value) => resultsOf(value)[index], result));
     },
   });
 

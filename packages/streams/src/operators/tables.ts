@@ -4,6 +4,7 @@
  */
 import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
+import { mapped } from '../constants.ts';
 import { keyText } from '../values.ts';
 import type { Aggregation, Combine } from './aggregation.ts';
 import { result, synchronous, withValue } from './operator.ts';
@@ -47,7 +48,7 @@ export const mappedTable =
       lookUp: (key) => unlessFailed(context, key, rowOf, key, context.lookUp(0, key)),
       onEvent(event) {
         if (context.hasKey(event))
-          context.emit(withValue(event, rowOf(event.key, event.value ?? undefined) ?? null));
+          context.emit(mapped(event, (value) => rowOf(event.key, value ?? undefined) ?? null));
       },
     };
   };
@@ -91,7 +92,7 @@ export const lookupJoin =
       const row = event.key === null ? undefined : context.lookUp(1, event.key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(withValue(event, synchronous(join(event.value, row))));
+        context.emit(mapped(event, (value) => synchronous(join(value, row))));
     },
   });
 
@@ -103,7 +104,7 @@ export const globalJoin =
       const row = key === null ? undefined : context.task.globalRow(table, key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(withValue(event, synchronous(join(event.value, row))));
+        context.emit(mapped(event, (value) => synchronous(join(value, row))));
     },
   });
 
