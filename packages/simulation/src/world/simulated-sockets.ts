@@ -27,11 +27,6 @@ const WAIT_CHANCE = 0.2;
 const WAIT_MAX_MS = 1;
 /** How often a connection that is closed at once loses what is on the way. */
 const LOSS_CHANCE = 0.3;
-/**
- * A connection that stale DNS has led to the wrong host is reset after this time. A Kafka client
- * would keep it until its operator steps in, because no response says which broker has sent it.
- */
-const MISDIRECTED_MS = 2_000;
 
 /** What the sockets of a process have in common. */
 interface Place {
@@ -74,12 +69,6 @@ export class SimulatedSockets implements Sockets {
           const why = DIAL_FAILURES[result.kind];
           reject(new Error(`cannot connect to ${address}: ${why}`));
           return;
-        }
-        if (result.end.peer.owner.host !== parseAddress(address).name) {
-          const facts = { kind: 'misdirected', target: address, owner };
-          network.scheduler.after(1000 * MISDIRECTED_MS, facts, () =>
-            result.end.connection.sever('connection reset'),
-          );
         }
         const names = { peer: address, local: result.from };
         new SimulatedSocket(this.#place, result.end, names).start(connected);

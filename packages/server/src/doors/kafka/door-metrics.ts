@@ -128,7 +128,7 @@ export class DoorMetrics {
  * Calls `found` for each error code in a response. Produce and Fetch are frequent, and Metadata is
  * large, so their fields are read directly instead of by the generic search.
  */
-function eachError(key: number, response: unknown, found: (error: number) => void): void {
+export function eachError(key: number, response: unknown, found: (error: number) => void): void {
   if (key === 0) {
     // The cast is safe, because API key 0 is Produce.
     const { responses = [] } = (response ?? {}) as Partial<ProduceResponse>;

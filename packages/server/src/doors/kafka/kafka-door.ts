@@ -83,6 +83,7 @@ import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { retryingSequenceGaps } from './sequence-gaps.ts';
 import { Workarounds } from './workarounds.ts';
+import { closingAtWrongBroker } from './wrong-broker.ts';
 
 export interface KafkaDoorDeps
   extends
@@ -106,7 +107,10 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
-    apis: retryingSequenceGaps(apis, deps.clock, workarounds),
+    apis: closingAtWrongBroker(retryingSequenceGaps(apis, deps.clock, workarounds), {
+      clock: deps.clock,
+      brokerId: config['node.id'],
+    }),
     proxied: retryingSequenceGaps(proxied, deps.clock, workarounds),
     workarounds,
     onDisconnected: (client) => deps.shareSessions.disconnected(client),
