@@ -116,3 +116,12 @@ test('the answer follows the disk', () => {
   replica.disk.flipBit(`/data/${segment(0)}`, SIZE - 5, 0);
   expect(holds(replica)).toBe(false);
 });
+
+test('a log that a rewind is emptying may lack only what had been deleted', () => {
+  const replica = replicaWith({
+    ...log(),
+    'orders-0/rewind-checkpoint': encodeCheckpoint(['obeyed -1', 'emptying']),
+  });
+  const isExcused = (bytes) => holdsBatch(replica, { ...LOG, deletedEnd: 1 }, bytes);
+  expect([A, B].map(isExcused)).toEqual([true, false]);
+});

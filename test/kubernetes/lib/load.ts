@@ -1,6 +1,6 @@
 /** The SDK and librdkafka write numbered records to every partition of a topic, while a group reads them. */
 import assert from 'node:assert/strict';
-import type { Relevo } from '@relevo/client';
+import type { GroupConsumer, Relevo } from '@relevo/client';
 import { LineProcess } from '../../lib/line-process.ts';
 import { eventually } from './kubernetes.ts';
 import type { Release } from './release.ts';
@@ -55,6 +55,9 @@ export class Load {
   /** The records that the group may read once more. */
   #repeatable = new Set<number>();
   #expectsOutage = false;
+  /** By partition: the highest offset that the group is known to have committed. */
+  readonly #committed = new Map<number, number>();
+  #consumer: GroupConsumer | undefined;
   readonly #problems: string[] = [];
   readonly #stopped = new AbortController();
   #librdkafka: LineProcess | undefined;
@@ -101,7 +104,8 @@ export class Load {
   }
 
   /** Without a quorum, the group's member loses its partitions, and reads what it could not commit again. */
-  expectOutage(): void {
+  async expectOutage(): Promise<void> {
+    await this.#noteCommits();
     this.#expectsOutage = true;
   }
 
@@ -150,20 +154,29 @@ export class Load {
   async #consume(relevo: Relevo): Promise<void> {
     const { topic } = this;
     const { signal } = this.#stopped;
-    for await (const record of relevo.consumer({
+    this.#consumer = relevo.consumer({
       topics: [topic],
       group: topic,
+      onAssigned: () => this.#expectsOutage && this.#noteCommits(),
       onLost: () => {
         if (this.#expectsOutage) this.#repeatable = new Set(this.#read);
       },
       from: 'earliest',
       signal,
-    })) {
+    });
+    for await (const record of this.#consumer) {
       const index = Number(String(record.value));
+      if (record.offset < (this.#committed.get(record.partition) ?? 0))
+        this.#problems.push(`the group has read record ${index} after it was committed`);
       if (this.#read.has(index) && !this.#repeatable.delete(index))
         this.#problems.push(`the group has read record ${index} twice`);
       this.#read.add(index);
     }
+  }
+
+  async #noteCommits(): Promise<void> {
+    for (const { partition, offset } of (await this.#consumer?.committed()) ?? [])
+      this.#committed.set(partition, Math.max(offset, this.#committed.get(partition) ?? 0));
   }
 
   #acknowledged(index: number, offset: number): void {

@@ -32,7 +32,7 @@ export async function typo(releases: Releases): Promise<void> {
     );
     await load.flows();
     const before = await release.pod(1);
-    load.expectOutage();
+    await load.expectOutage();
     await killContainer(before);
     await eventually('pod 1 to return', async () => {
       const pod = await release.pod(1);

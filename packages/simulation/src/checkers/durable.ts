@@ -41,6 +41,13 @@ interface DurableLog {
   readonly batches: readonly Uint8Array[];
 }
 
+interface CheckedLog {
+  readonly name: string;
+  readonly topicId: string;
+  /** The records below this offset are known to be deleted, or to be in the object store. */
+  readonly deletedEnd?: number;
+}
+
 /** A segment with the first `applied` entries of its log. */
 interface Replay {
   /** Everything else that it depends on. */
@@ -60,12 +67,13 @@ const replays = new WeakMap<GrowingBytes | readonly Entry[], Replay>();
 /** Whether a restart would recover the batch with this header, unless retention or compaction has removed it. */
 export function holdsBatch(
   { disk, dataDir }: ReplicaOnDisk,
-  { name, topicId }: { readonly name: string; readonly topicId: string },
+  { name, topicId, deletedEnd = 0 }: CheckedLog,
   header: Uint8Array,
 ): boolean {
-  // A rewind below the log start empties the log in steps. It is checked again when that is done.
+  // A rewind below the log start empties the log in steps. Meanwhile, the disk does not show what had been deleted.
   const directory = durableDirectory(disk, directoryOf(dataDir, name));
-  if (durableText(directory, REWIND_FILE)?.includes('emptying') === true) return true;
+  if (durableText(directory, REWIND_FILE)?.includes('emptying') === true)
+    return baseOffsetAt(header) < deletedEnd;
   const log = durablePartition(disk, dataDir, name);
   if (log?.topicId !== topicId) return false;
   const { start, batches, compactedBelow } = log;

@@ -58,6 +58,8 @@ interface Ledger extends PartitionAddress {
   readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
+  /** The highest log start that a leader has shown, or the end of the tiered part at a rewind. */
+  deletedEnd: number;
   /** The leader epoch that the last rewind has ended; -1 if there was none. */
   rewoundEpoch: number;
   commits: Commit[];
@@ -238,6 +240,10 @@ export class PartitionChecker {
   }
 
   #rewound(ledger: Ledger, { offset, afterEpoch }: PartitionRewind): void {
+    const pointer = pointerOf(this.#deps.image(), ledger.topicId, ledger.partition);
+    if (hasRemotePart(pointer)) noteDeleted(ledger, pointer.endOffset);
+    for (const io of this.#brokers.values())
+      noteDeleted(ledger, io.ledForMarkers(ledger)?.logStartOffset);
     ledger.rewoundEpoch = afterEpoch;
     ledger.formerCommits.set(afterEpoch + 1, ledger.commits);
     const kept = ledger.commits.filter(({ batch }) => nextOffsetAt(batch) <= offset);
@@ -280,6 +286,7 @@ export class PartitionChecker {
     const rack = this.#deps.image().brokers.get(brokerId(broker))?.rack;
     for (const ledger of this.#ledgers.values()) {
       const led = io?.led(ledger);
+      noteDeleted(ledger, led?.logStartOffset);
       if (io !== undefined && led !== undefined) void this.#probe(broker, io, ledger, led);
       else if (io !== undefined && rack) void this.#probeFollower(broker, io, ledger, rack);
     }
@@ -361,6 +368,7 @@ export class PartitionChecker {
       const factor = ledger.factors.get(leaderEpoch) ?? replicationFactorOf(state);
       if (isr.length < minInSync(topicSettings(topic.config), factor))
         yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
+      noteDeleted(ledger, led.logStartOffset);
       ledger.isTrimmed ||= led.logStartOffset > 0;
     }
     if (ledger.seed !== undefined) {
@@ -400,7 +408,7 @@ export class PartitionChecker {
   }
 
   *#checkElectable(
-    { topicId, partition, name, end, commits }: Ledger,
+    { topicId, partition, name, end, commits, deletedEnd }: Ledger,
     rule: string,
   ): Generator<string> {
     const { replicas, damage } = this.#deps;
@@ -412,7 +420,7 @@ export class PartitionChecker {
       const replica = replicas[id];
       if (replica === undefined || damage.excuses(replica, brokers.get(id)?.directoryId ?? ''))
         continue;
-      if (!holdsBatch(replica, { name, topicId }, headerOf(last)))
+      if (!holdsBatch(replica, { name, topicId, deletedEnd }, headerOf(last)))
         yield `${rule}: ${name} is committed up to ${end}, but broker ${id} lacks that on disk: ${JSON.stringify(state)}`;
     }
   }
@@ -432,6 +440,7 @@ export class PartitionChecker {
       factors: new Map(),
       end: 0,
       isTrimmed: false,
+      deletedEnd: 0,
       rewoundEpoch: -1,
       commits: [],
       formerCommits: new Map(),
@@ -440,6 +449,10 @@ export class PartitionChecker {
     this.#ledgers.set(key, ledger);
     return ledger;
   }
+}
+
+function noteDeleted(ledger: Ledger, end = 0): void {
+  ledger.deletedEnd = Math.max(ledger.deletedEnd, end);
 }
 
 const headerOf = ({ batch }: Commit): Uint8Array => batch.subarray(0, BATCH_OVERHEAD);
