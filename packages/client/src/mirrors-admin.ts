@@ -1,6 +1,8 @@
 /** `admin.mirrors`: copies of the topics of another cluster, with the same offsets. */
 import { assert } from '@relevo/base/assert';
+import { waitOut } from '@relevo/base/passing-states';
 import { RpcError } from '@relevo/base/ports';
+import type { Method } from '@relevo/base/ports';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
@@ -10,10 +12,9 @@ import { CallFailure } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { Connections } from './connections.ts';
 import { RelevoError, callError, callbackError, isRetriable } from './errors.ts';
-import type { Call } from './groups-admin.ts';
 import type { Metadata } from './metadata.ts';
 import { checkFunction, checkNames, text } from './options.ts';
-import { bounded, deferred, poll } from './waiting.ts';
+import { bounded, deferred, poll, sleepUnlessAborted } from './waiting.ts';
 
 type WithTls<Part> = Partial<Omit<Part, 'tls'>> & {
   readonly tls?: Partial<wire.MirrorTls> | undefined;
@@ -38,6 +39,8 @@ interface Deps {
 const methods = wire.MirrorsService;
 /** A broker may take two minutes to examine a source. */
 const WORK_MS = 150_000;
+/** This is enough for a cluster to notice a dead broker, and to elect new leaders. */
+const PASSING_MS = 15_000;
 const VERIFY_ATTEMPTS_MAX = 5;
 /** A broker reports every second, once the source has answered it. */
 const VERIFY_SILENCE_MS = 60_000;
@@ -45,6 +48,7 @@ const VERIFY_SILENCE_MS = 60_000;
 /**
  * `timeoutMs` limits each step of a call. Changes get 150 s by default; `verify` and the wait for a promotion have no limit.
  * Calls reject with MIRROR_NOT_FOUND, with MIRROR_SOURCE_FAILED, or with POLICY_VIOLATION if there are blockers.
+ * They first wait up to 15 s for a state that passes by itself, such as the change of a leader at either site.
  */
 export class MirrorsAdmin {
   readonly #calls: AdminCalls;
@@ -103,6 +107,16 @@ export class MirrorsAdmin {
     return status;
   }
 
+  /** Like `status`, which tells of this instant, but waits out problems that pass by themselves. Use it to judge a mirror's health. */
+  async settledStatus(name: string, options: AdminCallOptions = {}): Promise<wire.MirrorStatus> {
+    checkCall('call of mirrors.settledStatus', options);
+    return this.#waitOut(
+      options,
+      () => this.status(name, options),
+      ({ problems, topics }) => [...problems, ...topics.map(({ problem }) => problem)],
+    );
+  }
+
   /**
    * Lets a broker compare the records of both sides. Look at `difference` and `lag` of each partition. If that broker
    * fails, another one begins again, so `onProgress` may get a partition twice.
@@ -112,6 +126,14 @@ export class MirrorsAdmin {
     options: Watched<wire.VerifyMirrorRequest, wire.VerifiedPartition> = {},
   ): Promise<readonly wire.VerifiedPartition[]> {
     const request = requestOf('verify', name, options, { topics: [] }, { onProgress: true });
+    return this.#waitOut(options, () => this.#verify(request, options));
+  }
+
+  async #verify(
+    request: wire.VerifyMirrorRequest,
+    options: Watched<object, wire.VerifiedPartition>,
+  ): Promise<readonly wire.VerifiedPartition[]> {
+    const { name } = request;
     for (let attempt = 1; ; attempt++) {
       const done: wire.VerifiedPartition[] = [];
       const error = await this.#verifyOnce(request, options, done);
@@ -275,10 +297,36 @@ export class MirrorsAdmin {
     return answer?.topics ?? copies.map((topic) => topic.name);
   }
 
-  readonly #call: Call = (method, request, what, options) => {
+  #call<Request, Response extends wire.MirrorPlan | wire.MirrorTopicNames>(
+    method: Method<Request, Response, 'unary'>,
+    request: NoInfer<Request>,
+    what: string,
+    options: AdminCallOptions,
+  ): Promise<Response> {
     const within = { ...options, timeoutMs: options.timeoutMs ?? WORK_MS };
-    return this.#calls.call(method, request, what, within, WORK_MS).catch(explainNoMirrors);
-  };
+    return this.#waitOut(
+      options,
+      () => this.#calls.call(method, request, what, within, WORK_MS),
+      (answer) => ('blockers' in answer ? answer.blockers : []),
+    ).catch(explainNoMirrors);
+  }
+
+  /** Every call may be repeated, as it is when its answer is lost. */
+  #waitOut<Result>(
+    { timeoutMs = Infinity, signal }: AdminCallOptions,
+    attempt: () => Promise<Result>,
+    problemsOf: (result: Result) => readonly string[] = () => [],
+  ): Promise<Result> {
+    const { ports } = this.#deps;
+    const sleep = (delayMs: number): Promise<void> =>
+      sleepUnlessAborted(ports.timers, delayMs, signal);
+    // Half of the caller's time is left for the last attempt.
+    return waitOut(
+      ports,
+      { waitMs: Math.min(PASSING_MS, timeoutMs / 2), sleep, problemsOf },
+      attempt,
+    );
+  }
 
   #alter(
     method: string,

@@ -4,8 +4,8 @@
  * live broker with the lowest id. Its only state is its latest result, so any broker can take over,
  * and for a moment two coordinators may run.
  */
-import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
+import { isPassing, problemOf } from '@relevo/base/passing-states';
 import type { Ports } from '@relevo/base/ports';
 import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
 import { forkBetween, timelineOf } from '@relevo/base/timeline';
@@ -52,6 +52,8 @@ import type { ClusterProgress } from './status.ts';
  */
 const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, SESSIONS_TOPIC, RETAINED_TOPIC];
 const REFRESH_MS = 5_000;
+/** The status must not show a state that has passed until the next regular refresh. */
+const PASSING_REFRESH_MS = 1_000;
 const PROMOTION_POLL_MS = 100;
 const PROBLEMS_MAX = 20;
 
@@ -148,12 +150,15 @@ export class Coordinator {
     const before = this.outcome.problems;
     if (clock.monotonicMs() >= this.#polledMs + PROMOTION_POLL_MS) {
       this.#promotionProblems = await this.#promote(mirror).catch((error: unknown) => [
-        messageOf(error),
+        problemOf(error),
       ]);
       this.#polledMs = clock.monotonicMs();
     }
-    const isDue =
-      clock.monotonicMs() >= this.#refreshedMs + (this.#link.options.refreshMs || REFRESH_MS);
+    const refreshMs = Math.min(
+      this.#link.options.refreshMs || REFRESH_MS,
+      before.some(isPassing) ? PASSING_REFRESH_MS : Infinity,
+    );
+    const isDue = clock.monotonicMs() >= this.#refreshedMs + refreshMs;
     const layout = this.#moments?.layout ?? this.#layout;
     if (isDue || this.#refreshedFor !== mirror.changeId || layout !== (this.#layout ??= layout)) {
       this.#layout = layout;
@@ -223,7 +228,7 @@ export class Coordinator {
         };
         await this.#alter(mirror, { case: 'follow', value });
       } catch (error) {
-        problems.push(`topic "${name}": ${messageOf(error)}`);
+        problems.push(`topic "${name}": ${problemOf(error)}`);
       }
     }
     return problems;
@@ -255,7 +260,7 @@ export class Coordinator {
     const link = this.#link;
     const problems: string[] = [];
     const warnings: string[] = [];
-    const note = (error: unknown): void => void problems.push(messageOf(error));
+    const note = (error: unknown): void => void problems.push(problemOf(error));
     const look = await this.#look().catch(note);
     if (!look) {
       this.#outcome = { ...this.#outcome, problems, warnings };
@@ -276,7 +281,7 @@ export class Coordinator {
       for (const name of STANDBY_TOPICS.filter((one) => metadata.topics.has(one)))
         this.#deps.localState.create(name).catch((error: unknown) =>
           this.#deps.logger.warn('a failover would lack an internal topic; will retry', {
-            why: messageOf(error),
+            why: problemOf(error),
           }),
         );
       // Copy no group offsets for a topic that has diverged or was created again at the source:

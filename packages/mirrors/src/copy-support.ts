@@ -1,5 +1,6 @@
 /** Helpers shared by the code that mirrors group offsets, schemas and ACLs. */
 import { ApiError } from '@relevo/base/errors';
+import { problemOf } from '@relevo/base/passing-states';
 import type { Caller, CallerFor } from './broker-services.ts';
 import type { Link } from './link.ts';
 
@@ -48,7 +49,7 @@ export async function tryEach<Item>(
   const attempts = [...items].map((item) =>
     work(item).catch((error: unknown) => {
       if (!(error instanceof ApiError)) throw error;
-      failures.push(prefixOf(item) + error.message);
+      failures.push(prefixOf(item) + problemOf(error));
     }),
   );
   await Promise.all(attempts);

@@ -1,6 +1,7 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
 import { defined } from '@relevo/base/assert';
 import { isMutated } from '@relevo/base/mutations';
+import { passing } from '@relevo/base/passing-states';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -141,7 +142,7 @@ export class Fetcher {
         if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
         throw why === RECREATED
           ? new CopyStop(why)
-          : new SourceError(why ?? 'it has no leader at the source');
+          : new SourceError(why ?? passing('it has no leader at the source'));
       };
       await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
       for (const leader of new Set(all.flatMap(({ place }) => place?.leader ?? [])))

@@ -2,6 +2,7 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { waitOut } from '@relevo/base/passing-states';
 import { sleep } from '@relevo/base/sleep';
 import { hasTimelines } from '@relevo/controller/features';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
@@ -31,6 +32,7 @@ import { checkNoBlockers, planDefinition, planPromotion } from './plans.ts';
 import type { PlansDeps } from './plans.ts';
 import { boundsOf, selectedTopics, whyUnusable } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
+import type { SourceMetadata } from './source/source.ts';
 import { statusOf } from './status.ts';
 import { verifyTopics } from './verify.ts';
 import type { VerifyDeps } from './verify.ts';
@@ -454,10 +456,16 @@ export class Mirrors {
     const unknown = { isPromotable: false, gone: [] };
     if (entries.length === 0 || entries.some((one) => whyHalted(image(), link, one)))
       return unknown;
+    // A source that only changes a leader must not be taken for dead.
+    const patience = { waitMs: PROBE_MS, sleep: (delayMs: number) => sleep(timers, delayMs) };
+    const look = async (): Promise<SourceMetadata> => {
+      const metadata = await link.source.metadata(entries.map((one) => one.name));
+      await boundsOf(link.source, [...metadata.topics.values()], 'latest');
+      return metadata;
+    };
     const probe = async (): Promise<Probe> => {
       try {
-        const { topics } = await link.source.metadata(entries.map((one) => one.name));
-        await boundsOf(link.source, [...topics.values()], 'latest');
+        const { topics } = await waitOut(this.#deps, patience, look);
         return {
           isPromotable: !entries.some((one) =>
             whyUnusable(topics.get(one.name), one.sourceTopicId),

@@ -4,9 +4,10 @@
  * Invariants X1 and X2 demand that the copy has only the source's records, at the same offsets, so
  * copying stops whenever that is in doubt.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
+import { passing, problemOf } from '@relevo/base/passing-states';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -122,7 +123,7 @@ export class PartitionCopy {
     const led = this.#deps.partitions.led(this.#at);
     const { sourceEndOffset, sourceSeenMs } = this.#observed;
     const shortage =
-      led?.hasEnoughInSync === false ? 'too few of its replicas here are in sync' : '';
+      led?.hasEnoughInSync === false ? passing('too few of its replicas here are in sync') : '';
     return {
       ...this.#at,
       sourceEndOffset,
@@ -227,9 +228,9 @@ export class PartitionCopy {
 
   failed(error: unknown): void {
     const { clock, logger } = this.#deps;
-    if (this.problem !== messageOf(error) && this.#log() !== undefined)
+    if (this.problem !== problemOf(error) && this.#log() !== undefined)
       logger.warn('a mirrored partition cannot go on; will retry', this.#facts(error));
-    this.problem = messageOf(error);
+    this.problem = problemOf(error);
     this.interrupted();
     this.#retryMs = clock.monotonicMs() + RETRY_MS;
   }
@@ -475,7 +476,7 @@ export class PartitionCopy {
   }
 
   #facts(error: unknown): Record<string, unknown> {
-    return { mirror: this.topic?.mirror, partition: this.held.name, why: messageOf(error) };
+    return { mirror: this.topic?.mirror, partition: this.held.name, why: problemOf(error) };
   }
 }
 

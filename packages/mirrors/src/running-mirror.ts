@@ -2,8 +2,9 @@
  * One broker's part of a running mirror: it fetches the partitions led here, and may run the
  * mirror's coordinator. A new instance replaces it when the mirror's definition changes.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { problemOf } from '@relevo/base/passing-states';
 import type { Ports } from '@relevo/base/ports';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
@@ -148,7 +149,7 @@ export class RunningMirror {
       } catch (error) {
         if (!(error instanceof ApiError)) throw error;
         return mirrorProgress({
-          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [messageOf(error)],
+          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [problemOf(error)],
         });
       }
     };

@@ -1,6 +1,7 @@
 /** Reads the selected groups of a mirror's source. Whatever makes a result incomplete is added to `failures`. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { passing, refusalText } from '@relevo/base/passing-states';
 import {
   DescribeGroupsApi,
   FindCoordinatorApi,
@@ -77,7 +78,7 @@ export async function listGroups(
         !before.nodes.includes(leader) || is?.[at]?.leaderEpoch !== leaderEpoch,
     )
   )
-    failures.push('a group coordinator of the source is moving or down');
+    failures.push(passing('a group coordinator of the source is moving or down'));
   for (const group of expected) {
     if (failures.length > 0 || listed.has(group)) continue;
     const { errorCode, nodeId } = await source.call(
@@ -176,4 +177,7 @@ const ADVICE: Readonly<Record<string, string>> = {
 };
 
 export const refusal = (what: string, code: number): string =>
-  `the source answers ${errorCodeOf(code)} for ${what}${ADVICE[errorCodeOf(code)] ?? ''}`;
+  refusalText(
+    errorCodeOf(code),
+    `the source answers ${errorCodeOf(code)} for ${what}${ADVICE[errorCodeOf(code)] ?? ''}`,
+  );

@@ -1,6 +1,7 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
+import { refusalText } from '@relevo/base/passing-states';
 import { CONTEXT_SETTING, contextSetTo } from '@relevo/base/schema-contexts';
 import {
   FOLLOWED_SETTINGS,
@@ -53,7 +54,10 @@ export function whyUnusable(
   if (topic === undefined || topic.error === 'UNKNOWN_TOPIC_OR_PARTITION')
     return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it';
   if (topic.error !== 'NONE')
-    return `the source answers ${topic.error}: ${ERRORS[topic.error].meaning}`;
+    return refusalText(
+      topic.error,
+      `the source answers ${topic.error}: ${ERRORS[topic.error].meaning}`,
+    );
   if (topic.id === id) return undefined;
   if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return RECREATED;
   return 'the source has gained or lost topic ids, so this may be another topic: copy it again with "relevo mirror resync --topics"';
@@ -106,7 +110,10 @@ export async function settingsOf(
         ? ": give the mirror's user the right DescribeConfigs on it"
         : '';
     throw new SourceError(
-      `the source does not tell the settings of topic "${topic}" (${code})${advice}`,
+      refusalText(
+        code,
+        `the source does not tell the settings of topic "${topic}" (${code})${advice}`,
+      ),
     );
   };
 }

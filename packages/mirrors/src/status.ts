@@ -1,5 +1,6 @@
 /** Puts the status of a mirror together from the metadata and from what the brokers report. */
 import { NO_BROKER } from '@relevo/base/ids';
+import { passing } from '@relevo/base/passing-states';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
@@ -116,7 +117,7 @@ function topicStatus(
       placement.leader === NO_BROKER && !isNeverLed(placement) && phase !== 'promoted';
     return [
       isOffline
-        ? { ...status, problem: `it has no leader here: ${whyNoLeader(placement)}` }
+        ? { ...status, problem: passing(`it has no leader here: ${whyNoLeader(placement)}`) }
         : status,
     ];
   });

@@ -162,12 +162,13 @@ async function list({ connect, out }: CommandContext): Promise<void> {
 async function status(context: CommandContext, name: string, options: Options): Promise<ExitCode> {
   const { out } = context;
   const { mirrors } = (await context.connect()).admin;
-  // A wrong name or a missing right also ends --watch.
-  const found = await mirrors.status(name);
   if (options.watch !== true) {
+    const found = await mirrors.settledStatus(name);
     out.result(found, (shown) => view.statusText(shown, out.style));
     return view.problemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
   }
+  // A wrong name or a missing right also ends --watch.
+  await mirrors.status(name);
   await watch(context, out.terminal || out.json ? 1000 : LINE_EVERY_MS, async () => {
     const now = await mirrors.status(name, { signal: context.signal });
     if (out.json) return JSON.stringify(now);

@@ -2,7 +2,8 @@
  * The source's side of a planned switch: its topics are frozen, so that nothing can be acknowledged
  * there that the promotion would leave behind. The rest is an ordinary promotion.
  */
-import { ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { problemOf, refusalText } from '@relevo/base/passing-states';
 import { sleep } from '@relevo/base/sleep';
 import { FROZEN_SETTING } from '@relevo/controller/mirror-rules';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -67,7 +68,7 @@ export async function planSwitch(
   );
   if (blockers.length === 0)
     await changeFreeze(link, entries, 'check').catch((error: unknown) =>
-      blockers.push(messageOf(error)),
+      blockers.push(problemOf(error)),
     );
 
   const ends = await boundsOf(
@@ -90,7 +91,7 @@ export async function planSwitch(
     if (mayCatchUp && deps.clock.monotonicMs() < untilMs) continue;
     // The long pauses that spare a slow registry do not count, because a promotion shortens them.
     if (mayCatchUp && rounds-- > 0) {
-      await mirror.schemas.next().catch((error: unknown) => blockers.push(messageOf(error)));
+      await mirror.schemas.next().catch((error: unknown) => blockers.push(problemOf(error)));
       untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
       continue;
     }
@@ -172,6 +173,9 @@ async function changeFreeze(
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
   throw new SourceError(
-    `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`,
+    refusalText(
+      errorCodeOf(failed.errorCode),
+      `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`,
+    ),
   );
 }

@@ -3,8 +3,9 @@
  * stand still, saves the records beyond the cut, sets the groups, queues and sessions, and only then
  * has the logs rewound. Every step can be repeated, so any coordinator can take over.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
+import { problemOf } from '@relevo/base/passing-states';
 import { Semaphore } from '@relevo/base/semaphore';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -73,7 +74,7 @@ export class Rewinder {
       [this.problems, this.#dueMs] = [[], 0];
     } catch (error) {
       this.problems = [
-        `the logs cannot be rewound yet: ${messageOf(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
+        `the logs cannot be rewound yet: ${problemOf(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
       ];
       this.#dueMs = clock.monotonicMs() + RETRY_MS;
     }

@@ -1,5 +1,6 @@
 /** Asks a mirror's source what only a Relevo cluster can tell. */
 import { errorCodeOf } from '@relevo/base/errors';
+import { refusalText } from '@relevo/base/passing-states';
 import { MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
 import {
   SourceAnswerCodec,
@@ -30,7 +31,9 @@ export async function askSource(
     );
     if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);
     if (errorCodeOf(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
-    throw new SourceError(`the source answers: ${errorMessage}`);
+    throw new SourceError(
+      refusalText(errorCodeOf(errorCode), `the source answers: ${errorMessage}`),
+    );
   } catch (error) {
     if (error instanceof UnsupportedApi) return undefined;
     throw error;

@@ -6,6 +6,7 @@ import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { passing, refusalText } from '@relevo/base/passing-states';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { FetchApi, ListOffsetsApi, MetadataApi } from '@relevo/kafka/gen/apis';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
@@ -17,7 +18,7 @@ import type { MetadataResponseTopic } from '@relevo/kafka/gen/metadata-response'
 import { LOG_OVERHEAD, MAGIC_AT, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { ConnectionPool } from './connection-pool.ts';
-import { Oversized, Unreachable } from './connection.ts';
+import { Disconnected, Oversized, Unreachable } from './connection.ts';
 import type { SourcePorts } from './connection.ts';
 import { TOKEN_MECHANISMS } from './login.ts';
 import { MSK_IAM } from './msk-login.ts';
@@ -94,7 +95,7 @@ export class KafkaSource implements Api.Source {
     const answer = await this.call('any', MetadataApi, () => request);
     if (answer.errorCode !== 0 || answer.brokers.length === 0) {
       this.#isStale = true;
-      throw new SourceError(`the source at ${this.#preferred} knows no brokers; try again later`);
+      throw new SourceError(passing(`the source at ${this.#preferred} knows no brokers`));
     }
     this.#brokers.clear();
     for (const { nodeId, host, port } of answer.brokers)
@@ -193,14 +194,19 @@ export class KafkaSource implements Api.Source {
     if (!this.#brokers.has(node)) await this.metadata([]);
     const address = this.#brokers.get(node);
     try {
-      if (address === undefined) throw new SourceError(`the source's broker ${node} is down`);
+      if (address === undefined)
+        throw new SourceError(passing(`the source's broker ${node} is down`));
       return await work(address);
     } catch (error) {
       this.#isStale = true;
       this.#brokers.delete(node);
+      if (error instanceof Disconnected)
+        throw new SourceError(passing(error.message), { cause: error });
       if (!(error instanceof Unreachable)) throw error;
       const advice = `the source advertises this address for its broker ${node} (advertised.listeners)`;
-      throw new SourceError(`${error.message}; ${advice}`, { cause: error });
+      const message = `${error.message}; ${advice}`;
+      // If this broker has just died, the others soon take over its work.
+      throw new SourceError(this.#brokers.size > 0 ? passing(message) : message, { cause: error });
     }
   }
 
@@ -281,7 +287,7 @@ export class KafkaSource implements Api.Source {
     if (code === 'TOPIC_AUTHORIZATION_FAILED') why = "the mirror's user needs the right Read on it";
     const address = this.#brokers.get(of.leader) ?? this.#bootstrap.join();
     const message = `the source at ${address} does not serve ${of.topic}-${of.partition}: ${why ?? text}`;
-    return { kind: 'refused', code, message };
+    return { kind: 'refused', code, message: refusalText(code, message) };
   }
 }
 
