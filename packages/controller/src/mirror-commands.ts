@@ -21,7 +21,14 @@ import type {
   MirrorTransition,
   TopicTransition,
 } from './mirror-changes.ts';
-import { commitMoment, cutAt, NO_CUT, selectionChanged, unusedMoments } from './mirror-moments.ts';
+import {
+  commitMoment,
+  cutAt,
+  EMPTY_AT_MOMENT,
+  NO_CUT,
+  selectionChanged,
+  unusedMoments,
+} from './mirror-moments.ts';
 import { FOLLOWED_SETTINGS, FROZEN_SETTING, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
 import { checkpointOf, followsSource, readOnlyTopic, topicsOfMirror } from './parts/mirrors.ts';
 import type { MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
@@ -145,7 +152,7 @@ function follow(
   if (entry === undefined) {
     const rest = { topicId, seed, assignment: [], validateOnly: false, internal: false };
     const wasEmpty = image.mirrorMoments.get(mirror)?.hasAllTopics === true;
-    const moment = wasEmpty ? { starts: [0], stables: [0], ends: [0], isReached: true } : undefined;
+    const moment = wasEmpty ? EMPTY_AT_MOMENT : undefined;
     return [
       ...decideCreateTopic(image, { kind: 'createTopic', ...wanted, ...rest }, defaults).records,
       { ...NEW_ENTRY, topicId, mirror, name, sourceTopicId, moment },
@@ -191,8 +198,9 @@ function transition(
     }
     if (event !== 'rewound') return [next];
     if (topic === undefined) return [];
+    const keepsMoment = phase === 'mirroring' && wanted.ends.every((end) => end < 0);
     return [
-      { ...next, ends: [], moment: undefined },
+      { ...next, ends: [], moment: keepsMoment ? entry.moment : undefined },
       ...putOn(image, topicId, entry.cut?.timeline),
       ...rewindOf(image, topic, wanted.ends),
     ];

@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from './image.ts';
 import type { MomentCommit } from './mirror-changes.ts';
 import { followsSource, topicsOfMirror } from './parts/mirrors.ts';
-import type { Cut, MirroredTopic, MirrorMoment } from './parts/mirrors.ts';
+import type { Cut, MirroredTopic, MirrorMoment, TopicMoment } from './parts/mirrors.ts';
 import type { MetadataRecord } from './records.ts';
 
 export const NO_CUT: Cut = {
@@ -30,6 +30,14 @@ export const NO_MOMENT: MirrorMoment = {
   stateId: '0',
   stateChunks: 0,
   hasAllTopics: false,
+};
+
+/** The part in a moment of a topic that came later. */
+export const EMPTY_AT_MOMENT: TopicMoment = {
+  starts: [0],
+  stables: [0],
+  ends: [0],
+  isReached: true,
 };
 
 /** The id of a stored state begins with the index of the metadata log at which it was begun. */
@@ -84,8 +92,15 @@ export function commitMoment(
     )
   )
     throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
+  // The first moment of a rejoin is this site's own, which lacked the topics that the mirror has added since.
+  const rejoins = ({ topicId, phase }: MirroredTopic): boolean =>
+    phase === 'rejoining' && given.has(topicId);
+  if (entries.some(rejoins))
+    for (const one of entries)
+      if (isLive(one) && one.cut === undefined) given.set(one.topicId, EMPTY_AT_MOMENT);
   const changed = entries
-    .filter((entry) => followsSource(entry) && (given.has(entry.topicId) || !isLive(entry)))
+    .filter((entry) => followsSource(entry) || rejoins(entry))
+    .filter((entry) => given.has(entry.topicId) || !isLive(entry))
     .filter((entry) => JSON.stringify(entry.moment) !== JSON.stringify(given.get(entry.topicId)));
   return [
     { ...moment, kind: 'mirrorMoment', mirror },

@@ -19,8 +19,8 @@ import {
 import type { ShareGroup } from './groups/share-group.ts';
 import type { TopicCatalog } from './groups/topic-catalog.ts';
 import type { CoordinatorRecord } from './shard.ts';
-import { PRODUCER_EPOCH_MAX } from './transactions/transaction.ts';
 import type { TransactionTable } from './transactions/transaction-table.ts';
+import { cutOff } from './transactions/transitions.ts';
 
 /**
  * How much a restore adds to group epochs. A member joins again under its old id, and must not get
@@ -28,22 +28,9 @@ import type { TransactionTable } from './transactions/transaction-table.ts';
  */
 const EPOCHS_PASSED = 10_000;
 
-/**
- * Aborts the undecided transactions, and uses up the epochs of every producer id. One more epoch
- * would not do, because the old cluster may have issued it too. The next producer that initializes
- * a transactional id gets a new producer id.
- */
+/** Fences every producer, because a restore cuts all logs. */
 export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
-  [...table.all].flatMap(([id, known]) =>
-    table.recordsFor(id, {
-      ...known,
-      state: known.state === 'Ongoing' ? 'PrepareAbort' : known.state,
-      producerEpoch: PRODUCER_EPOCH_MAX + 1,
-      nextProducerId: -1,
-      former: undefined,
-      updatedMs: wallMs,
-    }),
-  );
+  [...table.all].flatMap(([id, known]) => table.recordsFor(id, cutOff(known, wallMs)));
 
 /** The groups of one partition of `__consumer_offsets` at a restore point, without their offsets. */
 export class RestoredGroups {

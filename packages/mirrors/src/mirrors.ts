@@ -347,7 +347,8 @@ export class Mirrors {
       !closes &&
       entries.every((one) => gone.includes(one) || stopReasonOf(image(), one) !== undefined);
     const keepsAll = request.asCopied || areStopped || !hasTimelines(image());
-    if (!request.asCopied) checkRejoined(all);
+    if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
+    else checkRejoined(all);
     if (isPromotable && !keepsAll) await this.#untilFreshMoment(mirror);
     const topics = [...entries, ...(request.asCopied ? all.filter(awaitsRewind) : [])].map((one) =>
       topicEnds({

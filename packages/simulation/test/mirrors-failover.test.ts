@@ -5,7 +5,7 @@ import { MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
 import { SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
 import { KafkaSource } from '@relevo/mirrors/source/kafka-source';
 import { numbers } from './archive-stage.ts';
-import { mirrored, MirrorStage } from './mirrors-stage.ts';
+import { copyUntil, mirrored, MirrorStage } from './mirrors-stage.ts';
 
 const THREE = { sourceBrokers: 3, targetBrokers: 3 };
 const WITHOUT_MOMENTS = { source: { 'metadata.version.max': '16' } };
@@ -18,21 +18,6 @@ const isThaw = (api, request) =>
 
 const select = (stage, options) =>
   stage.mirrors.alter('old', { options: stage.definition(options).options });
-
-/** Copies `in` to `out` exactly once, until `out` ends with `last`. */
-async function copyUntil(site, last) {
-  const processor = site.relevo.processor({
-    group: 'copier',
-    topics: ['in'],
-    from: 'earliest',
-    handler: ({ value }, { send }) => send({ topic: 'out', partition: 0, value }),
-  });
-  const running = processor.run();
-  for (let round = 0; round < 60 && (await site.read('out')).at(-1) !== last; round++)
-    await site.world.sleep(200);
-  await processor.close();
-  await running;
-}
 
 /** The copy of `out` lacks the last 30 records when the source is cut off. */
 async function failWithLaggingOutput(stage, options = {}) {

@@ -29,6 +29,21 @@ export async function recordsOf(
   return records.sort((a, b) => a.partition - b.partition || a.offset - b.offset);
 }
 
+/** Copies `in` to `out` exactly once, until `out` ends with `last`. */
+export async function copyUntil(site: Stage, last: number) {
+  const processor = site.relevo.processor({
+    group: 'copier',
+    topics: ['in'],
+    from: 'earliest',
+    handler: ({ value }, { send }) => send({ topic: 'out', partition: 0, value }),
+  });
+  const running = processor.run();
+  for (let round = 0; round < 60 && (await site.read('out')).at(-1) !== last; round++)
+    await site.world.sleep(200);
+  await processor.close();
+  await running;
+}
+
 export class MirrorStage {
   readonly world: World;
   readonly source: Stage;
@@ -94,6 +109,17 @@ export class MirrorStage {
     const back = new MirrorStage(this.target, this.source);
     await back.mirrors.rejoin('old', back.definition(options), { execute: true });
     return back;
+  }
+
+  /** Has the source delete what `write` adds before it is copied. The copy then reaches no later moment. */
+  async stopCopy(topic: string, write = (): Promise<unknown> => this.source.write(topic, 0, 1)) {
+    await this.mirrors.pause('old');
+    await this.world.sleep(1000);
+    await write();
+    const [{ offset: before }] = await this.source.admin.listOffsets({ topic, at: 'latest' });
+    await this.source.admin.deleteRecords({ topic, before });
+    await this.mirrors.resume('old');
+    await this.untilStopped(topic);
   }
 
   untilStopped(topic: string) {

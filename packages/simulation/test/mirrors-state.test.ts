@@ -133,6 +133,31 @@ test('what the old site did beyond the fork is forgotten on the way back', () =>
     expect((await source.admin.describeGroup('billing')).partitions).toMatchObject([{ offset: 2 }]);
   }));
 
+test('queues and sessions go back to the switch, if the old site has not caught up', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    for (const name of [topic, 'slow']) await source.create(name, {});
+    const [first] = await source.write(topic, 0, 1);
+    await source.write(topic, 1, 2, () => ({ deliverAt: first.timestamp + 40_000 }));
+    await source.write(topic, 2, 5);
+    await work(source);
+    await source.write(topic, 5, 7);
+    await visit(source, 'lamp', subscribe('door'));
+    await visit(source, 'sensor', publish('one', { retain: true }));
+    await stage.create();
+    await stage.mirrors.switch('old', { execute: true });
+    await target.write('slow', 0, 500);
+    expect(await work(target)).toEqual([5, 6]);
+    const back = await stage.rejoin({ bytesPerSecond: 1024 });
+    await world.sleep(5000);
+    await MOVES.failover(back);
+    expect.soft(await work(source)).toEqual([5, 6]);
+    expect(await visit(source, 'lamp')).toEqual(['resumed', 'one']);
+    expect(await visit(source, 'late', subscribe('door'))).toEqual(['new', 'suback', 'one']);
+    await world.sleep(40_000);
+    expect(await work(source)).toEqual([1]);
+  }, BOTH));
+
 test('a failover lowers copied offsets to its moment, and cuts those of readers here', () =>
   mirrored(async (stage) => {
     const { source, target, world, mirrors } = stage;

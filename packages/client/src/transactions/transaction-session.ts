@@ -141,7 +141,7 @@ export class TransactionSession {
     if (this.#settings.isRandomId) {
       if (this.#due === 'init') this.#identity = undefined;
     } else if (cause.code === 'PRODUCER_FENCED') {
-      const message = `a newer producer has the transactional id "${this.transactionalId}", or the cluster was restored; close this one, or give each running instance its own id`;
+      const message = `a newer producer has the transactional id "${this.transactionalId}", or the cluster was restored or rewound; close this one, or give each running instance its own id`;
       this.#fenced = new RelevoError('PRODUCER_FENCED', message, { cause });
     }
   }

@@ -20,6 +20,8 @@ export const RETAINED_TOPIC = '__relevo_mqtt_retained';
 export const KEYS_TOPIC = '__relevo_idempotency';
 /** The note that names the queues with state in a topic that the mirror has promoted earlier. */
 export const MOVED_QUEUES = 'these queues have moved with an earlier part';
+/** The note that names the producers whose open transactions have offsets that a cut cancels. */
+export const CUT_PRODUCERS = 'these producers must be fenced first';
 
 interface Fields {
   /** Something that the operator should be told, because it is not carried. */
@@ -104,6 +106,8 @@ export interface Adoption {
   /** All topics of the mirror, by their ids at the source. */
   readonly copies: ReadonlyMap<string, AdoptedTopic>;
   readonly entries: readonly Entry[];
+  /** If true, offsets stay as they are as long as there are `CUT_PRODUCERS`. */
+  readonly sparesTransactions: boolean;
   readonly wallMs: number;
   readonly selectsGroup: (group: string) => boolean;
   /** Tells the operator something. Subjects with the same text are listed together. */

@@ -1,7 +1,7 @@
 /** Fits the offsets of groups to a mirrored topic that fails over to a moment, or rejoins. */
 import { partitionName } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
-import { BEYOND_CUT, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
+import { BEYOND_CUT, CUT_PRODUCERS, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { Steps } from '../shard.ts';
@@ -9,7 +9,7 @@ import type { CommittedOffsets } from './committed-offsets.ts';
 import { commitRecord } from './mirrored-offsets.ts';
 import type { Position } from './mirrored-offsets.ts';
 import { NEVER_MS } from './offset-codec.ts';
-import type { PendingOffsets } from './pending-offsets.ts';
+import type { PendingOffset, PendingOffsets } from './pending-offsets.ts';
 
 interface Place {
   readonly group: string;
@@ -29,7 +29,13 @@ export function* adoptOffsets(
 ): Steps {
   const { phase, note, selectsGroup, wallMs } = adoption;
   if (phase === 'promoting') return;
-  for (const place of placesOf(adoption, committed, pending)) {
+  const places = [...placesOf(adoption, committed, pending)];
+  if (adoption.sparesTransactions) {
+    const cut = places.flatMap((place) => cancelledAt(adoption, place, committed, pending));
+    for (const { producerId } of cut) note(CUT_PRODUCERS, String(producerId));
+    if (cut.length > 0) return;
+  }
+  for (const place of places) {
     const { group, topic, partition, carried } = place;
     const key = { group, topic: topic.storageName, partition };
     const stored = committed.topics(group).get(key.topic);
@@ -43,8 +49,7 @@ export function* adoptOffsets(
     }
     const wanted = positionOf(adoption, place, known);
     const end = topic.endOf(partition);
-    // Any record cancels the pending offsets of its key, which must not count beyond the cut.
-    const cancels = pending.at(key)?.some(({ value }) => value.offset > end) === true;
+    const cancels = cancelledAt(adoption, place, committed, pending).length > 0;
     if (wanted === undefined) {
       if (cancels) yield [recordOf(offsetCommitRecord, key)];
       continue;
@@ -59,6 +64,23 @@ export function* adoptOffsets(
     if (cancels || wanted !== known || offset !== known.offset)
       yield [commitRecord(key, topic.topicId, { ...wanted, offset }, wallMs)];
   }
+}
+
+/**
+ * Returns the offsets of open transactions that the cut cancels: those beyond it, and those of a
+ * group that takes the source's offset. Any record for their key cancels all of them.
+ */
+function cancelledAt(
+  { phase, selectsGroup }: Adoption,
+  { group, topic, partition, carried }: Place,
+  committed: CommittedOffsets,
+  pending: PendingOffsets,
+): readonly PendingOffset[] {
+  const all = pending.at({ group, topic: topic.storageName, partition }) ?? [];
+  if (all.length === 0) return all;
+  const isCopied = committed.topics(group).get(topic.storageName)?.originOf(partition) === 'mirror';
+  const follows = phase === 'rejoining' ? selectsGroup(group) : isCopied || carried !== undefined;
+  return follows || all.some(({ value }) => value.offset > topic.endOf(partition)) ? all : [];
 }
 
 function positionOf(

@@ -83,8 +83,11 @@ export interface TransactionCalls {
   addPartitions: [AddPartitions, undefined];
   /** Returns the identity for the next transaction. */
   endTransaction: [EndTransaction, ProducerIdentity];
-  /** For operators. */
-  abortTransaction: [OfTransaction, TransactionDescription];
+  /** For operators, and with `isCut` for a rewind, which also fences the producer. An older coordinator only aborts. */
+  abortTransaction: [
+    OfTransaction & { readonly isCut?: boolean | undefined },
+    TransactionDescription,
+  ];
   describeTransaction: [OfTransaction, TransactionDescription];
   listTransactions: [TransactionFilter, readonly TransactionDescription[]];
   countTransactions: [undefined, TransactionCounts];

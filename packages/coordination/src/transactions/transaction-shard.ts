@@ -22,7 +22,14 @@ import type {
 } from './transaction-calls.ts';
 import { count, describe, list } from './transaction-descriptions.ts';
 import { TransactionTable } from './transaction-table.ts';
-import { abort, addPartitions, complete, endTransaction, initProducer } from './transitions.ts';
+import {
+  abort,
+  addPartitions,
+  complete,
+  cutOff,
+  endTransaction,
+  initProducer,
+} from './transitions.ts';
 import type { Step } from './transitions.ts';
 import { WaitingCalls } from './waiting-calls.ts';
 
@@ -250,7 +257,7 @@ export class TransactionShard implements Shard<
       const message = `"${id}" is in state ${known.state}: only a transaction that is Ongoing can be aborted`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
-    const next = abort(known, 'operator', wallMs);
+    const next = request.isCut === true ? cutOff(known, wallMs) : abort(known, 'operator', wallMs);
     return { next, answer: this.#shown(describe(id, next)) };
   }
 

@@ -11,6 +11,7 @@
  *     Ongoing    commit                     PrepareCommit    + 1 with version 2
  *     Ongoing    abort                      PrepareAbort     + 1 with version 2
  *     Ongoing    init, timeout, operator    PrepareAbort     + 1; the init then waits
+ *     Ongoing    a log is cut               PrepareAbort     all are used up
  *     Prepare…   all markers are written    Complete…
  *     Prepare…   init, add partitions       the call waits for Complete…
  *
@@ -127,6 +128,20 @@ export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Tra
   state: 'PrepareAbort',
   producerEpoch: known.producerEpoch + 1,
   former: formerOf(known, cause),
+  updatedMs: wallMs,
+});
+
+/**
+ * Fences a producer whose work a restore or a rewind cuts from the logs, and aborts its transaction
+ * unless that is decided. It uses up the epochs of the producer id, because the lost history may
+ * have issued the next one too. The next producer of the transactional id gets a new producer id.
+ */
+export const cutOff = (known: Omit<Transaction, 'former'>, wallMs: number): Transaction => ({
+  ...known,
+  state: known.state === 'Ongoing' ? 'PrepareAbort' : known.state,
+  producerEpoch: PRODUCER_EPOCH_MAX + 1,
+  nextProducerId: -1,
+  former: undefined,
   updatedMs: wallMs,
 });
 
@@ -278,7 +293,7 @@ const fenced = (known: Transaction, { transactionalId, producerEpoch }: Producer
   new ApiError(
     'PRODUCER_FENCED',
     known.producerEpoch > PRODUCER_EPOCH_MAX
-      ? `the cluster was restored, or another producer has taken over the transactional id "${transactionalId}": close this producer, and start a new one`
+      ? `the cluster was restored, a mirror has rewound a topic of the transaction, or another producer has taken over the transactional id "${transactionalId}": close this producer, and start a new one`
       : `another producer has taken over the transactional id "${transactionalId}" (it has epoch ${known.producerEpoch}, this one ${producerEpoch}): close this producer, and give each running instance its own id`,
   );
 

@@ -21,8 +21,9 @@ import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { abridged, finding, groupBy } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
+import { keepFirstMoment } from '../moments/first-moment.ts';
+import type { FirstMomentDeps } from '../moments/first-moment.ts';
 import { readState } from '../moments/stored-state.ts';
-import type { StoredStateDeps } from '../moments/stored-state.ts';
 import type { StateImport } from '../state/state-import.ts';
 import type { ClusterProgress } from '../status.ts';
 import { courseOf, warningsOf } from './rejoin-course.ts';
@@ -36,7 +37,7 @@ const PARTITIONS_AT_ONCE = 16;
 const RETRY_MS = 250;
 export const NOTES_MAX = 1_000;
 
-export interface RewinderDeps extends StrandedRecordsDeps, StoredStateDeps, RewindOffsetsDeps {
+export interface RewinderDeps extends StrandedRecordsDeps, FirstMomentDeps, RewindOffsetsDeps {
   readonly changes: MetadataChanges;
   readonly stateImport: StateImport;
   readonly progress: () => Promise<ClusterProgress>;
@@ -95,6 +96,7 @@ export class Rewinder {
         .filter(({ isStill }) => isStill);
     const toCut = all.filter(({ cut }) => cut.ends.length > 0);
     if (toCut.some(({ topic }) => logsOf(topic).length < topic.partitions.length)) return;
+    await stateImport.fenceWriters(all.map(({ entry }) => entry));
 
     const results = new Map<Rewound, { readonly ends: number[]; readonly savedRecords: number }>();
     await allEnded(
@@ -113,6 +115,8 @@ export class Rewinder {
       this.#notes.add(note);
     const moment = image.mirrorMoments.get(name);
     if (phase === 'rejoining') {
+      if ([...results.values()].every(({ ends }) => ends.every((end) => end < 0)))
+        await keepFirstMoment(this.#deps, this.#link, { name, changeId }, entries);
       for (const note of await stateImport.forget(this.#link, entries)) this.#notes.add(note);
     } else {
       const state =

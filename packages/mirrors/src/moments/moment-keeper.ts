@@ -160,7 +160,10 @@ export class MomentKeeper {
     if (await this.#holdTopics(mirror)) return;
     const progress = await this.#deps.progress();
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
+    const rejoined = [...entries.values()].filter((one) => followsSource(one) && one.cut);
     const isReached = (moment: Pending): boolean => {
+      // A moment from before a rejoin has no state in the topics that have rejoined.
+      if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
       const behind = [...moment.topics.values()].find((topic) => {
         const entry = entries.get(topic.name);
         if (entry === undefined) return this.#names?.includes(topic.name) !== false;

@@ -26,7 +26,11 @@ import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import { MomentPeersService as methods, sourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
+import {
+  MomentPeersService as methods,
+  sourceAnswer,
+  sourceQuestion,
+} from '@relevo/rpc/gen/cluster/mirror-source';
 import type * as wire from '@relevo/rpc/gen/cluster/mirror-source';
 import type {
   Access,
@@ -56,6 +60,12 @@ export interface SourceMomentsDeps
   readonly abortTransactions: (producerIds: readonly number[]) => Promise<void>;
 }
 
+type Allows = (
+  operation: Parameters<Access['allows']>[1],
+  type: 'topic' | 'group',
+  name: string,
+) => boolean;
+
 export class SourceMoments {
   readonly #deps: SourceMomentsDeps;
   /** The moments that hold this broker's high watermarks, each with the function that releases them. */
@@ -78,19 +88,28 @@ export class SourceMoments {
     ];
   }
 
-  async answer(caller: Caller, question: wire.SourceQuestion): Promise<wire.SourceAnswer> {
-    const { access, freshness, clock } = this.#deps;
+  answer(caller: Caller, question: wire.SourceQuestion): Promise<wire.SourceAnswer> {
+    return this.#answer(question, (...right) => this.#deps.access.allows(caller, ...right));
+  }
+
+  /** Finds a moment for this cluster's own use, with all that its coordinators have accepted. */
+  ownMoment(topics: readonly string[]): Promise<wire.SourceAnswer> {
+    return this.#answer(sourceQuestion({ topics, wantsMoment: true, isFinal: true }), () => true);
+  }
+
+  async #answer(question: wire.SourceQuestion, allows: Allows): Promise<wire.SourceAnswer> {
+    const { freshness, clock } = this.#deps;
     await freshness.untilCurrent();
     const image = this.#deps.image();
     if (!hasTimelines(image)) throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO);
     const topics = topicsNamed(image, question.topics).filter(({ name }) =>
-      access.allows(caller, 'listOffsets', 'topic', name),
+      allows('listOffsets', 'topic', name),
     );
     const { lastClaim } = image;
     if (!question.wantsMoment || topics.length === 0)
       return sourceAnswer({ lastClaim, topics: topics.map((one) => described(image, one)) });
 
-    const mayRead = (name: string): boolean => access.allows(caller, 'fetch', 'topic', name);
+    const mayRead = (name: string): boolean => allows('fetch', 'topic', name);
     const allState = stateTopicsOf(image);
     const state = allState.filter(({ name }) => mayRead(name));
     const timeMs = clock.wallMs();
@@ -106,7 +125,7 @@ export class SourceMoments {
         (name) => !mayRead(name),
       ),
       groupSettings: [...image.groupSettings]
-        .filter(([group]) => access.allows(caller, 'describeGroup', 'group', group))
+        .filter(([group]) => allows('describeGroup', 'group', group))
         .map(([group, settings]) => ({
           group,
           settings,

@@ -121,6 +121,7 @@ async function adoptHere(
     ...topicsOf(image(), scope),
     phase,
     entries,
+    sparesTransactions: scope.sparesTransactions,
     wallMs: clock.wallMs(),
     selectsGroup: selectionOf(
       scope.groups.length === 0 ? ['*'] : scope.groups,

@@ -7,6 +7,7 @@ import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
   BEYOND_CUT,
+  CUT_PRODUCERS,
   RETAINED_TOPIC,
   SESSIONS_TOPIC,
   ofType,
@@ -30,6 +31,14 @@ export interface StateImportDeps extends AdoptionsDeps {
   readonly timers: Timers;
   readonly offsets: LogOffsets;
   readonly groups: Pick<LocalGroups, 'removeReaders'>;
+  /**
+   * Aborts the open transactions that write to these topics or belong to these producers, and fences
+   * their producers. Rejects unless all coordinators answer.
+   */
+  readonly fenceTransactions: (touched: {
+    readonly topics?: readonly string[];
+    readonly producerIds?: readonly number[];
+  }) => Promise<void>;
 }
 
 export class StateImport {
@@ -63,6 +72,18 @@ export class StateImport {
       scoped.map(([scope, part]) => this.#send(scope, part, entries)),
     );
     return [...ofType(entries, 'gap').map(({ text }) => text), ...notesOf(findings.flat())];
+  }
+
+  /**
+   * Fences the open transactions that have written to those of the topics that are `rejoining`.
+   * Their records are removed or aborted without their coordinator, which would commit the rest.
+   */
+  async fenceWriters(entries: readonly MirroredTopic[]): Promise<void> {
+    const { localState, freshness, fenceTransactions } = this.#deps;
+    const topics = entries.flatMap(({ phase, name }) => (phase === 'rejoining' ? name : []));
+    if (topics.length === 0) return;
+    await freshness.untilCurrent();
+    await localState.retry(() => fenceTransactions({ topics }));
   }
 
   /** Cuts the state of topics that are `rejoining`, and lets it follow their new source. Returns notes. */
@@ -142,7 +163,24 @@ export class StateImport {
       topics: await Promise.all(bounds),
       groups,
       excludedGroups,
+      sparesTransactions: false,
     };
+  }
+
+  /** Sets the groups. Transactions whose offsets that cancels are fenced first, or they would commit without them. */
+  async #sendGroups(
+    scope: StateScope,
+    entries: readonly Entry<'offset' | 'queue'>[],
+  ): Promise<StateFinding[]> {
+    const send = (sparesTransactions: boolean): Promise<StateFinding[]> =>
+      sendEntries(this.#deps, { ...scope, sparesTransactions }, GROUPS_TOPIC, entries, byGroup);
+    const found = await send(true);
+    const producerIds = found.flatMap(({ text, subject }) =>
+      text === CUT_PRODUCERS ? Number(subject) : [],
+    );
+    if (producerIds.length === 0) return found;
+    await this.#deps.fenceTransactions({ producerIds });
+    return [...found.filter(({ text }) => text !== CUT_PRODUCERS), ...(await send(false))];
   }
 
   async #send(
@@ -163,7 +201,7 @@ export class StateImport {
     const mqtt = ofType(entries, 'topic').some(({ rowId }) => ids.has(rowId)) ? entries : [];
     const sessions = ofType(mqtt, 'client', 'subscriptions', 'progress', 'outbox', 'batch');
     const sent = await Promise.all([
-      sendEntries(deps, scope, GROUPS_TOPIC, [...offsets, ...queues], byGroup),
+      this.#sendGroups(scope, [...offsets, ...queues]),
       sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
       // The topic of sessions has the same number of partitions in every cluster.
       sendEntries(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),

@@ -23,6 +23,13 @@ export interface StateLogsDeps extends Pick<Ports, 'timers' | 'clock' | 'crc32c'
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
+/** The cluster whose logs are read. */
+export interface LogSource extends Pick<Source, 'fetch'> {
+  metadata(topics: readonly string[]): Promise<{
+    readonly topics: ReadonlyMap<string, { readonly partitions: readonly { leader: number }[] }>;
+  }>;
+}
+
 interface Tail {
   readonly topic: string;
   readonly topicId: string;
@@ -39,13 +46,13 @@ interface Tail {
 
 export class StateLogs {
   readonly fold: StateFold;
-  readonly #source: Source;
+  readonly #source: LogSource;
   readonly #deps: StateLogsDeps;
   readonly #tails = new Map<string, Tail>();
   #isBroken = false;
   #records = 0;
 
-  constructor(source: Source, fold: StateFold, deps: StateLogsDeps) {
+  constructor(source: LogSource, fold: StateFold, deps: StateLogsDeps) {
     this.#source = source;
     this.fold = fold;
     this.#deps = deps;

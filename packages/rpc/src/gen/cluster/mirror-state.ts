@@ -137,6 +137,10 @@ export interface StateScope {
   readonly topics: readonly TopicBounds[];
   readonly groups: readonly string[];
   readonly excludedGroups: readonly string[];
+  /**
+   * A group coordinator that would cancel offsets of open transactions only names their producers.
+   */
+  readonly sparesTransactions: boolean;
 }
 
 /** Creates a StateScope. Missing fields get proto3's default. */
@@ -147,6 +151,7 @@ export const stateScope = (init: Partial<StateScope> = {}): StateScope => ({
   topics: init.topics ?? [],
   groups: init.groups ?? [],
   excludedGroups: init.excludedGroups ?? [],
+  sparesTransactions: init.sparesTransactions ?? false,
 });
 
 export const StateScopeCodec: MessageCodec<StateScope> = messageCodec(
@@ -164,6 +169,7 @@ function sizeStateScope(message: StateScope, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeTopicBounds(item, encoder));
   for (const item of message.groups) size += 1 + encoder.stringSize(item);
   for (const item of message.excludedGroups) size += 1 + encoder.stringSize(item);
+  if (message.sparesTransactions) size += 1 + 1;
   return size;
 }
 
@@ -193,6 +199,10 @@ function writeStateScope(message: StateScope, encoder: Encoder): void {
     encoder.byte(50);
     encoder.string(item);
   }
+  if (message.sparesTransactions) {
+    encoder.byte(56);
+    encoder.bool(message.sparesTransactions);
+  }
 }
 
 function readStateScope(decoder: Decoder, end: number): StateScope {
@@ -202,6 +212,7 @@ function readStateScope(decoder: Decoder, end: number): StateScope {
   const topics: TopicBounds[] = [];
   const groups: string[] = [];
   const excludedGroups: string[] = [];
+  let sparesTransactions: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -223,12 +234,15 @@ function readStateScope(decoder: Decoder, end: number): StateScope {
       case 50:
         excludedGroups.push(decoder.string());
         break;
+      case 56:
+        sparesTransactions = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { mirror, changeId, phase, topics, groups, excludedGroups };
+  return { mirror, changeId, phase, topics, groups, excludedGroups, sparesTransactions };
 }
 
 export interface TopicBounds {

@@ -97,7 +97,7 @@ export const TRANSACTION_SHARDS: ShardCall<TransactionCalls> = shardCall(TRANSAC
     object({ ...id, ...producer, result, version: number, spareProducerId: number }),
     object(producer),
   ],
-  abortTransaction: [object(id), description],
+  abortTransaction: [object({ ...id, isCut: optional(boolean) }), description],
   describeTransaction: [object(id), description],
   listTransactions: [
     object({

@@ -15,13 +15,21 @@ import { loadFormats } from '../schemas/parsed-schemas.ts';
 import { checkSubject } from '../schemas/schemas.ts';
 import type { SecurityAdmin } from '../security/security-admin.ts';
 import { aclRecord } from '../security/security-records.ts';
+import { transactionFence } from './fence-transactions.ts';
 import { removeReaders } from './remove-readers.ts';
 
 export type Mirrors = MirrorServices['mirrors'];
 export type SourceMoments = MirrorServices['sourceMoments'];
 
 type Adapted =
-  'callerFor' | 'controller' | 'groups' | 'offsets' | 'acls' | 'schemaParser' | 'abortTransactions';
+  | 'callerFor'
+  | 'controller'
+  | 'groups'
+  | 'offsets'
+  | 'acls'
+  | 'schemaParser'
+  | 'abortTransactions'
+  | 'fenceTransactions';
 
 interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
   readonly controller: ControllerAdminClient;
@@ -65,6 +73,7 @@ export function createMirrorServices(deps: Deps): MirrorServices {
         ),
       );
     },
+    fenceTransactions: transactionFence(transactions),
     acls: {
       isEnforced: () => securityAdmin.mode === 'enforce',
       recordOf: (acl, mirror) => aclRecord(acl, false, mirror),

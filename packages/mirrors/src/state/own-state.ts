@@ -1,0 +1,67 @@
+/** Reads this cluster's own groups, queues and sessions, in the form in which a mirror keeps its source's. */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId, uuid } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { StateFold } from '@relevo/coordination/carried/state-fold';
+import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
+import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
+import type { Leaders, LogOffsets } from '../broker-services.ts';
+import type { Link } from '../link.ts';
+import type { SourceRead } from '../source/source.ts';
+import { settingsEntries } from './inexact-state.ts';
+import type { CarriedState } from './source-state.ts';
+import { StateLogs } from './state-logs.ts';
+import type { LogSource, StateLogsDeps } from './state-logs.ts';
+
+/** Entries name a topic by its id, and a partition as `TOPIC_ID/PARTITION`. This finds the ids in their JSON. */
+const POSSIBLE_ID = /(?<=")[\w-]+(?=["/])/g;
+
+export interface OwnStateDeps extends StateLogsDeps {
+  readonly image: () => ClusterImage;
+  readonly leaders: Leaders;
+  readonly offsets: LogOffsets;
+}
+
+/** Returns the state at a moment of this cluster, with the ids that `topics` have at the source. */
+export async function readOwnState(
+  deps: OwnStateDeps,
+  link: Link,
+  moment: SourceAnswer,
+  topics: readonly MirroredTopic[],
+): Promise<CarriedState> {
+  const fold = new StateFold(link.selectsGroup);
+  if (!(await new StateLogs(ownLogs(deps), fold, deps).readTo(moment)))
+    throw new ApiError('OFFSET_NOT_AVAILABLE', "the coordinators' logs have just been compacted");
+  fold.finishCommits();
+  const ids = new Map<string, string>(topics.map((one) => [one.topicId, one.sourceTopicId]));
+  const state = new Map<string, Uint8Array>();
+  for (const [key, packed] of fold.changes(moment.topics, settingsEntries(link, moment))) {
+    if (packed === null) continue;
+    const { bytes, ...fields } = unpackRow(packed);
+    const json = JSON.stringify(fields).replaceAll(POSSIBLE_ID, (id) => ids.get(id) ?? id);
+    // The cast is safe, because the text was made from an object.
+    state.set(key, packRow({ ...(JSON.parse(json) as object), ...(bytes && { bytes }) }));
+  }
+  return state;
+}
+
+const ownLogs = ({ image, leaders, offsets }: OwnStateDeps): LogSource => ({
+  metadata: async () => ({ topics: image().topicsByName }),
+  fetch: (leader, positions, { maxWaitMs, partitionMaxBytes: maxBytes }) =>
+    Promise.all(
+      positions.map(async ({ topic, topicId, partition, offset }): Promise<SourceRead> => {
+        const at = { topicId: uuid(topicId), partition, offset, maxBytes };
+        const [read] = await leaders.fetch(brokerId(leader), {
+          partitions: [{ ...at, lastEpoch: undefined, damaged: false }],
+          upTo: 'committed',
+          maxWaitMs,
+          maxBytes,
+        });
+        if (read?.kind !== 'records')
+          throw new ApiError('OFFSET_NOT_AVAILABLE', `${topic}-${partition} cannot be read now`);
+        const highWatermark = await offsets.find(topic, partition, 'latest');
+        return { ...read, highWatermark, logStartOffset: -1 };
+      }),
+    ),
+});
