@@ -179,7 +179,8 @@ export class Topics {
     if (kafka === undefined) return;
     this.#kafka = await KafkaClients.start(world, kafka.hasProxies);
     for (const name of ['k', 'k2'].slice(0, kafka.producers)) {
-      const producer = new KafkaProducer(this.#kafka.connect(name), {
+      const java = this.#kafka.connect(name, { software: 'apache-kafka-java' });
+      const producer = new KafkaProducer(java, {
         lingerMs: plan.lingerMs,
         deliveryTimeoutMs: Math.min(plan.deliveryTimeoutMs, KAFKA_DELIVERY_MAX_MS),
         mayBeForgotten: (of) => this.#all.some((topic) => topic.name === of && topic.isTrimmed),

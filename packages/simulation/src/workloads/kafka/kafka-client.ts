@@ -12,7 +12,7 @@ import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
 import type { Account } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
-import type { KafkaApi } from './kafka-link.ts';
+import type { KafkaApi, Software } from './kafka-link.ts';
 
 /** The first version of Metadata with topic ids, and the last versions of other APIs without. */
 const TOPIC_IDS_FROM = 10;
@@ -33,6 +33,8 @@ export interface KafkaClientOptions {
   readonly prng: Prng;
   readonly bootstrap: readonly string[];
   readonly clientId: string;
+  /** The real client that it names to brokers, and whose rules its producer follows. */
+  readonly software?: Software;
   /** This is `client.rack`. Default: none. */
   readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
@@ -78,6 +80,10 @@ export class KafkaClient {
 
   get ports(): Ports {
     return this.#options.ports;
+  }
+
+  get software(): Software | undefined {
+    return this.#options.software;
   }
 
   get rack(): string {
@@ -212,6 +218,7 @@ export class KafkaClient {
       ports,
       address,
       clientId,
+      software: this.software,
       account,
       requestTimeoutMs: this.#requestTimeoutMs,
       choose: (apiKey, oldest, newest) => {

@@ -39,7 +39,7 @@ export class KafkaClients {
 
   connect(
     clientId: string,
-    options: Pick<KafkaClientOptions, 'requestTimeoutsMs' | 'versions'> = {},
+    options: Pick<KafkaClientOptions, 'requestTimeoutsMs' | 'versions' | 'software'> = {},
   ): KafkaClient {
     return new KafkaClient({
       ports: this.#ports,

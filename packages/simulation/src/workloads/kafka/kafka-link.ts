@@ -29,10 +29,14 @@ export class KafkaDisconnected extends Error {
   override readonly name = 'KafkaDisconnected';
 }
 
+export type Software = 'apache-kafka-java' | 'librdkafka';
+
 export interface KafkaLinkOptions {
   readonly ports: Pick<Ports, 'sockets' | 'timers'>;
   readonly address: string;
   readonly clientId: string;
+  /** The client whose name it gives in ApiVersions. Default: one that brokers do not know. */
+  readonly software?: Software | undefined;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: Account | undefined;
   /** After this time without a response the connection is closed, as by Kafka's clients. */
@@ -75,7 +79,7 @@ export class KafkaLink {
       throw new KafkaDisconnected(`${address}: cannot connect`, { cause: error });
     }
     const request = apiVersionsRequest({
-      clientSoftwareName: 'simulated',
+      clientSoftwareName: options.software ?? 'simulated',
       clientSoftwareVersion: '1',
     });
     const [, newest] = ApiVersionsApi.response.versions;

@@ -7,6 +7,10 @@
  * After an error, the first unacknowledged batch is sent again, with its number, before any other. A record without an
  * acknowledgement at its deadline may be in the log or not. Then nothing new is sent until the other batches are
  * settled, and the next ones begin a new producer epoch, so that brokers refuse late copies of what was given up.
+ *
+ * A client that calls itself librdkafka follows that library's rule for new epochs. When it hears of a gap before any
+ * batch but the first, it waits for all answers. Then it renumbers the unacknowledged batches of all partitions under a
+ * new epoch, even those that a broker may have written.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -60,7 +64,7 @@ interface Pending {
 
 interface Batch {
   readonly records: readonly Pending[];
-  readonly bytes: Uint8Array;
+  bytes: Uint8Array;
   sends: number;
   isUnderWay: boolean;
   /** It was the first without an acknowledgement when it was sent. */
@@ -93,6 +97,7 @@ export class KafkaProducer implements RecordSender {
   #id = -1;
   #unsettled = 0;
   #isRunning = false;
+  #mustRenumber = false;
 
   constructor(client: KafkaClient, options: KafkaProducerOptions) {
     this.#client = client;
@@ -163,6 +168,7 @@ export class KafkaProducer implements RecordSender {
 
   /** Sends at most one batch of each partition, those for one broker in one request. */
   #turn(): void {
+    if (this.#mustRenumber) return this.#renumberWhenDrained();
     const byNode = new Map<number, Map<PartitionQueue, Batch>>();
     for (const queue of this.#queues.values()) {
       this.#giveUp(queue);
@@ -177,6 +183,20 @@ export class KafkaProducer implements RecordSender {
       byNode.set(leader.node, entries.set(queue, batch));
     }
     for (const [node, entries] of byNode) void this.#produce(node, entries);
+  }
+
+  #renumberWhenDrained(): void {
+    const queues = [...this.#queues.values()];
+    if (queues.some(({ batches }) => batches.some(({ isUnderWay }) => isUnderWay))) return;
+    this.#mustRenumber = false;
+    for (const queue of queues) {
+      queue.epoch += 1;
+      queue.sequence = 0;
+      for (const batch of queue.batches) {
+        batch.bytes = this.#encode(queue, batch.records);
+        queue.sequence += batch.records.length;
+      }
+    }
   }
 
   #refresh(): void {
@@ -305,8 +325,10 @@ export class KafkaProducer implements RecordSender {
   /** The batch came before an earlier one, which is not there yet, or never will be. */
   #outOfOrder(queue: PartitionQueue, batch: Batch, reason: string): void {
     if (queue.isUnsure) settle(queue, batch, unknown('OUT_OF_ORDER_SEQUENCE_NUMBER', reason));
-    else if (!batch.wasFirst) this.#retry(queue, batch);
-    else if (this.#options.mayBeForgotten?.(queue.topic) === true) {
+    else if (!batch.wasFirst) {
+      this.#mustRenumber = this.#client.software === 'librdkafka';
+      this.#retry(queue, batch);
+    } else if (this.#options.mayBeForgotten?.(queue.topic) === true) {
       queue.isUnsure = true;
       settle(queue, batch, unknown('UNKNOWN_PRODUCER_ID', reason));
     } else {
