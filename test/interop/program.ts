@@ -70,6 +70,10 @@ export interface Gaps {
 interface Actions {
   /** The offset of each record; null: the client does not tell. */
   readonly produce: [Produce, readonly number[] | null];
+  /** Only franz-go: its producers forget the topic, and their sequence numbers for it. */
+  readonly purgeTopic: [OfTopic, null];
+  /** Only KafkaJS: one idempotent `send` for all partitions, in the open transaction of `id` if that is given. */
+  readonly sendTogether: [Pick<Produce, 'topic' | 'records'> & Partial<OfTransaction>, null];
   /** Reads from the beginning of the partition, seeks to the offset, and returns the next committed records. */
   readonly read: [Place & { offset: number; count: number }, readonly ReadRecord[]];
   /** The first offset with this timestamp or a later one. */

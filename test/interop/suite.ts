@@ -105,9 +105,9 @@ export function passes(client: Client, own: readonly Case[] = []): void {
 }
 
 /** The cases in which nothing is killed. They take seconds. */
-export function passBriefly(client: Client): void {
+export function passBriefly(client: Client, own: readonly Case[] = []): void {
   withCluster([client], (stage) => {
-    test.each(known(client, WITH_ALL_BROKERS))('$what', ({ run }) => run(stage()));
+    test.each(known(client, [...WITH_ALL_BROKERS, ...own]))('$what', ({ run }) => run(stage()));
   });
 }
 

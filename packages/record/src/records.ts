@@ -240,6 +240,26 @@ export class RecordCursor implements RecordView {
   };
 }
 
+/** Whether the current records have equal keys, values and headers. Times and offsets may differ. */
+export function hasSameContent(one: RecordCursor, other: RecordCursor): boolean {
+  const a = new ByteReader(one.bytes, one.offsetDeltaAt, one.end);
+  const b = new ByteReader(other.bytes, other.offsetDeltaAt, other.end);
+  const haveSameFields = (count: number): boolean => {
+    for (let left = count; left > 0; left--) {
+      const length = a.varint();
+      if (length !== b.varint()) return false;
+      if (length > 0 && !bytesEqual(a.view(length), b.view(length))) return false;
+    }
+    return true;
+  };
+  // The offset delta is followed by key and value, and by a name and a value for each header.
+  a.varint();
+  b.varint();
+  if (!haveSameFields(2)) return false;
+  const headerCount = a.varint();
+  return headerCount === b.varint() && haveSameFields(2 * headerCount);
+}
+
 /** The bytes after the header, compressed or not: a view. */
 export const recordsSection = (bytes: Uint8Array, at: number, header: BatchHeader): Uint8Array =>
   bytes.subarray(at + BATCH_OVERHEAD, at + header.sizeInBytes);

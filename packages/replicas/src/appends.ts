@@ -25,7 +25,7 @@ import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
 import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
-import { isRepeated } from '@relevo/log/producers/batch-decision';
+import { isKafkaClient, isRepeated } from '@relevo/log/producers/batch-decision';
 import type { AppendResult } from '@relevo/log/segment/log-types';
 import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -53,6 +53,7 @@ import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 import { ProducerChecks } from './producer-checks.ts';
 import { InvalidRecords, refusalOf } from './refusals.ts';
+import { RepeatChecks } from './repeat-checks.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
 
 /**
@@ -103,11 +104,13 @@ export class Appends {
   readonly #deps: AppendsDeps;
   readonly #lanes: DecompressionLanes<CheckedAppend>;
   readonly #producers: ProducerChecks;
+  readonly #repeats: RepeatChecks;
   #stopping = false;
 
   constructor(deps: AppendsDeps) {
     this.#deps = deps;
     this.#producers = new ProducerChecks(deps);
+    this.#repeats = new RepeatChecks(deps);
     this.#lanes = new DecompressionLanes({ ...deps, ready: this.#checked });
   }
 
@@ -366,7 +369,7 @@ export class Appends {
     partition: Partition,
     batch: Uint8Array,
     header: BatchHeader,
-    { acks, origin, guard, maxBytes, baseOffset: wanted }: AppendOptions,
+    { acks, origin, guard, maxBytes, baseOffset: wanted, producerKind = 'sdk' }: AppendOptions,
     deadlineMs: number,
     done: Done,
   ): void {
@@ -380,7 +383,9 @@ export class Appends {
     const wallMs = this.#deps.clock.wallMs();
     const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs, maxBytes);
     if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
-    this.#replicate(partition, batch, result, { acks, wallMs, deadlineMs, done });
+    const mustCompare = result.kind === 'duplicate' && isKafkaClient(producerKind);
+    const answer = mustCompare ? this.#repeats.before(done, partition, batch, result) : done;
+    this.#replicate(partition, batch, result, { acks, wallMs, deadlineMs, done: answer });
   }
 
   /** Sends a new batch to the followers, and answers when `acks` is satisfied. */

@@ -60,7 +60,6 @@ export const DIFFERENCES: readonly Difference[] = [
     [/^Fetch .*lastFetchedEpoch=max/, bothRefuse],
     [/^Produce .*transactionalId=null/, bothRefuse],
     [/^batches (header (magic|attributes)|bytes|\w+: no bytes)/, bothRefuse],
-    [/^batches sequences: repeated after five others/, refusedWith(/DUPLICATE_SEQUENCE_NUMBER/)],
   ),
   ...rows(
     'Requests that only Kafka refuses',

@@ -97,6 +97,11 @@ async function beginTransaction({ id, topic, records }) {
   for (const record of records) await transaction.send({ topic, messages: [record] });
 }
 
+async function sendTogether({ id, topic, records }) {
+  const sender = transactions.get(id) ?? (await producerOf(true));
+  await sender.send({ topic, messages: records });
+}
+
 const endTransaction = ({ id, commits }) =>
   commits ? transactions.get(id).commit() : transactions.get(id).abort();
 
@@ -167,6 +172,7 @@ const topicResource = (name) => ({ type: ConfigResourceTypes.TOPIC, name });
 
 void serve({
   produce,
+  sendTogether,
   beginTransaction,
   endTransaction,
   consumeInTransaction,

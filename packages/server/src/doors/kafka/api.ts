@@ -48,6 +48,7 @@ export interface KafkaClient {
   readonly onlyBroker: Endpoint | undefined;
   /** What ApiVersions told about the client's software. Only `Workarounds` uses these fields. */
   isLibrdkafka?: boolean;
+  isJava?: boolean;
   hasSoftwareName?: boolean;
   /** Closes the connection, for errors that have no response. The broker logs the reason. */
   close(reason?: string): void;

@@ -4,6 +4,7 @@
  * "before" or "from" is the one that was tested. `upstream` is a GitHub issue or pull request, if
  * one is known.
  */
+import type { ErrorCode } from '@relevo/base/errors';
 import type { Clock, Counter, Metrics } from '@relevo/base/ports';
 import { decodeSubscription } from '@relevo/kafka/consumer-protocol';
 import type { ApiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
@@ -38,6 +39,11 @@ export const WORKAROUNDS = {
   repeated_nonce: { clients: 'librdkafka before 2.6.1', upstream: 'confluentinc/librdkafka#4895' },
   /** A consumer without a rack sends "" in place of null. See `classic-members.ts`. */
   empty_rack: { clients: 'librdkafka 2.16', upstream: undefined },
+  /**
+   * While a batch waits for a silent leader, the producer sends any number of later ones to the new
+   * leader. Its retry is then older than the five batches that a log remembers.
+   */
+  overtaken_retry: { clients: 'Java 4.3', upstream: undefined },
   /** The consumer fails if OffsetFetch answers COORDINATOR_NOT_AVAILABLE. */
   offset_fetch_error: { clients: 'Java before 3.9', upstream: 'apache/kafka#16826' },
   /** The client fails if a feature's lowest level is 0. */
@@ -99,6 +105,7 @@ export class Workarounds {
   identify(request: ApiVersionsRequest, { client }: KafkaCall): void {
     const { clientSoftwareName: name, clientSoftwareVersion: version } = request;
     client.hasSoftwareName = name !== '';
+    client.isJava = name === 'apache-kafka-java';
     client.isLibrdkafka = LIBRDKAFKA.test(`${name} ${version}`);
     if (client.isLibrdkafka) this.count('produce_v0');
   }
@@ -111,6 +118,17 @@ export class Workarounds {
     if (version !== 3) return 0;
     this.count('feature_level');
     return 1;
+  }
+
+  /**
+   * The error for used sequence numbers that match no remembered batch. Clients take
+   * DUPLICATE_SEQUENCE_NUMBER for success, so only Java gets it, which never gives them to new
+   * records. The others get Kafka's answer.
+   */
+  oldSequenceError({ client }: KafkaCall): ErrorCode {
+    if (client.isJava !== true) return 'OUT_OF_ORDER_SEQUENCE_NUMBER';
+    this.count('overtaken_retry');
+    return 'DUPLICATE_SEQUENCE_NUMBER';
   }
 
   /** Whether this broker answers an OffsetFetch even if another one is the coordinator. */

@@ -37,6 +37,11 @@ func act(ctx context.Context, asked Request) (any, error) {
 	switch asked.Action {
 	case "produce":
 		return produce(ctx, asked)
+	case "purgeTopic":
+		for _, producer := range producers {
+			producer.PurgeTopicsFromClient(topic)
+		}
+		return nil, nil
 	case "beginTransaction":
 		return nil, beginTransaction(ctx, asked)
 	case "endTransaction":

@@ -181,7 +181,11 @@ class Produced {
       return partitionProduceResponse({ index, baseOffset, logAppendTimeMs, logStartOffset });
     }
     this.#failure ??= outcome;
-    const { code, message: errorMessage, records = [] } = outcome;
+    const { message: errorMessage, records = [] } = outcome;
+    const code =
+      outcome.code === 'DUPLICATE_SEQUENCE_NUMBER'
+        ? this.#deps.workarounds.oldSequenceError(this.#call)
+        : outcome.code;
     // Without a transaction, some clients answer INVALID_PRODUCER_EPOCH with a silent new epoch.
     const isFinal = code === 'PRODUCER_FENCED' && !this.#request.transactionalId;
     const errorCode = errorNumber(isFinal ? code : codeFor(code, this.#call.version));

@@ -1,0 +1,144 @@
+/**
+ * Compares a Kafka client's repeat with the stored batch, before the repeat is acknowledged. KafkaJS
+ * and franz-go can give new records the sequence numbers of stored ones, which would lose them.
+ *
+ *     a stored record has another key, value or header      refused
+ *     the stored batch's transaction has ended              refused
+ *     the stored batch cannot be read just now              the client must try again
+ *     equal, but for records that are compacted or deleted  acknowledged
+ *
+ * The refusal is OUT_OF_ORDER_SEQUENCE_NUMBER. With it, Java and franz-go write the records under a
+ * new epoch, and the other clients report a failure. A repeat appends nothing, so later batches need
+ * not wait for its check.
+ */
+import { Loading } from '@relevo/archive/loading';
+import { sliceBatches } from '@relevo/archive/remote-logs';
+import { bytesEqual } from '@relevo/base/bytes';
+import { messageOf } from '@relevo/base/errors';
+import type { Offset } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
+import { sleep } from '@relevo/base/sleep';
+import type { Duplicate } from '@relevo/log/segment/log-types';
+import { CRC_AT, readBatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { hasSameContent, openRecords } from '@relevo/record/records';
+import type { RemoteReads } from './archive/remote-reads.ts';
+import type { AppendOutcome, AppendRefusal } from './partition-io.ts';
+import type { Partition } from './partition.ts';
+
+/** How many stored batches may be in memory at once. */
+const READS_MAX = 8;
+/** The wait for the object store is short, because the connection's later answers wait too. */
+const STORE_WAIT_MS = 250;
+const ATTEMPTS_MAX = 8;
+const RECORDS_PER_TURN = 2_000;
+
+export interface RepeatChecksDeps {
+  readonly timers: Timers;
+  readonly codecs: CompressionCodecs;
+  readonly remote: RemoteReads;
+}
+
+type Done = (outcome: AppendOutcome) => void;
+
+export class RepeatChecks {
+  readonly #deps: RepeatChecksDeps;
+  readonly #reads = new Semaphore(READS_MAX);
+  /**
+   * A comparison needs two decompressed batches, and could deadlock if it held a place in the
+   * broker's budget for each. So it holds none, and only one runs at a time.
+   */
+  readonly #comparisons = new Semaphore(1);
+
+  constructor(deps: RepeatChecksDeps) {
+    this.#deps = deps;
+  }
+
+  /** Wraps `done`, so that it gets an acknowledgement only if the repeat passes the check. */
+  before(done: Done, partition: Partition, repeat: Uint8Array, original: Duplicate): Done {
+    const { name, log } = partition;
+    const { producerId, baseSequence, isTransactional } = readBatchHeader(repeat);
+    const what = `${name}: producer ${producerId} has used sequence ${baseSequence} before`;
+    const markerOffset = log.producers.entryOf(producerId)?.marker?.offset ?? -1;
+    return (outcome) => {
+      if (outcome.kind === 'refused') return done(outcome);
+      if (isTransactional && markerOffset > original.baseOffset)
+        return done(reused(`${what}, in a transaction that has ended`));
+      void this.#differs(partition, repeat, original).then(
+        (differs) => done(differs ? reused(`${what}, for other records`) : outcome),
+        (error: unknown) => done(unread(what, error)),
+      );
+    };
+  }
+
+  /** Waits for the object store between the attempts, so that it never holds up local reads. */
+  async #differs(partition: Partition, repeat: Uint8Array, original: Duplicate): Promise<boolean> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const result = await this.#reads.run(() => this.#compare(partition, repeat, original));
+      if (!(result instanceof Loading)) return result;
+      await Promise.race([result.ready, sleep(this.#deps.timers, STORE_WAIT_MS)]);
+    }
+    throw new Error('the object store is slow');
+  }
+
+  /** Returns true if the stored batch proves that the repeat has other records. */
+  async #compare(
+    partition: Partition,
+    repeat: Uint8Array,
+    original: Duplicate,
+  ): Promise<boolean | Loading> {
+    const { baseOffset, nextOffset } = original;
+    const { producerId } = readBatchHeader(repeat);
+    if (nextOffset <= partition.logStartOffset) return false;
+    const stored = await this.#batchAt(partition, (nextOffset - 1) as Offset);
+    if (stored instanceof Loading) return stored;
+    if (stored.length === 0) return false;
+    const header = readBatchHeader(stored);
+    if (header.baseOffset !== baseOffset || header.producerId !== producerId) return false;
+    if (header.recordCount === 0) return false;
+    // Most retries have the same bytes, and need no decompression.
+    if (bytesEqual(stored.subarray(CRC_AT), repeat.subarray(CRC_AT))) return false;
+    return this.#comparisons.run(() => this.#recordsDiffer(stored, repeat));
+  }
+
+  #batchAt(partition: Partition, offset: Offset): Uint8Array | Promise<Uint8Array> | Loading {
+    if (offset >= partition.localLogStartOffset)
+      return partition.log.read(offset, 1, (offset + 1) as Offset, true);
+    const block = this.#deps.remote.blockAt(partition, offset);
+    if (block instanceof Loading) return block;
+    return new Uint8Array(sliceBatches(block.batches, offset, { maxBytes: 0 }));
+  }
+
+  /** Pairs the records by their place in the batch, because compaction may have removed some. */
+  async #recordsDiffer(stored: Uint8Array, repeat: Uint8Array): Promise<boolean> {
+    const { codecs, timers } = this.#deps;
+    const { baseOffset } = readBatchHeader(stored);
+    const kept = await openRecords(stored, 0, codecs, DECOMPRESSED_BYTES_MAX);
+    const sent = await openRecords(repeat, 0, codecs, DECOMPRESSED_BYTES_MAX);
+    let hasMore = kept.next();
+    for (let at = 0; hasMore && sent.next(); at++) {
+      if (at > 0 && at % RECORDS_PER_TURN === 0) await sleep(timers, 0);
+      if (kept.offset !== baseOffset + at) continue;
+      if (!hasSameContent(kept, sent)) return true;
+      hasMore = kept.next();
+    }
+    return false;
+  }
+}
+
+const reused = (what: string): AppendRefusal => ({
+  kind: 'refused',
+  code: 'OUT_OF_ORDER_SEQUENCE_NUMBER',
+  message: `${what}: nothing was written; use a new producer id or epoch`,
+  written: 'no',
+});
+
+/** Clients retry after this code, and do not conclude from it that the batch is missing. */
+const unread = (what: string, error: unknown): AppendRefusal => ({
+  kind: 'refused',
+  code: 'REQUEST_TIMED_OUT',
+  message: `${what}, and that batch cannot be compared yet (${messageOf(error)}): try again`,
+  written: 'unknown',
+});
