@@ -203,6 +203,7 @@ const FULL: readonly Job[] = [
   withFreshSeeds(tests('long-mongodb', [150, 0.6], 'long test/cluster/connect/mongodb{.,-model,-sink}', { needs: ['micromamba'] })),
   tests('long-mongodb-source', [205, 0.6], 'long test/cluster/connect/mongodb-source', { needs: ['micromamba', 'history'] }),
   tests('long-clients', [255, 0.6], 'long test/interop/{kafkajs,restarts,undo}', { needs: CLIENTS }),
+  tests('long-first-start', [30, 1], 'long test/interop/first-start', { needs: ['go', 'loghub'] }),
   tests('long-logins', [145, 0.9], 'long test/interop/{logins,security-tools}', { needs: CLIENTS }),
   tests('long-rights', [200, 1], 'long test/interop/differential/'),
   tests('long-moves-from-kafka', [230, 0.8], 'long test/interop/{mirror,migration,recipes}', { needs: CLIENTS }),
