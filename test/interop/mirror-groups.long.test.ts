@@ -214,9 +214,16 @@ test.skipIf(!kafka)(
     await mirrors.create('old', { source: { bootstrap: [kafka.bootstrap] }, options });
     await eventually(async () => (await mirrors.status('old')).moment).toBeDefined();
 
-    await mirrors.alter('old', { options: { ...options, excludedTopics: ['out'] } });
+    await mirrors.pause('old');
     await write(30);
     await copyUntil(kafka.bootstrap, 300);
+    // The copy of the output stops, because the source deletes what it lacks.
+    const there = await KafkaConnection.open(kafka.bootstrap);
+    const topics = [{ name: 'out', partitions: [{ partitionIndex: 0, offset: -1 }] }];
+    expect(await there.call(apis.DeleteRecordsApi, { topics, timeoutMs: 10_000 })).toMatchObject(
+      ACCEPTED,
+    );
+    await mirrors.resume('old');
     await eventually(() => copierOffset(here)).toBe(300);
     expect(await read('out')).toHaveLength(270);
     await kafka.stop();

@@ -112,11 +112,12 @@ export class Coordinator {
     const { problems, warnings } = this.#outcome;
     const failures = [...new Set([...this.#promotionProblems, ...problems])].slice(0, PROBLEMS_MAX);
     const stuck = this.#rewinder.problems;
+    const moments = this.#moments?.findings ?? { problems: [], warnings: [] };
     return this.#isCopying
       ? {
           ...this.#outcome,
-          problems: [...stuck, ...failures],
-          warnings: [...warnings, ...(this.#moments?.warnings ?? [])],
+          problems: [...stuck, ...failures, ...moments.problems],
+          warnings: [...warnings, ...moments.warnings],
         }
       : { ...this.#outcome, problems: stuck, warnings: [...failures, ...warnings] };
   }

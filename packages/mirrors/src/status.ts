@@ -74,7 +74,7 @@ export function statusOf(
     state,
     lag,
     topics,
-    moment: momentOf(image, name),
+    moment: momentOf(image, link),
     definition: redacted(definitionOf(mirror)),
     problems: [
       ...reports.flatMap(({ problems }) => problems),
@@ -89,6 +89,10 @@ export function statusOf(
       // A group that still has members in the source cluster causes only a warning, because a
       // stopped consumer remains a member until its session times out.
       ...abridged(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
+      ...finding(
+        'these topics are no longer selected, so a failover keeps their old copies, which do not fit its moment',
+        open.map((one) => one.name).filter((topic) => !link.selectsTopic(topic)),
+      ),
       ...finding('the lag includes partitions that have no copy here yet, in', [...waiting.keys()]),
     ],
     bytesPerSecond: reports.reduce((sum, one) => sum + one.bytesPerSecond, 0),
@@ -138,10 +142,13 @@ function topicStatus(
 }
 
 /** Returns the moment that a failover would go back to. */
-function momentOf(image: ClusterImage, mirror: string): FailoverMoment | undefined {
+function momentOf(
+  image: ClusterImage,
+  { name: mirror, selectsTopic }: Link,
+): FailoverMoment | undefined {
   const { timeMs = -1 } = image.mirrorMoments.get(mirror) ?? {};
   const topics = topicsOfMirror(image, mirror).filter(
-    (one) => followsSource(one) && image.topicsById.has(one.topicId),
+    (one) => followsSource(one) && selectsTopic(one.name) && image.topicsById.has(one.topicId),
   );
   return timeMs < 0
     ? undefined

@@ -42,6 +42,11 @@ async function kafkaTransaction({ world, cluster }: Stage, version: 1 | 2, topic
   };
 }
 
+async function untilMarked({ admin, world }: Stage) {
+  const states = ['PrepareCommit', 'PrepareAbort'];
+  while ((await admin.transactions.list({ states })).transactions.length > 0) await world.sleep(50);
+}
+
 async function mirrorBooks(stage: MirrorStage) {
   for (const name of ['debits', 'credits', 'local']) await stage.source.create(name, {});
   await stage.create({ excludedTopics: ['local'] });
@@ -83,7 +88,7 @@ test.each([thereAndBack, abandonedRejoin])('the SDK commits no half transaction:
     await source.relevo.producer(options).transaction(async (tx) => {
       for (const topic of ['debits', 'credits']) await tx.send({ topic, value: '2' });
     });
-    await stage.world.sleep(500);
+    await untilMarked(source);
     for (const topic of ['debits', 'credits']) expect(await source.read(topic)).toEqual([2]);
   }, THREE),
 );
@@ -103,7 +108,7 @@ test.each([1, 2] as const)('a rejoin fences only the Kafka producers it touches 
     await writer.write('credits');
     for (const one of [writer, reader]) expect.soft(await one.commit()).toMatch(/FENCED|EPOCH/);
     expect(await bystander.commit()).toBeUndefined();
-    await stage.world.sleep(500);
+    await untilMarked(source);
     expect(await source.read('credits')).toEqual([]);
     expect(await source.read('local')).toEqual([1]);
   }),
@@ -147,3 +152,50 @@ test('the switch is the first moment of the site that rejoins', () =>
     expect(await east.read('new')).toEqual([]);
     for (const { handover } of topics) expect(handover.moment.isExact).toBe(true);
   }, THREE));
+
+test('an excluded topic leaves the moments, and its groups keep their place', () =>
+  mirrored(async (stage) => {
+    const { source, target, mirrors, world } = stage;
+    for (const name of ['in', 'out', 'orders']) await source.create(name, {});
+    await stage.create();
+    for (const name of ['in', 'orders']) await source.write(name, 0, 10);
+    await stage.untilMoment();
+    await mirrors.alter('old', stage.definition({ excludedTopics: ['in'] }));
+    await world.sleep(1000);
+    await source.write('in', 10, 20);
+    await copyUntil(source, 19);
+    await source.write('orders', 10, 1010);
+    await world.sleep(40_000);
+    expect(await mirrors.status('old')).toMatchObject({ problems: [], moment: { isExact: true } });
+    const topics = await failOver(stage);
+    expect(await target.read('orders')).toHaveLength(1010);
+    expect(topics.map(({ handover }) => handover.moment.isExact)).toEqual([false, true, true]);
+    await target.write('in', 20, 21);
+    await copyUntil(target, 20);
+    expect(await target.read('out')).toEqual(numbers(0, 21));
+  }));
+
+test.each(['added', 'selected again', 'resynced'])(
+  'a large topic that is %s fails the status by name while it holds the moments',
+  (event) =>
+    mirrored(async (stage) => {
+      const { source, mirrors, world } = stage;
+      const without = { excludedTopics: ['large'] };
+      for (const name of ['large', 'orders']) await source.create(name, {});
+      await stage.create(event === 'added' ? without : {});
+      if (event === 'selected again') await mirrors.alter('old', stage.definition(without));
+      await stage.untilMoment();
+      await source.write('large', 0, 500);
+      await stage.untilMoment();
+      await mirrors.alter('old', stage.definition({ bytesPerSecond: 1024 }));
+      if (event === 'resynced') await mirrors.resync('old', { topics: ['large'] });
+      await world.sleep(40_000);
+      expect((await mirrors.status('old')).problems).toEqual([
+        expect.stringMatching(/no recent moment.*"large"/),
+      ]);
+      await mirrors.alter('old', stage.definition());
+      await stage.untilMoment();
+      const status = await mirrors.status('old');
+      expect(status).toMatchObject({ problems: [], moment: { isExact: true } });
+    }),
+);

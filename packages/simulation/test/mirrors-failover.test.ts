@@ -16,9 +16,6 @@ const isThaw = (api, request) =>
   (api === MirrorSourceApi &&
     SourceQuestionCodec.decode(request().authBytes).thawAfter !== undefined);
 
-const select = (stage, options) =>
-  stage.mirrors.alter('old', { options: stage.definition(options).options });
-
 /** The copy of `out` lacks the last 30 records when the source is cut off. */
 async function failWithLaggingOutput(stage, options = {}) {
   const { source, world, mirrors } = stage;
@@ -27,12 +24,13 @@ async function failWithLaggingOutput(stage, options = {}) {
   await source.write('in', 0, 270);
   await copyUntil(source, 269);
   await stage.untilMoment();
-  await select(stage, { excludedTopics: ['out'] });
-  await world.sleep(1000);
-  await source.write('in', 270, 300);
-  await copyUntil(source, 299);
+  await stage.stopCopy('out', async () => {
+    await source.write('in', 270, 300);
+    await copyUntil(source, 299);
+  });
   await world.sleep(40_000);
-  expect((await mirrors.status('old')).warnings).toContainEqual(
+  const { moment, problems, warnings } = await mirrors.status('old');
+  expect(moment.isExact ? problems : warnings).toContainEqual(
     expect.stringMatching(/no recent moment.*"out"/),
   );
   expect(stage.metric('moment_age_seconds')).toBeGreaterThan(40);
@@ -79,9 +77,7 @@ test('the moment outlasts compaction, deletions, new topics and a restart', () =
     await source.write('table', 0, 1, () => ({ key: 'k' }));
     await source.write('purged', 0, 10);
     await stage.untilMoment();
-    await select(stage, { excludedTopics: ['slow'] });
-    await stage.untilMoment();
-    await source.write('slow', 0, 1);
+    await stage.stopCopy('slow');
     await source.admin.deleteRecords({ topic: 'purged', before: 10 });
     await source.create('new', {});
     await source.write('new', 0, 5);

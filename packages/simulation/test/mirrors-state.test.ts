@@ -251,10 +251,7 @@ test.each(['failover', 'rejoin'])(
       await visit(source, 'sensor', publish('kept', { retain: true }));
       await stage.create();
       await stage.untilMoment();
-      // The copy reaches no later moment while it lacks a record of one topic.
-      await stage.mirrors.alter('old', stage.definition({ excludedTopics: ['slow'] }));
-      await stage.untilMoment();
-      await source.write('slow', 0, 1);
+      await stage.stopCopy('slow');
       await visit(source, 'sensor', publish('removed', { retain: true }));
       await stage.untilCopied('mqtt');
 

@@ -24,11 +24,11 @@ export async function promotion(scene: Scene) {
 export async function failover(scene: Scene) {
   const { east, west } = await mirroredSites(scene, ERASING);
   const { mirrors } = west.admin;
-  // The copy reaches no later moment while it lacks a record of one topic.
-  const { options } = mirrorOf(east);
-  await mirrors.alter('east', { options: { ...options, excludedTopics: ['slow'] } });
-  await untilMoment(west, 'east');
+  // The copy reaches no later moment once the source has deleted a record that it lacks.
+  await mirrors.pause('east');
   await east.write('slow', [0]);
+  await east.admin.deleteRecords({ topic: 'slow', before: 1 });
+  await mirrors.resume('east');
   const goBack = scene.model.moment();
 
   await scene.work(east, async () => {

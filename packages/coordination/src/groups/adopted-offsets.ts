@@ -18,6 +18,7 @@ interface Place {
   readonly carried?: Entry<'offset'>;
 }
 
+const BEYOND_COPY = 'these groups have read records at the source that the copy lacks';
 const MAY_HAVE_EXPIRED =
   'the source no longer has offsets of these groups, and they may have expired, so their copies stay; to read everything again, delete the groups here too';
 
@@ -55,7 +56,8 @@ export function* adoptOffsets(
       continue;
     }
     const offset = Math.min(wanted.offset, end);
-    if (wanted.offset > end) note(BEYOND_CUT, group);
+    if (wanted.offset > end)
+      note(carried && wanted.origin === 'mirror' ? BEYOND_COPY : BEYOND_CUT, group);
     if (offset >= 0 && offset < end && (carried || wanted.origin === 'mirror'))
       note(
         `group "${group}" goes on at these offsets, and repeats any work that it has done beyond them at the source`,

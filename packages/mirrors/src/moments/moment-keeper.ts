@@ -6,6 +6,9 @@
  * The copy must be able to go back to a pending moment, so compaction and deletions here wait at
  * the last one. A topic that has none yet is first held at the source's present offsets, and only
  * later moments count.
+ *
+ * Every selected topic must reach a moment, also a stopped or a new one, or a transaction could
+ * tear. A topic that is no longer selected is not copied, and so has no part in the moments.
  */
 import { messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -20,6 +23,7 @@ import type {
   MirrorMoment,
   TopicMoment,
 } from '@relevo/controller/parts/mirrors';
+import { abridged } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { selectedTopics } from '../source-topics.ts';
@@ -35,7 +39,7 @@ const RETRY_MS = 500;
 const CHECK_EVERY_MS = 250;
 /** Beyond this many pending moments, every second one is dropped. */
 const PENDING_MAX = 32;
-const WARN_AFTER_MS = 30_000;
+const LATE_AFTER_MS = 30_000;
 /** A moment that no other has followed for this long is given up, or the disks would fill behind it. */
 const HOLD_MAX_MS = 3600_000;
 
@@ -77,13 +81,17 @@ export class MomentKeeper {
     this.#reachedMs = deps.clock.monotonicMs();
   }
 
-  get warnings(): readonly string[] {
-    const isLate =
-      this.#deps.clock.monotonicMs() > this.#reachedMs + WARN_AFTER_MS && this.#obstacle !== '';
-    return [
-      ...this.#reader.warnings,
-      ...(isLate ? [`there is no recent moment to fail over to: ${this.#obstacle}`] : []),
-    ];
+  /** Moments that stand still are a problem if a failover would cut the logs back to the last one. */
+  get findings(): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
+    const { clock, image } = this.#deps;
+    const { warnings } = this.#reader;
+    if (clock.monotonicMs() <= this.#reachedMs + LATE_AFTER_MS || this.#obstacle === '')
+      return { problems: [], warnings };
+    const late = `there is no recent moment to fail over to: ${this.#obstacle}`;
+    const { timeMs } = image().mirrorMoments.get(this.#link.name) ?? NO_MOMENT;
+    return timeMs >= 0 && this.#copied().some(({ moment }) => moment)
+      ? { problems: [late], warnings }
+      : { problems: [], warnings: [...warnings, late] };
   }
 
   /** The topics and partitions that the source had at the last look, as a text to compare. */
@@ -101,7 +109,10 @@ export class MomentKeeper {
   /** Starts the work that is due. Call it regularly. */
   run(mirror: MirrorEntry): void {
     const { image, clock } = this.#deps;
-    if (!hasTimelines(image()) || mirror.isPaused || this.#entries().some(awaitsRewind)) return;
+    if (!hasTimelines(image()) || mirror.isPaused || this.#entries().some(awaitsRewind)) {
+      this.#reachedMs = clock.monotonicMs();
+      return;
+    }
     const start = async (loop: 'read' | 'check', work: () => Promise<number>): Promise<void> => {
       const nowMs = clock.monotonicMs();
       if (nowMs < this.#dueMs[loop]) return;
@@ -131,12 +142,16 @@ export class MomentKeeper {
   /** Adds a pending moment. Returns the time until the next one. */
   async #read(mirror: MirrorEntry): Promise<number> {
     const asked = new Set(this.#names ?? (await this.#listNames(mirror)));
-    const entries = this.#entries().filter(followsSource);
+    const entries = this.#copied();
     this.#names = undefined;
     const moment = await this.#reader.read([...asked], false);
     // A topic that has appeared meanwhile may have a part of one of the moment's transactions.
     this.#names = await this.#listNames(mirror);
-    if (this.#names.some((name) => !asked.has(name))) return 0;
+    const appeared = this.#names.find((name) => !asked.has(name));
+    if (appeared !== undefined) {
+      this.#obstacle = `topics keep appearing at the source, such as "${appeared}"`;
+      return 0;
+    }
     const isUsable = !moment.isExact || entries.every((one) => one.moment || !partOf(moment, one));
     this.#pending.push({ ...moment, asked, isUsable, changes: this.#reader.takeChanges() });
     this.#readMs = this.#deps.clock.monotonicMs();
@@ -144,27 +159,38 @@ export class MomentKeeper {
     return moment.isExact ? READ_EVERY_MS : Math.max(READ_EVERY_MS, this.#link.options.refreshMs);
   }
 
-  /** Names the topics that are copied, and those that the mirror has yet to create. */
+  /**
+   * Names the topics that are copied, and those that the mirror has yet to create. It adds excluded
+   * copies, so that their groups do not repeat work, unless the source then could give no moment.
+   */
   async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
-    const selected = isClosed ? [] : selectedTopics(this.#link, await this.#link.source.metadata());
+    const metadata = await this.#link.source.metadata();
+    const selected = isClosed ? [] : selectedTopics(this.#link, metadata);
+    const isWanted = ({ name }: MirroredTopic): boolean =>
+      this.#link.selectsTopic(name) ||
+      metadata.topics.get(name)?.partitions.every(({ leader }) => leader >= 0) === true;
     const image = this.#deps.image();
     const known = new Set(topicsOfMirror(image, mirror).map(({ name }) => name));
     const added = selected.filter(({ name }) => !known.has(name) && !image.topicsByName.has(name));
-    return [...this.#entries().filter(followsSource), ...added].map(({ name }) => name);
+    return [...this.#entries().filter(followsSource).filter(isWanted), ...added].map(
+      ({ name }) => name,
+    );
   }
 
   /** Commits the latest pending moment that the copy has reached. */
   async #check(mirror: MirrorEntry): Promise<void> {
+    const { selectsTopic } = this.#link;
     const { clock } = this.#deps;
     if (this.#pending.length > PENDING_MAX) this.#pending = thinned(this.#pending);
     if (await this.#holdTopics(mirror)) return;
     const progress = await this.#deps.progress();
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
-    const rejoined = [...entries.values()].filter((one) => followsSource(one) && one.cut);
+    const rejoined = this.#copied().filter(({ cut }) => cut);
     const isReached = (moment: Pending): boolean => {
       // A moment from before a rejoin has no state in the topics that have rejoined.
       if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
-      const behind = [...moment.topics.values()].find((topic) => {
+      const behind = [...moment.topics.values()].filter((topic) => {
+        if (!selectsTopic(topic.name)) return false;
         const entry = entries.get(topic.name);
         if (entry === undefined) return this.#names?.includes(topic.name) !== false;
         return (
@@ -173,8 +199,8 @@ export class MomentKeeper {
           !hasReached(entry, topic, moment, progress)
         );
       });
-      if (behind) this.#obstacle = `the copy of "${behind.name}" is behind, paused or stopped`;
-      return behind === undefined || isMutated('moment-before-copy');
+      if (behind.length > 0) this.#obstacle = heldBy(behind);
+      return behind.length === 0 || isMutated('moment-before-copy');
     };
     const passed = this.#pending.splice(
       0,
@@ -185,8 +211,11 @@ export class MomentKeeper {
     const { timeMs, committed, isExact, asked } = moment;
     const state = await this.#writer.write(joined(passed));
     const topics = [...entries.values()]
-      .filter(({ name }) => asked.has(name) || !isExact)
-      .map((one) => ({ topicId: one.topicId, moment: offsetsOf(moment, one, true) }));
+      .filter(({ name }) => asked.has(name) || !isExact || !selectsTopic(name))
+      .map((one) => ({
+        topicId: one.topicId,
+        moment: selectsTopic(one.name) ? offsetsOf(moment, one, true) : undefined,
+      }));
     await this.#commit(mirror, { ...state, timeMs, committed, hasAllTopics: isExact }, topics);
     [this.#reachedMs, this.#waitingMs] = [clock.monotonicMs(), Infinity];
   }
@@ -198,8 +227,8 @@ export class MomentKeeper {
     if (latest === undefined) return false;
     // The last moment of a source that has fallen silent is kept for any time: the copy does not grow.
     const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
-    const topics = this.#entries()
-      .filter((one) => followsSource(one) && (isOverdue || one.moment === undefined))
+    const topics = this.#copied()
+      .filter((one) => isOverdue || one.moment === undefined)
       .map((one) => ({ topicId: one.topicId, moment: offsetsOf(latest, one, false) }))
       .filter(({ moment }) => isOverdue || moment !== undefined);
     if (topics.length === 0) return false;
@@ -225,6 +254,10 @@ export class MomentKeeper {
     });
   }
 
+  #copied(): MirroredTopic[] {
+    return this.#entries().filter((one) => followsSource(one) && this.#link.selectsTopic(one.name));
+  }
+
   #entries(): MirroredTopic[] {
     const image = this.#deps.image();
     return topicsOfMirror(image, this.#link.name).filter(({ topicId }) =>
@@ -232,6 +265,10 @@ export class MomentKeeper {
     );
   }
 }
+
+const heldBy = (topics: readonly TopicAtMoment[]): string =>
+  `the copy of ${abridged(topics.map(({ name }) => `"${name}"`)).join(', ')} is missing, stopped or behind; ` +
+  'let it catch up, or leave it out with "relevo mirror alter --exclude"';
 
 function partOf(
   { topics }: Moment,
