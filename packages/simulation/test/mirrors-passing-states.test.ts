@@ -1,6 +1,7 @@
 /** The commands of mirrors wait while a leader or coordinator changes, and report what lasts. */
 import { expect, test } from 'vitest';
-import { mirrored, MirrorStage } from './mirrors-stage.ts';
+import { mirrored } from './mirrors-stage.ts';
+import type { MirrorStage } from './mirrors-stage.ts';
 
 const EXECUTE = { execute: true };
 

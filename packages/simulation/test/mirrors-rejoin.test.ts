@@ -1,6 +1,6 @@
 /** A rejoin does what its plan says, and removes nothing that it has not saved or named. */
 import { expect, test } from 'vitest';
-import { numbers } from './archive-stage.ts';
+import { numbers, TIERED } from './archive-stage.ts';
 import { mirrored, MirrorStage } from './mirrors-stage.ts';
 
 const EXECUTE = { execute: true };
@@ -128,3 +128,27 @@ test.each([0, 3])('an old site names what has expired, and saves %i later record
     expect(handover).toMatchObject({ savedRecords: later, notes: [expect.stringMatching(loss)] });
   }),
 );
+
+test('a tiered log stays while the new site is lost during its save, which outlasts a crash', () =>
+  mirrored(
+    async (stage) => {
+      const { source: east, world } = stage;
+      const { back, rejoin } = await follow(stage, TIERED);
+      await failOver(stage, () => east.admin.deleteRecords({ topic: 't', before: 5 }));
+      await east.untilRemote('t');
+      const rejoined = rejoin(EXECUTE);
+      const saved = () => savedIn([...east.cluster.parts(0).image().topicsByName.keys()]);
+      while (saved() === undefined) await world.sleep(0.1);
+      const join = stage.separate();
+      await world.sleep(2000);
+      await east.restart();
+      expect(await east.read('t')).toEqual(numbers(5, 10));
+      join();
+      expect(savedIn((await rejoined).warnings)).toBe(saved());
+      await back.untilCopied('t');
+      await east.untilRemote(saved());
+      expect(await east.read(saved())).toEqual(numbers(5, 10));
+      expect(await east.read('t')).toEqual(numbers(0, 10));
+    },
+    { source: { 'archive.store': 'file:///store' } },
+  ));

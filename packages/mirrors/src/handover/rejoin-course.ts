@@ -9,6 +9,7 @@ import { finding, groupBy } from '../copy-support.ts';
 import { offsetsText } from '../leftovers.ts';
 import { boundsOf, settingsOf } from '../source-topics.ts';
 import type { Source } from '../source/source.ts';
+import type { OwnLog } from './stranded-records.ts';
 
 const WHY_WHOLE = {
   tombstones: 'it was away for over half its delete.retention.ms',
@@ -17,13 +18,7 @@ const WHY_WHOLE = {
   compaction: 'this site has compacted beyond the cut',
 };
 
-export interface OwnLog {
-  readonly partition: number;
-  readonly startOffset: number;
-  readonly endOffset: number;
-}
-
-export interface RejoiningTopic {
+interface RejoiningTopic {
   readonly name: string;
   readonly cut: Cut;
   readonly logs: readonly OwnLog[];
@@ -57,8 +52,9 @@ export async function courseOf(
   const offsets = await deps.reachable(wanted);
   return logs.map(({ partition, startOffset, endOffset }) => {
     const rewindTo = offsets[partition] ?? -1;
-    const isCompactedTooFar = (cut.stables[partition] ?? cut.ends[partition] ?? 0) > 0;
-    const why = reasons[partition] ?? (isCompactedTooFar ? WHY_WHOLE.compaction : undefined);
+    // A tail begins at the stable offset, so only compaction takes a rewind below that.
+    const hasStablePart = (cut.stables[partition] ?? cut.ends[partition] ?? 0) > 0;
+    const why = reasons[partition] ?? (hasStablePart ? WHY_WHOLE.compaction : undefined);
     const whyWhole = rewindTo === 0 && (cut.ends[partition] ?? 0) > 0 ? why : undefined;
     const copyFrom = Math.max(rewindTo < 0 ? endOffset : rewindTo, starts[partition] ?? 0);
     return { partition, startOffset, endOffset, rewindTo, copyFrom, whyWhole };

@@ -27,11 +27,11 @@ import { readState } from '../moments/stored-state.ts';
 import type { StateImport } from '../state/state-import.ts';
 import type { ClusterProgress } from '../status.ts';
 import { courseOf, warningsOf } from './rejoin-course.ts';
-import type { OwnLog, PartitionCourse } from './rejoin-course.ts';
+import type { PartitionCourse } from './rejoin-course.ts';
 import { rewindOffsets } from './rewind-offsets.ts';
 import type { RewindOffsetsDeps } from './rewind-offsets.ts';
 import { oldCopiesOf, StrandedRecords } from './stranded-records.ts';
-import type { StrandedRecordsDeps } from './stranded-records.ts';
+import type { OwnLog, StrandedRecordsDeps } from './stranded-records.ts';
 
 const PARTITIONS_AT_ONCE = 16;
 const RETRY_MS = 250;

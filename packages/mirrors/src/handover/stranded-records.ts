@@ -30,7 +30,6 @@ import type {
 } from '../broker-services.ts';
 import { LogCursor } from '../comparison/log-cursor.ts';
 import type { CursorDeps } from '../comparison/log-cursor.ts';
-import type { OwnLog } from './rejoin-course.ts';
 
 /** It comes first in the name, so that no pattern or ACL for the original topic covers the saved one. */
 export const STRANDED_PREFIX = 'stranded.';
@@ -57,7 +56,7 @@ const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
  * The old copy of whole logs, or of their tails from the first transaction that was open at the cut.
  * Each has its own topic, since a later attempt may need the whole log, and a save only goes forward.
  */
-export type OldCopy = 'whole' | 'tail';
+type OldCopy = 'whole' | 'tail';
 
 export interface StrandedRecordsDeps extends CursorDeps {
   readonly image: () => ClusterImage;
@@ -66,6 +65,13 @@ export interface StrandedRecordsDeps extends CursorDeps {
   readonly brokerCalls: BrokerCalls;
   readonly leaders: Leaders;
   readonly offsets: LogOffsets;
+}
+
+/** The offsets that this site has of a partition. */
+export interface OwnLog {
+  readonly partition: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
 }
 
 interface Marker {
