@@ -172,10 +172,9 @@ async function changeFreeze(
   const why = isDenied
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
+  const text = `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`;
+  // A refused freeze may have been overtaken by a cancellation, which a repeat would undo.
   throw new SourceError(
-    refusalText(
-      errorCodeOf(failed.errorCode),
-      `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`,
-    ),
+    change === 'check' ? refusalText(errorCodeOf(failed.errorCode), text) : text,
   );
 }

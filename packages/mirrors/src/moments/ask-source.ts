@@ -31,9 +31,10 @@ export async function askSource(
     );
     if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);
     if (errorCodeOf(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
-    throw new SourceError(
-      refusalText(errorCodeOf(errorCode), `the source answers: ${errorMessage}`),
-    );
+    const text = `the source answers: ${errorMessage}`;
+    // A refused thaw may have been overtaken by a later switch, which a repeat would cancel.
+    const isThaw = question.thawAfter !== undefined;
+    throw new SourceError(isThaw ? text : refusalText(errorCodeOf(errorCode), text));
   } catch (error) {
     if (error instanceof UnsupportedApi) return undefined;
     throw error;
