@@ -62,14 +62,18 @@ export class RepeatChecks {
     const { producerId, baseSequence, isTransactional } = readBatchHeader(repeat);
     const what = `${name}: producer ${producerId} has used sequence ${baseSequence} before`;
     const markerOffset = log.producers.entryOf(producerId)?.marker?.offset ?? -1;
-    return (outcome) => {
-      if (outcome.kind === 'refused') return done(outcome);
-      if (isTransactional && markerOffset > original.baseOffset)
-        return done(reused(`${what}, in a transaction that has ended`));
-      void this.#differs(partition, repeat, original).then(
-        (differs) => done(differs ? reused(`${what}, for other records`) : outcome),
-        (error: unknown) => done(unread(what, error)),
+    const hasEnded = isTransactional && markerOffset > original.baseOffset;
+    const check = async (acknowledgement: AppendOutcome): Promise<void> => {
+      const outcome = await this.#differs(partition, repeat, original).then(
+        (differs) => (differs ? reused(`${what}, for other records`) : acknowledgement),
+        (error: unknown) => unread(what, error),
       );
+      done(outcome);
+    };
+    return (outcome) => {
+      if (outcome.kind === 'refused') done(outcome);
+      else if (hasEnded) done(reused(`${what}, in a transaction that has ended`));
+      else void check(outcome);
     };
   }
 
