@@ -136,3 +136,12 @@ test('a drill tells damage from an outage and from expiry, and can be stopped', 
   }
   expect(bucket.requests.filter(({ method }) => method !== 'GET')).toEqual([]);
 });
+
+test('a drill passes for a cluster with a deadline for erasure', async () => {
+  const store = storeDirectory();
+  const { ok } = await withOrders(store);
+  await ok('config set erasure.deadline.ms=30d');
+  await ok('backup create');
+  const { topics } = JSON.parse(await start(`--set archive.store=${store} --json`).exits(0));
+  expect(topics).toMatchObject([{ topic: 'orders', records: 2 }]);
+});

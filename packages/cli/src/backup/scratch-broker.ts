@@ -55,6 +55,7 @@ const IDLE = {
   'archive.gc.interval.ms': YEAR_MS,
   'archive.range.ms': YEAR_MS,
   'archive.scrub.interval.ms': '0',
+  'erasure.deadline.ms': '-1',
   'remote.log.manager.fetch.max.bytes.per.second': String(Number.MAX_SAFE_INTEGER),
 } satisfies Partial<Record<keyof NodeConfig, string>>;
 
