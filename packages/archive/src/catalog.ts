@@ -20,6 +20,7 @@ import {
   stampOf,
   topicKey,
   uniqueKey,
+  unpinnedFolder,
 } from './keys.ts';
 import type { Scope } from './keys.ts';
 import { inParallel, isLost, unavailable, unlessLost } from './objects.ts';
@@ -31,6 +32,9 @@ const PARTIAL_FORMAT = 2;
 /** Size of the prefix of a stored head or heartbeat: the format version and the checksum. */
 const PREFIX_BYTES = 5;
 const PIN_LISTINGS_MAX = 5;
+
+/** Tells whether the store has a mark for a topic. */
+export type TopicMarks = (topicId: string) => boolean;
 
 export type PointSummary = RestorePoint;
 
@@ -166,16 +170,23 @@ export class Catalog {
   }
 
   markErased(generation: string, topicId: string): Promise<void> {
-    const key = erasedFolder(generation) + topicKey(topicId);
-    return this.#objects.putOnce({ key, parts: [utf8Encode(`${topicId}\n`)] });
+    return this.#markTopic(erasedFolder(generation), topicId);
   }
 
   /**
    * Returns a function that tells whether a topic was erased from the restore points of a cluster.
    */
-  async erasures(generation: string): Promise<(topicId: string) => boolean> {
-    const erased = new Set(await this.#objects.names(erasedFolder(generation)));
-    return (topicId) => erased.size > 0 && erased.has(topicKey(topicId));
+  erasures(generation: string): Promise<TopicMarks> {
+    return this.#topicMarks(erasedFolder(generation));
+  }
+
+  /** Says for good that a cluster needs nothing of this topic in the point that it has pinned. */
+  markUnpinned(generation: string, topicId: string): Promise<void> {
+    return this.#markTopic(unpinnedFolder(generation), topicId);
+  }
+
+  unpinnedBy(generation: string): Promise<TopicMarks> {
+    return this.#topicMarks(unpinnedFolder(generation));
   }
 
   /** Hands the folder of a cluster that is gone to the garbage collection of all other clusters. */
@@ -213,6 +224,16 @@ export class Catalog {
       if (body !== undefined) return ClusterHeartbeatCodec.decode(body);
     }
     return undefined;
+  }
+
+  #markTopic(folder: string, topicId: string): Promise<void> {
+    const key = folder + topicKey(topicId);
+    return this.#objects.putOnce({ key, parts: [utf8Encode(`${topicId}\n`)] });
+  }
+
+  async #topicMarks(folder: string): Promise<TopicMarks> {
+    const marked = new Set(await this.#objects.names(folder));
+    return (topicId) => marked.size > 0 && marked.has(topicKey(topicId));
   }
 
   #publication(head: Head): NewObject {

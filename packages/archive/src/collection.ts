@@ -16,8 +16,9 @@ import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
+import { partitionsOf } from './backups.ts';
 import { Catalog } from './catalog.ts';
-import type { Head } from './catalog.ts';
+import type { Head, TopicMarks } from './catalog.ts';
 import { idOf } from './extent-cache.ts';
 import {
   CLUSTERS,
@@ -27,12 +28,13 @@ import {
   originalKey,
   ownerOfPin,
   pointsFolder,
+  redactedFolder,
   stampOf,
   tailsFolder,
   topicKey,
 } from './keys.ts';
 import type { Scope } from './keys.ts';
-import { inParallel, unavailable } from './objects.ts';
+import { inParallel, unavailable, unlessLost } from './objects.ts';
 import type { Objects } from './objects.ts';
 import { Reachable } from './reachable.ts';
 import type { Pointer } from './reachable.ts';
@@ -61,6 +63,8 @@ export interface Roots extends Scope {
   readonly strays: readonly Head[];
   /** The ids of topics that are permanently deleted from the cluster. */
   readonly purged: Iterable<string>;
+  /** Whether the cluster has a topic, also as a hidden one. */
+  readonly hasTopic: (topicId: string) => boolean;
   /** Whether an erasure overwrites shared objects, because earlier versions may read them. */
   readonly erasesInPlace: boolean;
 }
@@ -123,10 +127,12 @@ class Collection {
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
     }
     const isErased = await this.#catalog.erasures(generation);
-    if (erased !== undefined) this.#reachable.tailParts = new Map();
-    const unusedPins = await this.#mark(isErased, released.length > 0);
+    if (erased !== undefined || released.length > 0) this.#reachable.tailParts = new Map();
+    const unusedPins = await this.#mark(isErased, released);
     await this.#sweep(isErased, erased);
     for (const folder of released) await this.#sweepReleased(folder);
+    if (released.some((folder) => this.#reachable.generations.has(folder)))
+      this.#keepsErased ||= erased?.some((topicId) => this.#reachable.topics.has(topicId)) === true;
     for (const key of unusedPins) if (this.#isOld(key)) await this.#attempt(this.#delete(key));
     return {
       deleted: this.#deleted,
@@ -153,7 +159,10 @@ class Collection {
    * Returns this cluster's pins that it no longer needs. Its pins keep nothing in its own folder,
    * so they are marked only if released folders are swept too.
    */
-  async #mark(isErased: (topicId: string) => boolean, marksOwnPins: boolean): Promise<string[]> {
+  async #mark(
+    isErased: (topicId: string) => boolean,
+    released: readonly string[],
+  ): Promise<string[]> {
     const reachable = this.#reachable;
     const { generation, pointers, points, strays } = this.#roots;
     for (const extent of isMutated('points-keep-nothing') ? [] : points)
@@ -165,25 +174,67 @@ class Collection {
       reachable.problem !== undefined ||
       [...reachable.generations].some((other) => other !== generation);
     const own = new Map<string, Head | StoreError>();
-    for (const [key, head] of isMutated('pins-ignored') ? [] : await this.#catalog.pins()) {
+    let pins = await this.#catalog.pins();
+    const [, source] =
+      [...pins].find(([key, pin]) => ownerOfPin(key) === generation && this.#isSource(pin)) ?? [];
+    if (source !== undefined && this.#isSource(source))
+      await this.#attempt(this.#unpinTopics(source, isErased, released));
+    const unpinned = new Map<string, TopicMarks>();
+    for (const owner of new Set([...pins.keys()].map(ownerOfPin)))
+      unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
+    // A cluster may have been restored from a pin's owner just before that unpinned a topic. Only a
+    // listing after the marks is sure to have its pin.
+    if (pins.size > 0) pins = await this.#catalog.pins();
+    for (const [key, head] of isMutated('pins-ignored') ? [] : pins) {
       const isOwn = ownerOfPin(key) === generation;
       if (isOwn) own.set(key, head);
-      if (!isOwn || marksOwnPins) await reachable.addPin(key, head);
+      if (!isOwn || released.length > 0)
+        await reachable.addPin(key, head, unpinned.get(ownerOfPin(key)));
     }
     return borrows ? this.#renewPins(own) : [...own.keys()];
   }
 
+  /** Whether a pin is of the point that this cluster was restored from. */
+  #isSource(pin: Head | StoreError): pin is Head {
+    return !(pin instanceof StoreError) && pin.point.id === this.#roots.restoredFrom;
+  }
+
+  /**
+   * Takes the topics out of this cluster's pin that it has deleted, and whose records none of its
+   * roots uses, also not under another name. Other clusters cannot know that. Call it before any
+   * pin is marked.
+   */
+  async #unpinTopics(
+    source: Head,
+    isErased: TopicMarks,
+    released: readonly string[],
+  ): Promise<void> {
+    const { generation, hasTopic } = this.#roots;
+    const folder = source.point.generation;
+    const isUnpinned = await this.#catalog.unpinnedBy(generation);
+    const backups = (await unlessLost(partitionsOf(this.#objects, source))) ?? [];
+    for (const topicId of new Set(backups.map((backup) => backup.topicId))) {
+      if (hasTopic(topicId) || (released.length === 0 && !isErased(topicId))) continue;
+      if (!isUnpinned(topicId)) {
+        if (await this.#reachable.usesAnyOf(backups.filter((one) => one.topicId === topicId)))
+          continue;
+        await this.#catalog.markUnpinned(generation, topicId);
+      }
+      // A cluster that is gone cannot erase the topic itself. This mark also keeps earlier versions
+      // from taking the missing objects for damage.
+      if (released.includes(folder)) await this.#catalog.markErased(folder, topicId);
+    }
+  }
+
   /** Replaces lost copies of the pin that this cluster needs. Returns the keys of its other pins. */
   async #renewPins(own: ReadonlyMap<string, Head | StoreError>): Promise<string[]> {
-    const isNeeded = (head: Head | StoreError): head is Head =>
-      !(head instanceof StoreError) && head.point.id === this.#roots.restoredFrom;
-    const [head, ...copies] = [...own.values()].filter(isNeeded);
+    const [head, ...copies] = [...own.values()].filter((pin) => this.#isSource(pin));
     // Without an intact copy, a damaged one still warns the other clusters.
     if (head === undefined)
       return [...own].flatMap(([key, pin]) => (pin instanceof StoreError ? [] : key));
     if (copies.length === 0)
       await this.#attempt(this.#catalog.putPin(this.#roots, head, this.#random));
-    return [...own].flatMap(([key, pin]) => (isNeeded(pin) ? [] : key));
+    return [...own].flatMap(([key, pin]) => (this.#isSource(pin) ? [] : key));
   }
 
   async #sweep(isErased: (topicId: string) => boolean, erased?: readonly string[]): Promise<void> {
@@ -234,8 +285,31 @@ class Collection {
         const stays = this.#isNeeded(key) || (isPinned && key.startsWith(erasedFolder(folder)));
         if (stays || !(await this.#attempt(this.#delete(key)))) isEmpty = false;
       });
+      const tails = page.filter(({ key }) => originalKey(key).startsWith(tailsFolder(folder)));
+      await inParallel(tails, ({ key }) => this.#redactReleased(key), ERASED_AT_ONCE);
     }
     if (isEmpty) await this.#attempt(this.#delete(RELEASED + folder));
+  }
+
+  /** Erases unpinned topics from an object that stays in a released folder for other topics. */
+  async #redactReleased(key: string): Promise<void> {
+    const reachable = this.#reachable;
+    const original = originalKey(key);
+    if (reachable.unpinned.size === 0 || !reachable.has(original)) return;
+    if (reachable.mayHave(original, false)) return;
+    // The rounds of different clusters are unrelated, so the copies are numbered on from the last.
+    const round = key === original ? 0 : Number(key.slice(redactedFolder(original).length)) + 1;
+    const isErased = ({ topicId, position }: TailBlock): boolean =>
+      reachable.unpinned.has(topicId) && !reachable.borrowed.has(idOf({ key: original, position }));
+    await this.#attempt(
+      eraseBlocks(
+        this.#objects,
+        key,
+        { ...this.#roots, round },
+        isErased,
+        this.#reachable.tailParts?.get(original),
+      ),
+    );
   }
 
   #isNeeded(key: string, isErased = false): boolean {

@@ -21,6 +21,7 @@ export const RELEASED = 'released/';
 
 export const pointsFolder = (generation: string): string => `${generation}/points/`;
 export const erasedFolder = (generation: string): string => `${generation}/erased/`;
+export const unpinnedFolder = (generation: string): string => `${generation}/unpinned/`;
 export const tailsFolder = (generation: string): string => `${generation}/tails/`;
 export const metadataFolder = (generation: string): string => `${generation}/metadata/`;
 const rangesFolder = (generation: string): string => `${generation}/ranges/`;

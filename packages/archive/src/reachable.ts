@@ -15,7 +15,7 @@ import {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { Catalog } from './catalog.ts';
-import type { Head } from './catalog.ts';
+import type { Head, TopicMarks } from './catalog.ts';
 import { idOf } from './extent-cache.ts';
 import { PINS, generationOf, stampOf } from './keys.ts';
 import { RANGE } from './manifest.ts';
@@ -53,6 +53,8 @@ export class Reachable {
   readonly borrowed: Set<string> = new Set();
   /** The ids of the topics that restore points hold. */
   readonly topics: Set<string> = new Set();
+  /** The ids of the erased topics that a pin no longer holds. Another pin still may. */
+  readonly unpinned: Set<string> = new Set();
   /**
    * The error of an object that could not be read. If it is set, some objects count as
    * reachable that may not be.
@@ -139,11 +141,31 @@ export class Reachable {
     if (head !== undefined) await this.addPoint(head, isErased);
   }
 
-  /** Marks the objects of a pinned point. A topic that was erased after the pin stays in use. */
-  async addPin(key: string, head: Head | StoreError): Promise<void> {
+  /** Whether any records of these partitions of another cluster may be among those marked so far. */
+  async usesAnyOf(backups: readonly PartitionBackup[]): Promise<boolean> {
+    const theirs = new Reachable(this.#objects, this.#generation);
+    await inParallel(backups, (backup) => theirs.#addBackup(backup, 'pin'));
+    if ((this.problem ?? theirs.problem) !== undefined) return true;
+    // Topics share the objects in `tails/`, so there only the blocks count.
+    const ranges = [...theirs.#found].filter(([folder]) => !folder.endsWith('/tails'));
+    return (
+      [...theirs.borrowed].some((id) => this.borrowed.has(id)) ||
+      ranges.some(([folder, found]) => [...found].some((one) => this.#found.get(folder)?.has(one)))
+    );
+  }
+
+  /**
+   * Marks the objects of a pinned point. A topic that was erased after the pin stays in use, until
+   * the pin's owner has unpinned it.
+   */
+  async addPin(key: string, head: Head | StoreError, isUnpinned?: TopicMarks): Promise<void> {
     if (head instanceof StoreError) return this.#doubt(key, head, 'pin');
     const isErased = await this.#catalog.erasures(head.point.generation);
     await inParallel(await this.#partitionsOf(head, 'pin'), async (backup) => {
+      if (isErased(backup.topicId) && isUnpinned?.(backup.topicId) === true) {
+        this.unpinned.add(backup.topicId);
+        return;
+      }
       const isGone =
         isErased(backup.topicId) && !(await unlessLost(this.#objects.read(backup.manifest)));
       if (isGone) return;
@@ -161,7 +183,8 @@ export class Reachable {
   async #addBackup(backup: PartitionBackup, owner: Owner): Promise<void> {
     for (const { extent } of backup.tail) {
       this.add(extent);
-      if (owner !== 'point' && extent) this.borrowed.add(idOf(extent));
+      if (extent && (owner !== 'point' || generationOf(extent.key) !== this.#generation))
+        this.borrowed.add(idOf(extent));
     }
     await this.#addPage(backup.manifest, backup.startOffset, owner);
   }

@@ -254,7 +254,7 @@ export class ArchiveController implements Component {
       );
     if (restoredFrom !== '')
       warnings.push(
-        `records from before the point ${restoredFrom} stay in the folder of the cluster that made it`,
+        `records from before the point ${restoredFrom} stay in the folder of the cluster that made it, unless that folder is released or the topic is erased there too`,
       );
     return { points, warnings };
   }

@@ -11,6 +11,7 @@ import { unavailable, unlessLost } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
 import { overDistance } from '@relevo/base/distance';
 import { ApiError } from '@relevo/base/errors';
+import { uuid } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -200,6 +201,7 @@ export class ArchiveKeeper {
         points: [...image.points.values()].map(({ head }) => head),
         strays,
         purged: image.deletedTopics,
+        hasTopic: (topicId: string): boolean => image.storedTopics.has(uuid(topicId)),
         erasesInPlace: !hasStoreUpkeep(image),
       };
       const collected = await collectGarbage(this.#deps, roots, erased).catch((error: unknown) => {

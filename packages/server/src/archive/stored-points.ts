@@ -88,14 +88,16 @@ export async function* pointsWith(
   }
 }
 
-/** The ids that topics of this name have in the points of this cluster that others have pinned. */
+/** The ids that topics of this name have in pinned points: this cluster's, and the one that it came from. */
 export async function pinnedTopicIds(
   { catalog, image, objects }: ArchiveDeps,
   name: string,
 ): Promise<string[]> {
   const ids: string[] = [];
+  const { generation, restoredFrom } = image().archive ?? {};
   for (const head of (await catalog.pins()).values()) {
-    if (head instanceof Error || head.point.generation !== image().archive?.generation) continue;
+    if (head instanceof Error) continue;
+    if (head.point.generation !== generation && head.point.id !== restoredFrom) continue;
     const topics = await unlessLost(objects.decode(head.topics, PointTopicsCodec));
     for (const [topicId, had] of topics?.names ?? []) if (had === name) ids.push(topicId);
   }
