@@ -38,3 +38,20 @@ export function isOlderCopy(incarnations: readonly string[], known: string): boo
   if (number === undefined || incarnations.includes(known)) return false;
   return number >= (oldest ?? 1);
 }
+
+/** A start as clients know it. It names the directory, because a new disk counts from 1 again. */
+export const startOf = (directoryId: string, incarnation: string): string =>
+  numberOfStart(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
+
+/** Which of two starts of a broker a client remembers. On one directory, it never goes back. */
+export function laterStart(seen: string, told: string): string {
+  const [directoryId = '', incarnation = ''] = told.split('/');
+  const seenNumber = numberOfStart(incarnationAmong(seen, directoryId)) ?? 0;
+  return (numberOfStart(incarnation) ?? 0) > seenNumber ? told : seen;
+}
+
+/** The incarnation of a directory among starts with spaces between them; empty if there is none. */
+export function incarnationAmong(starts: string, directoryId: string): string {
+  const start = starts.split(' ').find((one) => one.startsWith(`${directoryId}/`));
+  return start?.slice(directoryId.length + 1) ?? '';
+}

@@ -326,6 +326,8 @@ export interface Channel {
    * taken over the peer's old IP address. Breaks the connection if the name leads elsewhere now.
    */
   checkAddress?(): void;
+  /** If set, it gives each call its header `relevo-seen-starts`. */
+  seenStarts?: () => string;
   /** Ends all calls and streams with CANCELLED. */
   close(): void;
 }
@@ -369,6 +371,8 @@ export interface CallContext {
   readonly clientId?: string | undefined;
   /** The header `relevo-cluster-id`: the percent-encoded id of the cluster that the call is meant for. */
   readonly expectedCluster?: string | undefined;
+  /** The header `relevo-seen-starts`: the latest starts of brokers that the caller knows of. */
+  readonly seenStarts?: string | undefined;
   /** The caller's address, for logs. */
   readonly address: string;
   /** The name (`:authority`) that the caller used to reach us; empty if unknown. */

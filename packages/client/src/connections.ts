@@ -8,6 +8,7 @@ import type { Channel } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { Dialer } from './client-ports.ts';
+import { SeenStarts } from './seen-starts.ts';
 
 /** The inner timeouts have room for a connection that takes this long. */
 const FAST_MS = 250;
@@ -21,6 +22,7 @@ export class Connections {
   answers = 0;
   /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
   clusterId: string | undefined;
+  readonly seenStarts: SeenStarts = new SeenStarts();
   /** How long one attempt to connect may take. */
   readonly connectMs: number;
   readonly #transport: Dialer;
@@ -68,6 +70,7 @@ export class Connections {
     const channel = this.#transport.dial(address, (path) =>
       this.#watched === undefined && SEARCH_PATHS.has(path) ? undefined : this.clusterId,
     );
+    channel.seenStarts = () => this.seenStarts.headerFor(address);
     if (this.#closed) channel.close();
     else this.#channels.set(address, channel);
     return channel;

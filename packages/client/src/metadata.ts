@@ -207,6 +207,7 @@ export class Metadata {
         this.#publish(this.view.applyMetadata(metadata, true));
       })
       .catch((error: unknown) => {
+        this.#rollbackCheck.onError(error);
         this.#ports.logger.debug('metadata refresh failed', { error: messageOf(error) });
       })
       .finally(() => {
@@ -365,6 +366,7 @@ export class Metadata {
         this.#onWatchEnd(address, this.#failures.get(address) ?? reason);
       },
       onEnd: (reason, error) => {
+        this.#rollbackCheck.onError(error);
         if (this.#late.delete(address)) this.#failures.set(address, reason);
         else if (watch === this.#watch) this.#onWatchEnd(address, reason);
         if (this.#isReady || error === undefined || error.status === 'CANCELLED') return;
@@ -404,6 +406,7 @@ export class Metadata {
       this.view.version = 0;
     }
     if (update.clusterId !== '') this.#connections.clusterId = update.clusterId;
+    this.#connections.seenStarts.note(update.brokers);
     this.#otherClusters.clear();
     this.#failedInARow = 0;
     this.#failures.clear();

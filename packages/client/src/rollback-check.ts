@@ -1,12 +1,14 @@
 /**
- * Notices that the cluster has gone back in time, as after a restore of its directories. The view
- * never returns to an older leader epoch, so the client would find no leader any more.
+ * Notices that the cluster has gone back in time, as after a restore of its directories. A broker
+ * says so if it lacks one of the client's `SeenStarts`. Brokers of earlier versions do not, nor do
+ * copies that were taken since the last start. Then only an older leader epoch shows it.
  *
  * An older epoch usually means that the watched broker lags. If it lasts, DescribeTopics decides,
  * which a broker answers only when it has caught up with the controller.
  */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import { RpcError } from '@relevo/base/ports';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { AnyBroker } from './any-broker.ts';
@@ -50,8 +52,22 @@ export class RollbackCheck {
     if (nowMs >= this.#dueMs) void this.#check();
   }
 
+  /** Call it with each error of a request for metadata. */
+  onError(error: unknown): void {
+    const isAnswer = error instanceof RpcError || error instanceof RelevoError;
+    if (isAnswer && error.code === 'OLDER_DATA_DIRECTORY')
+      this.#stop('a broker has forgotten one of its starts');
+  }
+
+  #stop(evidence: string): void {
+    const message =
+      `the client has stopped, because the cluster was restored from an older copy: ${evidence}. ` +
+      'Records may be lost, and their offsets used again: restart the application';
+    this.#deps.onRollback(new RelevoError('CLOSED', message));
+  }
+
   async #check(): Promise<void> {
-    const { ports, view, anyBroker, onRollback } = this.#deps;
+    const { ports, view, anyBroker } = this.#deps;
     const known = [...this.#ahead.values()].find(({ topicId }) => view.topicById(topicId));
     if (known === undefined) return;
     const name = partitionName(known.topic, known.partition);
@@ -67,10 +83,7 @@ export class RollbackCheck {
       const epoch = partitions.find((one) => one.partition === known.partition)?.leaderEpoch;
       this.#ahead.delete(name);
       if (topicId !== known.topicId || epoch === undefined || epoch >= known.leaderEpoch) return;
-      const message =
-        `the client has stopped, because the cluster was restored from an older copy: ${name} is back from leader epoch ${known.leaderEpoch} to ${epoch}. ` +
-        'Records may be lost, and their offsets used again: restart the application';
-      onRollback(new RelevoError('CLOSED', message));
+      this.#stop(`${name} is back from leader epoch ${known.leaderEpoch} to ${epoch}`);
     } catch (error) {
       ports.logger.debug('a leader epoch could not be checked', { error: messageOf(error) });
     } finally {

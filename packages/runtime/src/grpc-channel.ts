@@ -54,6 +54,7 @@ export type Authorize = (path: string) => Promise<string | undefined>;
 
 export class GrpcClientChannel implements Channel {
   readonly address: string;
+  seenStarts?: () => string;
   readonly #options: DialOptions;
   readonly #peer: HostPort;
   readonly #authorize: Authorize | undefined;
@@ -135,6 +136,7 @@ export class GrpcClientChannel implements Channel {
       address: this.address,
       clientId: this.#options.clientId,
       clusterId: this.#expected?.(path),
+      seenStarts: this.seenStarts?.(),
       released: (released) => this.#streams.delete(released),
       usesCertificate: audience !== 'client' && this.#options.tls !== undefined,
       deadline,
@@ -181,6 +183,7 @@ interface ClientStreamOptions {
   readonly clientId: string | undefined;
   /** The cluster that the call is meant for. */
   readonly clusterId: string | undefined;
+  readonly seenStarts: string | undefined;
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** Whether the peer may authorize the call by this node's certificate. */
   readonly usesCertificate: boolean;
@@ -228,9 +231,10 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     clearTimeout(this.#deadlineTimer);
     const call = this.#options.createCall(channel);
     this.#call = call;
-    const { clientId, clusterId } = this.#options;
+    const { clientId, clusterId, seenStarts } = this.#options;
     const headers = header('client-id', clientId);
     if (clusterId) headers.set('relevo-cluster-id', encodeURIComponent(clusterId));
+    if (seenStarts) headers.set('relevo-seen-starts', seenStarts);
     call.start(headers, {
       onReceiveMetadata: () => {
         this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);

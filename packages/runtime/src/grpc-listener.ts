@@ -316,6 +316,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
           authorization: header('authorization'),
           clientId: header('client-id'),
           expectedCluster: header('relevo-cluster-id'),
+          seenStarts: header('relevo-seen-starts'),
         };
         const context = { ...this.#context, ...told, isCancelled: () => this.finished };
         queue.add(() => this.#guard(() => this.#admit(context)));

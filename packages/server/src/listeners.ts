@@ -1,6 +1,5 @@
 /** The addresses that a node listens on, and what is served on each. */
 import type { Listener, Logger, Transport } from '@relevo/base/ports';
-import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Component } from './component.ts';
 import { securityOf } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
@@ -9,6 +8,8 @@ import { refusalsOfBrokerCalls } from './doors/grpc/broker-only-routes.ts';
 import { guardedRoutes } from './doors/grpc/guarded-routes.ts';
 import type { GuardDeps } from './doors/grpc/guarded-routes.ts';
 import { onlyForCluster } from './peers/own-cluster.ts';
+import { onlyWithSeenStarts } from './peers/seen-starts.ts';
+import type { SeenStartsDeps } from './peers/seen-starts.ts';
 import { routesOn, logAudience, logOpenListeners } from './security/listener-audience.ts';
 import type { Members } from './security/members.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
@@ -16,11 +17,10 @@ import type { FetchBudget } from './services/core/fetch-budget.ts';
 /** How long open calls may take to finish when the listeners close. */
 const GRACE_MS = 500;
 
-export interface ListenersDeps extends GuardDeps {
+export interface ListenersDeps extends GuardDeps, SeenStartsDeps {
   readonly transport: Transport;
   readonly logger: Logger;
   readonly fetchBudget: FetchBudget;
-  readonly directory: LogDirectory;
   /** Authenticates other nodes with the cluster secret. Undefined if the cluster has no secret. */
   readonly members: Members | undefined;
   readonly components: () => readonly Component[];
@@ -50,6 +50,7 @@ export class Listeners {
         this.#deps,
       )
         .map((route) => budgeted(route, this.#deps.fetchBudget.responses))
+        .map((route) => onlyWithSeenStarts(route, this.#deps))
         .map((route) => onlyForCluster(route, this.#config['cluster.id']));
       const listener = await transport.listen(address, served, name);
       this.#open.push(listener);

@@ -2,6 +2,7 @@
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
+import { numbers } from './archive-stage.ts';
 import { startCluster } from './mirrors-stage.ts';
 
 const REASON = 'restored from an older copy';
@@ -49,5 +50,87 @@ test('a client whose cluster has gone back in time stops, and says why', () => {
 
     stage.relevo = await connectClient(world, 'restarted', cluster.addresses);
     expect(await stage.read('t')).toEqual([0, 0]);
+  });
+});
+
+test.each([
+  { paused: 'consumer', brokers: 1, starts: 1, group: undefined },
+  { paused: 'consumer', brokers: 1, starts: 1, group: 'billing' },
+  { paused: 'process', brokers: 1, starts: 1, group: undefined },
+  { paused: 'process', brokers: 3, starts: 2, group: 'billing' },
+])(
+  'a paused $paused notices a restore that repeats its epochs ($brokers brokers, group $group)',
+  ({ paused, brokers, starts, group }) => {
+    const world = new World({ seed: 1, limitMs: 300_000 });
+    return world.run(async () => {
+      const stage = await startCluster(world, 'only', brokers);
+      const { cluster } = stage;
+      const stopAll = () => Promise.all(cluster.ids.map((id) => cluster.stop(id)));
+      const reading = { topics: ['t'], from: 'earliest', ...(group && { group }) } as const;
+      await stage.create('t', {});
+      await stage.write('t', 0, 10);
+      const relevo = await connectClient(world, 'reader', cluster.addresses);
+      const consumer = relevo.consumer(reading);
+      const values: number[] = [];
+      let reason = '';
+      (async () => {
+        for await (const { value } of consumer) values.push(Number(String(value)));
+      })().catch((error: Error) => (reason = error.message));
+      await world.sleep(10_000);
+      await stopAll();
+      const copies = cluster.ids.map((id) => cluster.process(id).disk.snapshot());
+      await cluster.start();
+      await stage.write('t', 10, 62);
+      await world.until('a plain restart stops nobody', () => values.length === 62, 30_000);
+
+      const sleeper = paused === 'process' ? world.process('reader') : consumer;
+      sleeper.pause();
+      for (const start of numbers(0, starts)) {
+        await stopAll();
+        if (start === 0) for (const id of cluster.ids) cluster.process(id).disk.restore(copies[id]);
+        await stage.relevo.close();
+        await cluster.start();
+        stage.relevo = await connectClient(world, `writer-${start}`, cluster.addresses);
+      }
+      stage.producer = stage.relevo.producer();
+      await stage.write('t', 100, 180);
+      if (reason === '') sleeper.resume();
+      await world.until('it stops or reads', () => reason !== '' || values.length > 62, 30_000);
+      expect(values.slice(62)).toEqual([]);
+      expect(reason).toContain(REASON);
+
+      // The group has not got the stale position, so the restarted application misses nothing.
+      const again: number[] = [];
+      for await (const { value } of stage.relevo.consumer(reading)) {
+        again.push(Number(String(value)));
+        if (again.at(-1) === 179) break;
+      }
+      expect(again.slice(-80)).toEqual(numbers(100, 180));
+    });
+  },
+);
+
+test('an older copy of one broker, which the cluster refuses, stops no client', () => {
+  const world = new World({ seed: 1, limitMs: 300_000 });
+  return world.run(async () => {
+    const stage = await startCluster(world, 'only', 3);
+    const { cluster } = stage;
+    await stage.create('t', {});
+    await cluster.stop(0);
+    const copy = cluster.process(0).disk.snapshot();
+    await cluster.start([0]);
+    await world.sleep(4000);
+    await stage.write('t', 0, 5);
+    await cluster.stop(0);
+    cluster.process(0).disk.restore(copy);
+    // The client reaches only the copy, which runs on because it cannot ask the others.
+    const others = cluster.hosts.slice(1);
+    world.cut(cluster.hosts[0], others);
+    const reconnect = world.cut('client-only', others);
+    cluster.boot(0);
+    await world.sleep(10_000);
+    reconnect();
+    await stage.write('t', 5, 10);
+    expect(await stage.read('t')).toEqual(numbers(0, 10));
   });
 });

@@ -153,6 +153,7 @@ export class FetchChannel {
 
   #onAnswer(response: FetchResponse): void {
     this.#connections.answers++;
+    if (response.starts !== undefined) this.#connections.seenStarts.advance(response.starts);
     this.#failedInARow = 0;
     if (response.throttleTimeMs !== undefined)
       this.#throttledUntilMs = this.#ports.clock.monotonicMs() + response.throttleTimeMs;

@@ -24,6 +24,7 @@ export type Packet =
       readonly path: string;
       readonly authority: string;
       readonly authorization?: string | undefined;
+      readonly seenStarts?: string | undefined;
       /** The request, if there is exactly one. */
       readonly body: Uint8Array | undefined;
     }

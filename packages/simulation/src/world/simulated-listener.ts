@@ -159,12 +159,13 @@ class ServerSession implements PacketHandler {
       const error = new RpcError('UNIMPLEMENTED', `${packet.path} is not served here`);
       return this.#reply(packet.stream, error, undefined);
     }
-    const { stream: id, authority, authorization } = packet;
+    const { stream: id, authority, authorization, seenStarts } = packet;
     const context = {
       address: this.#peerAddress,
       origin: this.#origin,
       authority,
       authorization,
+      seenStarts,
       listener: listener.name,
       principal: ANONYMOUS,
       isCancelled: () => !this.#calls.has(id) && !this.#streams.has(id),

@@ -94,6 +94,7 @@ interface PendingStream {
 
 class SimulatedChannel implements Channel, PacketHandler {
   readonly address: string;
+  seenStarts?: () => string;
   readonly #network: SimulatedNetwork;
   readonly #host: NetworkHost;
   readonly #owner: EventOwner;
@@ -262,6 +263,7 @@ class SimulatedChannel implements Channel, PacketHandler {
       stream: id,
       path,
       authority: this.address,
+      seenStarts: this.seenStarts?.(),
       body: body?.slice(),
     };
     // The entry does not keep the message types. The stream's own codecs do.

@@ -376,6 +376,10 @@ export interface FetchResponse {
   readonly partitions: readonly FetchedPartition[];
   /** The caller is above its quota: the broker answers no further request for up to this long. */
   readonly throttleTimeMs: number | undefined;
+  /**
+   * In the first answer of a stream that has records: `BrokerMetadata.start` of all brokers, with spaces between them.
+   */
+  readonly starts: string | undefined;
 }
 
 /** Creates a FetchResponse. Missing fields get proto3's default. */
@@ -383,6 +387,7 @@ export const fetchResponse = (init: Partial<FetchResponse> = {}): FetchResponse 
   correlationId: init.correlationId ?? 0,
   partitions: init.partitions ?? [],
   throttleTimeMs: init.throttleTimeMs,
+  starts: init.starts,
 });
 
 export const FetchResponseCodec: MessageCodec<FetchResponse> = messageCodec(
@@ -397,6 +402,7 @@ function sizeFetchResponse(message: FetchResponse, encoder: Encoder): number {
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeFetchedPartition(item, encoder));
   if (message.throttleTimeMs !== undefined) size += 1 + uint32Size(message.throttleTimeMs);
+  if (message.starts !== undefined) size += 1 + encoder.stringSize(message.starts);
   return size;
 }
 
@@ -414,12 +420,17 @@ function writeFetchResponse(message: FetchResponse, encoder: Encoder): void {
     encoder.byte(24);
     encoder.uint32(message.throttleTimeMs);
   }
+  if (message.starts !== undefined) {
+    encoder.byte(34);
+    encoder.string(message.starts);
+  }
 }
 
 function readFetchResponse(decoder: Decoder, end: number): FetchResponse {
   let correlationId: number = 0;
   const partitions: FetchedPartition[] = [];
   let throttleTimeMs: number | undefined = undefined;
+  let starts: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -432,12 +443,15 @@ function readFetchResponse(decoder: Decoder, end: number): FetchResponse {
       case 24:
         throttleTimeMs = decoder.uint32();
         break;
+      case 34:
+        starts = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { correlationId, partitions, throttleTimeMs };
+  return { correlationId, partitions, throttleTimeMs, starts };
 }
 
 /** All batches of this producer between the two offsets are aborted. */

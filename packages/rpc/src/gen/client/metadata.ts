@@ -332,6 +332,12 @@ export interface BrokerMetadata {
   readonly rack: string;
   /** Registered but not active: dead, starting or stopping. */
   readonly fenced: boolean;
+  /**
+   * Identifies the broker's last registered start, as DIRECTORY/NUMBER.ID. A client may name the latest starts that it
+   * has seen in the header `relevo-seen-starts`, with spaces between them. A broker whose directory lacks one refuses
+   * the call. If the whole cluster is that old, GetMetadata and WatchMetadata fail with OLDER_DATA_DIRECTORY.
+   */
+  readonly start: string | undefined;
 }
 
 /** Creates a BrokerMetadata. Missing fields get proto3's default. */
@@ -340,6 +346,7 @@ export const brokerMetadata = (init: Partial<BrokerMetadata> = {}): BrokerMetada
   address: init.address ?? '',
   rack: init.rack ?? '',
   fenced: init.fenced ?? false,
+  start: init.start,
 });
 
 export const BrokerMetadataCodec: MessageCodec<BrokerMetadata> = messageCodec(
@@ -354,6 +361,7 @@ function sizeBrokerMetadata(message: BrokerMetadata, encoder: Encoder): number {
   if (message.address !== '') size += 1 + encoder.stringSize(message.address);
   if (message.rack !== '') size += 1 + encoder.stringSize(message.rack);
   if (message.fenced) size += 1 + 1;
+  if (message.start !== undefined) size += 1 + encoder.stringSize(message.start);
   return size;
 }
 
@@ -374,6 +382,10 @@ function writeBrokerMetadata(message: BrokerMetadata, encoder: Encoder): void {
     encoder.byte(32);
     encoder.bool(message.fenced);
   }
+  if (message.start !== undefined) {
+    encoder.byte(42);
+    encoder.string(message.start);
+  }
 }
 
 function readBrokerMetadata(decoder: Decoder, end: number): BrokerMetadata {
@@ -381,6 +393,7 @@ function readBrokerMetadata(decoder: Decoder, end: number): BrokerMetadata {
   let address: string = '';
   let rack: string = '';
   let fenced: boolean = false;
+  let start: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -396,12 +409,15 @@ function readBrokerMetadata(decoder: Decoder, end: number): BrokerMetadata {
       case 32:
         fenced = decoder.bool();
         break;
+      case 42:
+        start = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, address, rack, fenced };
+  return { id, address, rack, fenced, start };
 }
 
 export interface TopicMetadata {

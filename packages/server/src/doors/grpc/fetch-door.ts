@@ -91,6 +91,7 @@ export class FetchDoor {
     const cancels = new Map<FetchRequest, () => void>();
     const outlet = new FetchOutlet();
     let isHalfClosed = false;
+    let hasToldStarts = false;
     const endIfDone = (): void => {
       if (isHalfClosed && underWay.size === 0) stream.end();
     };
@@ -103,12 +104,11 @@ export class FetchDoor {
           underWay.delete(request);
           cancels.delete(request);
           const partitions = parts.map((part) => this.#fetched(caller, part));
-          if (
-            !stream.send(
-              receivable(request, { correlationId, partitions, throttleTimeMs: undefined }),
-            )
-          )
-            outlet.block();
+          const tellsStarts = !hasToldStarts && partitions.some((one) => one.batches.length > 0);
+          hasToldStarts ||= tellsStarts;
+          const starts = tellsStarts ? this.#starts(caller) : undefined;
+          const response = { correlationId, partitions, throttleTimeMs: undefined, starts };
+          if (!stream.send(receivable(request, response))) outlet.block();
           release();
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();
@@ -128,6 +128,12 @@ export class FetchDoor {
         cancels.clear();
       },
     };
+  }
+
+  /** Records can reach a client before the metadata does, and it must know which starts they are from. */
+  #starts(caller: Caller): string {
+    const brokers = this.#deps.topics.brokers(caller);
+    return brokers.map(({ start }) => start).join(' ');
   }
 
   #fetched(caller: Caller, { target, outcome }: FetchedPart): FetchedPartition {

@@ -7,6 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { startOf } from '@relevo/base/incarnation';
 import type { Action, ResourceType } from '@relevo/base/rights';
 import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
@@ -55,6 +56,8 @@ export interface Broker {
   readonly hasListener: boolean;
   readonly rack: string;
   readonly fenced: boolean;
+  /** Its last registered start, by which clients notice a restore of the directories. */
+  readonly start: string;
 }
 
 export interface Leader {
@@ -304,6 +307,7 @@ const brokerOn = (broker: BrokerImage, listener: string): Broker => ({
   hasListener: broker.listeners.some((one) => one.listener === listener),
   rack: broker.rack,
   fenced: broker.fenced,
+  start: startOf(broker.directoryId, broker.incarnationId),
 });
 
 /** Awaits `work`, and returns the code of its ApiError, or undefined if it has succeeded. */
