@@ -259,7 +259,7 @@ const FULL: readonly Job[] = [
   kubernetes('faults', 300, 'killed-container,dead-node,scale-and-lost-zone'),
   kubernetes('values', 300, 'typo,unschedulable-pod,affinity,outside-and-workers,restore'),
   kubernetes('guide', 160, 'first-release,console,tls'),
-  kubernetes('upgrade', 300, 'upgrade', ['history', 'previous-image']),
+  kubernetes('upgrade', 300, 'upgrade', ['history', 'lower-level-image']),
 
   benchmarks('log', [185, 0.9], 'throughput scale compaction recovery sdk archive testing chart', ['java']),
   benchmarks('features', [180, 0.9], 'groups delays schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),

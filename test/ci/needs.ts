@@ -7,7 +7,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fromNpm, installed } from '../interop/install.ts';
 import { ROOT } from '../lib/paths.ts';
-import { PREVIOUS_COMMIT } from '../upgrade/earlier-version.ts';
+import { LOWER_LEVEL_COMMIT, PREVIOUS_COMMIT } from '../upgrade/earlier-version.ts';
 import type { Provided, Try } from './run-job.ts';
 
 type Provider = (attempt: Try) => Promise<Provided>;
@@ -54,6 +54,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
   engine,
   image: image('RELEVO_IMAGE', 'HEAD'),
   'previous-image': image('PREVIOUS_IMAGE', PREVIOUS_COMMIT),
+  'lower-level-image': image('PREVIOUS_IMAGE', LOWER_LEVEL_COMMIT),
 };
 
 export const NEEDS: readonly string[] = Object.keys(PROVIDERS);

@@ -1,4 +1,4 @@
-/** A rolling upgrade from the latest release, with real processes. What worked before must work at each step. */
+/** A rolling upgrade from the latest releases, with real processes. What worked before must work at each step. */
 import { Relevo } from '@relevo/client';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
 import { expect, onTestFinished, test } from 'vitest';
@@ -7,7 +7,12 @@ import { connectInbox } from '../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
 import { DELIVERY, readDelivery, recordDelivery } from '../upgrade/delivery.ts';
-import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
+import {
+  LOWER_LEVEL_COMMIT,
+  PREVIOUS_COMMIT,
+  earlierVersion,
+  hasCommit,
+} from '../upgrade/earlier-version.ts';
 import { MOVES, finishMoves, recordMoves } from '../upgrade/moves.ts';
 import { LONG_SESSIONS, MQTT, readMqtt, recordMqtt } from '../upgrade/mqtt.ts';
 import { OWNERS, recordOwners } from '../upgrade/owners.ts';
@@ -32,11 +37,13 @@ async function useEachBroker(cluster: TestCluster, step: string): Promise<void> 
   }
 }
 
-test.skipIf(!hasCommit(PREVIOUS_COMMIT))(
-  'groups, queues, moves, users and devices go on through a rolling upgrade',
+test
+  .skipIf(!hasCommit(LOWER_LEVEL_COMMIT))
+  .for([...new Set([PREVIOUS_COMMIT, LOWER_LEVEL_COMMIT])])(
+  'groups, queues, moves, users and devices go on through a rolling upgrade from %s',
   { timeout: 400_000 },
-  async () => {
-    const previous = earlierVersion(PREVIOUS_COMMIT);
+  async (commit) => {
+    const previous = earlierVersion(commit);
     onTestFinished(() => previous.remove());
     const settings = { ...LONG_TIMEOUTS, ...LONG_SESSIONS, ...OPTIONAL_LOGINS };
     const cluster = await TestCluster.create({ ...WITH_MQTT, settings });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { ROOT } from '../../lib/paths.ts';
-import { PREVIOUS_COMMIT } from '../../upgrade/earlier-version.ts';
+import { LOWER_LEVEL_COMMIT } from '../../upgrade/earlier-version.ts';
 import {
   eventually,
   isReady,
@@ -62,7 +62,7 @@ export async function unschedulablePod(releases: Releases): Promise<void> {
   });
 }
 
-/** From the last release's chart and image to these and back. Then forward for good, which closes the way back. */
+/** From an earlier release's chart and image to these and back. Then forward for good, which closes the way back. */
 export async function upgrade(releases: Releases): Promise<void> {
   const [previous, current] = [imageOf('PREVIOUS_IMAGE'), imageOf('RELEVO_IMAGE')];
   const release = await releases.fresh();
@@ -74,7 +74,7 @@ export async function upgrade(releases: Releases): Promise<void> {
     'archive',
     '-o',
     chart,
-    `${PREVIOUS_COMMIT}:deploy/kubernetes`,
+    `${LOWER_LEVEL_COMMIT}:deploy/kubernetes`,
     'relevo',
   );
   await release.install({ image: previous }, chart);
