@@ -81,6 +81,8 @@ export type TokenClaims = Readonly<Record<string, unknown>> & { readonly exp: nu
 export interface TokenVerifier {
   /** Checks signature, issuer and audience. Rejects with SASL_AUTHENTICATION_FAILED or LOGIN_UNAVAILABLE. */
   verify(token: string): Promise<TokenClaims>;
+  /** Loads the issuer's keys if there are none yet. Rejects with LOGIN_UNAVAILABLE. */
+  prepare(): Promise<void>;
 }
 
 export interface CertificateExpiry {

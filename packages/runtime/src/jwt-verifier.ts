@@ -68,6 +68,10 @@ export class JwtVerifier implements TokenVerifier {
     }
   }
 
+  async prepare(): Promise<void> {
+    await this.#currentKeys();
+  }
+
   async #claimsOf(token: string, keyFor: JWTVerifyGetKey = this.#keyFor): Promise<TokenClaims> {
     const { jwtVerify, errors } = await import('jose');
     try {
@@ -91,7 +95,9 @@ export class JwtVerifier implements TokenVerifier {
   }
 
   /** A set of keys has only public ones, so it refuses the algorithms `none` and HMAC. */
-  readonly #keyFor: JWTVerifyGetKey = async (...token) => {
+  readonly #keyFor: JWTVerifyGetKey = async (...token) => (await this.#currentKeys())(...token);
+
+  async #currentKeys(): Promise<JWTVerifyGetKey> {
     if (this.#keys === undefined) await this.#load();
     else if (performance.now() - this.#loadedMs > this.#options.refreshMs) void this.#load();
     if (this.#keys === undefined) {
@@ -99,8 +105,8 @@ export class JwtVerifier implements TokenVerifier {
         'the broker cannot load the keys of the identity provider: try again, or see its log';
       throw new ApiError('LOGIN_UNAVAILABLE', message);
     }
-    return this.#keys(...token);
-  };
+    return this.#keys;
+  }
 
   #load(): Promise<void> {
     this.#loading ??= this.#loadKeys()

@@ -62,7 +62,10 @@ export function mortalPorts(
       ...cryptography,
       pbkdf2: (...args) => life.outcome(cryptography.pbkdf2(...args)),
     },
-    tokens: tokens && { verify: (token) => life.outcome(tokens.verify(token)) },
+    tokens: tokens && {
+      verify: (token) => life.outcome(tokens.verify(token)),
+      prepare: () => life.outcome(tokens.prepare()),
+    },
     certificates,
     tlsRefusal,
     objectStore: mortalStore(life, config),

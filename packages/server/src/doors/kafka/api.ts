@@ -50,6 +50,7 @@ export interface KafkaClient {
   isLibrdkafka?: boolean;
   isJava?: boolean;
   hasSoftwareName?: boolean;
+  apiVersionsVersion?: number;
   /** Closes the connection, for errors that have no response. The broker logs the reason. */
   close(reason?: string): void;
   /** Calls `then` after `ms`, unless the client sends something before. */

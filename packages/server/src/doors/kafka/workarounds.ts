@@ -60,6 +60,11 @@ export const WORKAROUNDS = {
    * back. See `committed-offsets.ts`.
    */
   negative_offset: { clients: 'KafkaJS 2.2.4', upstream: 'tulios/kafkajs#205' },
+  /**
+   * The client takes any failure during SaslAuthenticate for a wrong password, even a closed
+   * connection, and its consumers end. See `apis/17-sasl-handshake.ts`.
+   */
+  early_disconnect: { clients: 'KafkaJS 2.2.4', upstream: undefined },
   /** Batches have -1 as their maximum timestamp. See `patchMaxTimestamp`. */
   max_timestamp: { clients: 'sarama before 1.45.1', upstream: 'IBM/sarama#3108' },
 } as const;
@@ -71,6 +76,8 @@ export const PRODUCE_ANNOUNCED_FROM = 0;
  * library only in its version.
  */
 const LIBRDKAFKA = /rdkafka|^confluent-kafka/;
+/** KafkaJS sends this version of ApiVersions on its first connection, and none on the others. */
+const KAFKAJS_API_VERSIONS = 2;
 /**
  * How long a producer may be silent after AddOffsetsToTxn before it counts as stalled. librdkafka
  * looks for another coordinator only after it has waited for a second.
@@ -102,7 +109,8 @@ export class Workarounds {
     this.#counters.get(workaround)?.add(1);
   }
 
-  identify(request: ApiVersionsRequest, { client }: KafkaCall): void {
+  identify(request: ApiVersionsRequest, { client, version: apiVersion }: KafkaCall): void {
+    client.apiVersionsVersion = apiVersion;
     const { clientSoftwareName: name, clientSoftwareVersion: version } = request;
     client.hasSoftwareName = name !== '';
     client.isJava = name === 'apache-kafka-java';
@@ -152,6 +160,15 @@ export class Workarounds {
    */
   skippedEmpty({ version }: KafkaCall): SkippedEmpty {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
+  }
+
+  /**
+   * Whether a login that cannot be checked must end at its handshake. Other clients may go on and
+   * name their user, because the admin can always log in.
+   */
+  needsEarlyDisconnect({ client, caller: { principal } }: KafkaCall): boolean {
+    if (principal.kind === 'user' && principal.isAdmin === true) return false;
+    return (client.apiVersionsVersion ?? KAFKAJS_API_VERSIONS) === KAFKAJS_API_VERSIONS;
   }
 
   observeBatch(batch: Uint8Array): void {

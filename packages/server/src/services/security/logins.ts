@@ -80,6 +80,14 @@ export class Logins {
     );
   }
 
+  /** Rejects with LOGIN_UNAVAILABLE if a user's login that begins now may find this node unable to check it. */
+  async checkAvailable(mechanism: string): Promise<void> {
+    const { tokens, sessions } = this.#deps;
+    if (mechanism === 'OAUTHBEARER') await tokens?.prepare();
+    const { comingStaleness } = sessions;
+    if (comingStaleness !== undefined) throw comingStaleness;
+  }
+
   /**
    * Logs in a client that sends neither password nor token, by its certificate or as anonymous.
    * Throws an ApiError if the listener does not accept that.

@@ -25,6 +25,8 @@ const SWEEP_MS = 250;
  * `security.stale.metadata.max.ms`.
  */
 const RENEWAL_PART = 0.1;
+/** The fraction of that time that is set aside for the messages of one login. */
+const LOGIN_PART = 0.1;
 
 /**
  * An authenticated principal, with the credential and the expiry time that its login depends on.
@@ -123,8 +125,17 @@ export class Sessions {
    * The error for logins while this node's users and ACLs may be out of date, or else undefined.
    */
   get staleness(): ApiError | undefined {
+    return this.#stalenessAfter(this.#staleMs);
+  }
+
+  /** The `staleness` that a login which begins now may meet before it ends. */
+  get comingStaleness(): ApiError | undefined {
+    return this.#stalenessAfter((1 - LOGIN_PART) * this.#staleMs);
+  }
+
+  #stalenessAfter(ageMsMax: number): ApiError | undefined {
     const { freshness, clock } = this.#deps;
-    const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < this.#staleMs;
+    const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < ageMsMax;
     if (isRecent && freshness.isInformed) return undefined;
     const message =
       'this node has no contact with the controllers, so it cannot check logins and rights: use another one';

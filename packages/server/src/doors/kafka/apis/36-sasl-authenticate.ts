@@ -16,7 +16,7 @@ export const saslAuthenticate = ({ logger }: ApiDeps): KafkaApi =>
         const refusal = wireErrorOf(error, logger);
         const code = error instanceof ApiError ? error.code : undefined;
         const close = (): void => client.close(refusal.errorMessage);
-        // Clients give up after any error here, but try again after a closed connection.
+        // Clients give up after any error here, but most try again after a closed connection.
         if (code === 'LOGIN_UNAVAILABLE') close();
         else
           respond(
