@@ -3,6 +3,7 @@
  * that keep clients from changing such a topic.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import { METADATA_VERSION, MIRRORS_LEVEL, TIMELINES_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
@@ -56,15 +57,29 @@ export const FROZEN_SETTING = 'topic.frozen';
 export const isFrozen = ({ topicsById }: ClusterImage, topicId: Uuid): boolean =>
   topicsById.get(topicId)?.config.get(FROZEN_SETTING) === 'true';
 
-/** Throws POLICY_VIOLATION if the topic is frozen. `action` completes the message "so you cannot …". */
-export function checkNotFrozen(image: ClusterImage, topicId: Uuid, action: string): void {
+const FROZEN_TEXT = `has ${FROZEN_SETTING}=true`;
+
+/** Throws `code` if the topic is frozen. `action` completes the message "so you cannot …". */
+export function checkNotFrozen(
+  image: ClusterImage,
+  topicId: Uuid,
+  action: string,
+  code: ErrorCode = 'POLICY_VIOLATION',
+): void {
   if (!isFrozen(image, topicId)) return;
   throw new ApiError(
-    'POLICY_VIOLATION',
-    `topic "${image.topicsById.get(topicId)?.name}" has ${FROZEN_SETTING}=true, as after a switch to another cluster, ` +
+    code,
+    `topic "${image.topicsById.get(topicId)?.name}" ${FROZEN_TEXT}, as after a switch to another cluster, ` +
       `so you cannot ${action}: connect to that cluster`,
   );
 }
+
+/**
+ * Whether a refusal is that of `checkNotFrozen`, on this broker or another. Only the text tells it
+ * from other policies, because released SDKs rely on the code.
+ */
+export const isFrozenRefusal = ({ code, message }: Pick<ApiError, 'code' | 'message'>): boolean =>
+  code === 'POLICY_VIOLATION' && message.includes(FROZEN_TEXT);
 
 export const checkHasMirrors = (image: ClusterImage): void =>
   checkLevel(image, 'mirrors', MIRRORS_LEVEL);

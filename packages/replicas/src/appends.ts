@@ -151,7 +151,7 @@ export class Appends {
       const checked = { bytes: batch, header, limits, deadlineMs, at, options, done };
       this.#lanes.put(partition, checked);
     } catch (error) {
-      const refusal = this.#refusalFor(error, at);
+      const refusal = this.#refusalFor(error, at, options.producerKind);
       if (refusal === undefined) throw error;
       done(refusal);
     }
@@ -292,7 +292,7 @@ export class Appends {
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
-      const refusal = this.#refusalFor(error, at);
+      const refusal = this.#refusalFor(error, at, options.producerKind);
       if (refusal !== undefined) {
         done(refusal);
         return;
@@ -455,11 +455,16 @@ export class Appends {
    * for a retried batch that is already in the log, because its producer must learn that it was written.
    */
   #checkTakesNew(partition: Partition, options: AppendOptions, header: BatchHeader): void {
-    const { acks, producerKind } = options;
-    const { name } = partition;
-    if (!header.isControl && !isMutated('frozen-takes-writes'))
-      checkNotFrozen(this.#deps.image(), partition.topicId, 'write to it');
+    const { acks, producerKind = 'sdk' } = options;
+    const { name, topicId } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
+    const image = this.#deps.image();
+    if (isFrozen(image, topicId) && !header.isControl && !isMutated('frozen-takes-writes')) {
+      // Kafka's producers are told to retry, so that they outlast a switch that is cancelled.
+      this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
+      const code = isKafkaClient(producerKind) ? 'NOT_ENOUGH_REPLICAS' : 'POLICY_VIOLATION';
+      checkNotFrozen(image, topicId, 'write to it', code);
+    }
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);
     if (!isTooFew && partition.mayAppend) return;
@@ -483,7 +488,11 @@ export class Appends {
    * Converts an error from before the append into a refusal. Returns undefined for an internal
    * error, which is not meant for callers.
    */
-  #refusalFor(error: unknown, at: PartitionAddress): AppendRefusal | undefined {
+  #refusalFor(
+    error: unknown,
+    at: PartitionAddress,
+    kind: AppendOptions['producerKind'] = 'sdk',
+  ): AppendRefusal | undefined {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const name = partition?.name ?? 'partition';
     if (error instanceof LogError) {
@@ -507,7 +516,10 @@ export class Appends {
     if (error instanceof ApiError) return notWritten(error.code, error.message);
     if (error instanceof BatchError) {
       const message = `${name}: the batch was refused: ${error.message}`;
-      return { ...notWritten(error.wireCode, message), records: error.records };
+      // Kafka's producers retry CORRUPT_MESSAGE, while the records behind the batch wait and expire.
+      const isMadeWrong = error.code === 'TRUNCATED' || error.code === 'BAD_COMPRESSED_DATA';
+      const code = isMadeWrong && isKafkaClient(kind) ? 'INVALID_RECORD' : error.wireCode;
+      return { ...notWritten(code, message), records: error.records };
     }
     return undefined;
   }

@@ -136,7 +136,7 @@ describe('a produce from a Kafka client is refused, with a message that says wha
         ['INVALID_RECORD', Uint8Array.of(...batch(), ...batch())],
         ['UNSUPPORTED_FOR_MESSAGE_FORMAT', old],
         ['CORRUPT_MESSAGE', damaged],
-        ['CORRUPT_MESSAGE', batch().subarray(0, 14)],
+        ['INVALID_RECORD', batch().subarray(0, 14)],
         ['INVALID_REQUIRED_ACKS', batch(), { acks: 2 }],
         ['UNKNOWN_TOPIC_OR_PARTITION', batch(), { partition: 3 }],
       ];

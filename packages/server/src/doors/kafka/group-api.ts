@@ -12,6 +12,7 @@ import type { Topics } from '../../services/core/topics.ts';
 import { api } from './api.ts';
 import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';
+import { retriedCode } from './retried-codes.ts';
 import type { Workarounds } from './workarounds.ts';
 
 /** What a group API needs besides the request's body. */
@@ -83,11 +84,7 @@ export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall)
 
 /** Codes that clients do not expect from a coordinator, and what they get instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
-  // The errors sent instead make Kafka clients look up the coordinator again and retry.
-  DISK_FULL: 'COORDINATOR_NOT_AVAILABLE',
-  REQUEST_TIMED_OUT: 'COORDINATOR_NOT_AVAILABLE',
   SHUTTING_DOWN: 'NOT_COORDINATOR',
-  THROTTLED: 'COORDINATOR_NOT_AVAILABLE',
   // A retry cannot help here, so send an error after which Kafka clients give up.
   MESSAGE_TOO_LARGE: 'UNKNOWN_SERVER_ERROR',
 };
@@ -99,7 +96,7 @@ export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promi
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     const { code, message } = error;
-    throw new ApiError(INSTEAD[code] ?? code, message, { cause: error });
+    throw new ApiError(INSTEAD[code] ?? retriedCode('group', code), message, { cause: error });
   }
 }
 

@@ -2,7 +2,7 @@
  * Helpers for Kafka's transaction APIs. Error codes depend on the request version, because clients
  * give up after a code that they do not know.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
 import type { Reach } from '../../services/transactions/transactions.ts';
@@ -10,6 +10,7 @@ import type { KafkaCall } from './api.ts';
 import type { EntriesDeps } from './entries.ts';
 import { errorNumber } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
+import { retriedCode } from './retried-codes.ts';
 
 export type TransactionApiDeps = EntriesDeps & TransactionServices;
 
@@ -26,14 +27,6 @@ export interface KnownFrom {
   readonly abortable: number;
 }
 
-/** The errors after which clients retry a request to a transaction coordinator. */
-const REPEATED: ReadonlySet<ErrorCode> = new Set([
-  'CONCURRENT_TRANSACTIONS',
-  'COORDINATOR_LOAD_IN_PROGRESS',
-  'COORDINATOR_NOT_AVAILABLE',
-  'NOT_COORDINATOR',
-]);
-
 export function codeForVersion(code: ErrorCode, version: number, from: KnownFrom): ErrorCode {
   if (code === 'PRODUCER_FENCED' && version < from.fenced) return 'INVALID_PRODUCER_EPOCH';
   return code === 'TRANSACTION_ABORTABLE' && version < from.abortable ? 'INVALID_TXN_STATE' : code;
@@ -48,9 +41,6 @@ export function coordinatorError(
   version = 0,
   from: KnownFrom = { fenced: 0, abortable: 0 },
 ): number {
-  const code = errorCodeOf(errorCode);
-  const isUnexpected = ERRORS[code].retriable && !REPEATED.has(code);
-  return errorNumber(
-    isUnexpected ? 'COORDINATOR_LOAD_IN_PROGRESS' : codeForVersion(code, version, from),
-  );
+  const code = retriedCode('transaction', errorCodeOf(errorCode));
+  return errorNumber(codeForVersion(code, version, from));
 }

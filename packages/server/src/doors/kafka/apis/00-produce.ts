@@ -31,6 +31,7 @@ import type { ApiDeps } from '../api-deps.ts';
 import { apiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
+import { retriedCode } from '../retried-codes.ts';
 import { codeForName } from '../topic-names.ts';
 import { codeForVersion } from '../transaction-api.ts';
 import { PRODUCE_ANNOUNCED_FROM } from '../workarounds.ts';
@@ -233,9 +234,10 @@ class Produced {
 
 function codeFor(code: ErrorCode, version: number): ErrorCode {
   // Older producers do not retry after CONCURRENT_TRANSACTIONS, so send a code that they do retry.
-  if (code === 'CONCURRENT_TRANSACTIONS' && version < ADDS_PARTITIONS_FROM)
-    return 'NOT_ENOUGH_REPLICAS';
-  return codeForVersion(version >= IDS_FROM ? code : codeForName(code), version, KNOWN_FROM);
+  if (code === 'CONCURRENT_TRANSACTIONS')
+    return version < ADDS_PARTITIONS_FROM ? 'NOT_ENOUGH_REPLICAS' : code;
+  const known = codeForVersion(version >= IDS_FROM ? code : codeForName(code), version, KNOWN_FROM);
+  return retriedCode('produce', known);
 }
 
 const NO_RECORDS: Refusal = {

@@ -21,6 +21,7 @@ import { errorNumber } from '../error-numbers.ts';
 import { FetchSessions, ReadPartition } from '../fetch-sessions.ts';
 import type { FetchAsked } from '../fetch-sessions.ts';
 import { readEndOf } from '../isolation.ts';
+import { retriedCode } from '../retried-codes.ts';
 import { codeForName } from '../topic-names.ts';
 
 const NO_RECORDS = new Uint8Array(0);
@@ -150,10 +151,11 @@ function dataOf(
     // Any error would send the client to the leader. The offsets are -1, so the client does not
     // take this answer for the end of the log.
     if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
-    const code = codeFor(target.topic === '' ? outcome.code : codeForName(outcome.code));
+    const isById = target.topic === '' && target.topicId !== '';
+    const code = isById ? outcome.code : codeForName(outcome.code);
     return partitionData({
       ...known,
-      errorCode: errorNumber(code),
+      errorCode: errorNumber(retriedCode('fetch', code)),
       ...(MOVED.has(code) && { currentLeader: endpoints.leader(caller, target) }),
       records: NO_RECORDS,
     });
@@ -170,11 +172,5 @@ function dataOf(
 const MOVED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'NOT_LEADER_OR_FOLLOWER',
   'FENCED_LEADER_EPOCH',
+  'LEADER_NOT_AVAILABLE',
 ]);
-
-/**
- * Replaces LEADER_NOT_AVAILABLE: Kafka's consumer treats retriable errors that it does not expect
- * in a Fetch response as bugs of the broker.
- */
-const codeFor = (code: ErrorCode): ErrorCode =>
-  code === 'LEADER_NOT_AVAILABLE' ? 'NOT_LEADER_OR_FOLLOWER' : code;

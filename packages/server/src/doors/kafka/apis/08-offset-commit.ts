@@ -1,5 +1,6 @@
 /** OffsetCommit: stores a consumer group's committed offsets. */
 import { partitionName } from '@relevo/base/ids';
+import { isFrozenRefusal } from '@relevo/controller/mirror-rules';
 import { OffsetCommitApi } from '@relevo/kafka/gen/apis';
 import type {
   OffsetCommitRequest,
@@ -51,16 +52,20 @@ export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, Offse
   },
   answer: (refusals, request, context) => {
     const codes = new Map(
-      refusals.map(({ topic, partition, code }) => [
-        partitionName(topic, partition),
-        knownTo(context.version, errorNumber(code)),
-      ]),
+      refusals
+        .filter((one) => !isFrozenRefusal(one))
+        .map(({ topic, partition, code }) => [
+          partitionName(topic, partition),
+          knownTo(context.version, errorNumber(code)),
+        ]),
     );
+    // A freeze may pass. Some clients repeat a commit only if all its partitions are refused.
+    const otherwise = refusals.some(isFrozenRefusal) ? 'COORDINATOR_LOAD_IN_PROGRESS' : 'NONE';
     return responseOf(request, (topic, partition) => {
-      if (codes.size === 0) return 0;
+      if (refusals.length === 0) return 0;
       const name = nameOf(topic, context);
       if (name === undefined) return errorNumber('UNKNOWN_TOPIC_ID');
-      return codes.get(partitionName(name, partition)) ?? 0;
+      return codes.get(partitionName(name, partition)) ?? errorNumber(otherwise);
     });
   },
   refuse: ({ errorCode }, request, version) =>

@@ -1,5 +1,5 @@
 /** FindCoordinator: the broker that members of a group, or a transactional producer, must talk to. */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { FindCoordinatorApi } from '@relevo/kafka/gen/apis';
 import type { FindCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
@@ -14,8 +14,9 @@ import type { Transactions } from '../../../services/transactions/transactions.t
 import { api } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
+import { retriedCode } from '../retried-codes.ts';
 
 /** From this version on, a request can have several keys. */
 const WITH_KEYS = 4;
@@ -66,8 +67,10 @@ const responseOf = (
   return findCoordinatorResponse(coordinators[0]);
 };
 
-const nobody = (key: string, error: WireError): Coordinator =>
-  coordinator({ ...error, key, nodeId: -1, port: -1 });
+function nobody(key: string, error: WireError): Coordinator {
+  const errorCode = errorNumber(retriedCode('findCoordinator', errorCodeOf(error.errorCode)));
+  return coordinator({ ...error, errorCode, key, nodeId: -1, port: -1 });
+}
 
 async function find(
   { groupService, transactions, endpoints }: FindCoordinatorDeps,

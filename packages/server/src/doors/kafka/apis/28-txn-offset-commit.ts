@@ -5,6 +5,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { errorCodeOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import { isFrozenRefusal } from '@relevo/controller/mirror-rules';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
 import { TxnOffsetCommitApi } from '@relevo/kafka/gen/apis';
 import type { TxnOffsetCommitRequest } from '@relevo/kafka/gen/txn-offset-commit-request';
@@ -15,8 +16,11 @@ import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { claimOf } from '../group-api.ts';
+import { retriedCode } from '../retried-codes.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
+/** The highest version that KafkaJS sends. It retries only UNKNOWN_TOPIC_OR_PARTITION here. */
+const OF_KAFKAJS = 1;
 /** From this version on, clients know TRANSACTION_ABORTABLE. */
 const WITH_ABORTABLE = 4;
 /** From this version on, clients do not send AddOffsetsToTxn first (KIP-890). */
@@ -24,8 +28,6 @@ const ADDING = 5;
 
 /** Codes that producers do not expect here, and what they get instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
-  CONCURRENT_TRANSACTIONS: 'COORDINATOR_NOT_AVAILABLE',
-  COORDINATOR_LOAD_IN_PROGRESS: 'COORDINATOR_NOT_AVAILABLE',
   GROUP_ID_NOT_FOUND: 'ILLEGAL_GENERATION',
   PRODUCER_FENCED: 'INVALID_PRODUCER_EPOCH',
   STALE_MEMBER_EPOCH: 'ILLEGAL_GENERATION',
@@ -41,8 +43,13 @@ export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
         commitOf(request),
         transaction,
       );
-      const codes = new Map(refusals.map((at) => [partitionName(at.topic, at.partition), at.code]));
-      return responseOf(request, version, (name) => codes.get(name) ?? 'NONE');
+      const final = refusals.filter((one) => !isFrozenRefusal(one));
+      const codes = new Map(final.map((at) => [partitionName(at.topic, at.partition), at.code]));
+      // A freeze may pass. Some clients repeat a commit only if all its partitions are refused.
+      const again =
+        version > OF_KAFKAJS ? 'COORDINATOR_NOT_AVAILABLE' : 'UNKNOWN_TOPIC_OR_PARTITION';
+      const otherwise = final.length < refusals.length ? again : 'NONE';
+      return responseOf(request, version, (name) => codes.get(name) ?? otherwise);
     },
     refuse: ({ errorCode }, request, { version }) =>
       responseOf(request, version, () => errorCodeOf(errorCode)),
@@ -87,4 +94,4 @@ const responseOf = (
 const knownTo = (version: number, code: ErrorCode): ErrorCode =>
   code === 'TRANSACTION_ABORTABLE' && version < WITH_ABORTABLE
     ? 'INVALID_TXN_STATE'
-    : (INSTEAD[code] ?? code);
+    : (INSTEAD[code] ?? retriedCode('transactionOffsets', code));

@@ -13,7 +13,7 @@ import type { ShareOutcome } from '../../../services/queues/share-sessions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
-import { byTopic, fetchError, partitionError } from '../shares/share-responses.ts';
+import { byTopic, fetchError, acknowledgementError } from '../shares/share-responses.ts';
 import type { PartitionAnswer, ShareApiDeps } from '../shares/share-responses.ts';
 
 /** Values of `shareAcquireMode`: acquire whole batches, or at most `maxRecords` records. */
@@ -84,7 +84,7 @@ function answersOf({
 }: ShareOutcome): Iterable<PartitionAnswer<PartitionData>> {
   const answers = new Map<string, PartitionAnswer<PartitionData>>();
   for (const { at, refusal } of acknowledged) {
-    const { errorCode, errorMessage } = partitionError(refusal);
+    const { errorCode, errorMessage } = acknowledgementError(refusal);
     const data = partitionData({
       acknowledgeErrorCode: errorCode,
       acknowledgeErrorMessage: errorMessage,

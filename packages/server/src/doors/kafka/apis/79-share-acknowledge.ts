@@ -4,7 +4,7 @@ import { shareAcknowledgeResponse } from '@relevo/kafka/gen/share-acknowledge-re
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
-import { byTopic, partitionError } from '../shares/share-responses.ts';
+import { byTopic, acknowledgementError } from '../shares/share-responses.ts';
 import type { ShareApiDeps } from '../shares/share-responses.ts';
 
 export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
@@ -15,7 +15,7 @@ export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
       const answers = outcome.acknowledged.map(({ at, refusal }) => ({
         at,
         isRefused: refusal !== undefined,
-        data: partitionError(refusal),
+        data: acknowledgementError(refusal),
       }));
       return shareAcknowledgeResponse({
         ...byTopic(deps, call, answers),

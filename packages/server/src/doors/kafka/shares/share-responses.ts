@@ -1,6 +1,4 @@
 /** What the responses of ShareFetch and ShareAcknowledge have in common: errors of partitions, and leader hints. */
-import { ERRORS } from '@relevo/base/errors';
-import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { LeaderIdAndEpoch, NodeEndpoint } from '@relevo/kafka/gen/share-fetch-response';
@@ -9,6 +7,7 @@ import type { PartitionAddress, Refusal } from '../../../services/core/topics.ts
 import type { KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
+import { retriedCodeOf } from '../retried-codes.ts';
 
 export interface ShareApiDeps {
   readonly logger: Logger;
@@ -27,25 +26,11 @@ export const partitionError = (refusal: Refusal | undefined): PartitionError =>
     ? { errorCode: 0, errorMessage: null }
     : { errorCode: errorNumber(refusal.code), errorMessage: shortened(refusal.message) };
 
-/**
- * The retriable errors that ShareFetch passes on unchanged. Kafka's share consumer throws if a
- * fetch fails with a code that it does not expect.
- */
-const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'CORRUPT_MESSAGE',
-  'STORAGE_ERROR',
-  'UNKNOWN_TOPIC_ID',
-  'UNKNOWN_TOPIC_OR_PARTITION',
-]);
+export const fetchError = (refusal: Refusal): PartitionError =>
+  partitionError({ ...refusal, code: retriedCodeOf('shareFetch', refusal) });
 
-/**
- * A partition's error for ShareFetch. Retriable errors that the client does not expect become
- * NOT_LEADER_OR_FOLLOWER, which makes it look up the leader and retry.
- */
-export function fetchError({ code, message }: Refusal): PartitionError {
-  const isReplaced = ERRORS[code].retriable && !EXPECTED.has(code);
-  return partitionError({ code: isReplaced ? 'NOT_LEADER_OR_FOLLOWER' : code, message });
-}
+export const acknowledgementError = (refusal: Refusal | undefined): PartitionError =>
+  partitionError(refusal && { ...refusal, code: retriedCodeOf('acknowledgement', refusal) });
 
 export interface PartitionAnswer<Data> {
   readonly at: PartitionAddress;
