@@ -2,13 +2,23 @@
 import { expect } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
-import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
+import { ALLOWED_STOPS, DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import type { Difference } from './differences.ts';
+import { harmsOf } from './reactions.ts';
 import { readRecorded } from './recorded.ts';
 import { FAILED, answersOf } from './run.ts';
 import type { Case } from './variations.ts';
 
-/** Fails for a difference that no rule allows. Returns the rules that were needed. */
+function faultsOf(name: string, kafka: string, relevo: string): string[] {
+  const mayStop = Object.values(ALLOWED_STOPS)
+    .flat()
+    .some((cases) => cases.test(name));
+  return harmsOf(name.split(' ')[0] ?? '', kafka, relevo)
+    .filter(({ kind }) => kind !== 'stops' || !mayStop)
+    .map(({ text }) => `${name}: ${text}`);
+}
+
+/** Fails for a difference that no rule allows, or that harms a client. Returns the rules that were needed. */
 export function compare(
   answers: ReadonlyMap<string, string>,
   allowed: readonly Difference[],
@@ -19,6 +29,7 @@ export function compare(
     .filter(({ kafka, relevo }) => kafka !== relevo)
     .map(({ name, kafka, relevo }) => ({
       text: `${name}\n  Kafka:  ${kafka}\n  Relevo: ${relevo}`,
+      faults: faultsOf(name, kafka, relevo),
       rules: allowed.filter(
         ({ cases, when }) => cases.test(name) && !relevo.startsWith(FAILED) && when(kafka, relevo),
       ),
@@ -29,6 +40,8 @@ export function compare(
       `${different.length - unexplained.length} documented, ${unexplained.length} unexplained`,
   );
   if (unexplained.length > 0) expect.fail(unexplained.map(({ text }) => text).join('\n'));
+  const harmful = different.flatMap(({ faults }) => faults);
+  if (harmful.length > 0) expect.fail(harmful.join('\n'));
   return new Set(different.flatMap(({ rules }) => rules));
 }
 

@@ -1,4 +1,5 @@
 /** The differences that are meant. Each has a row, with its reason, in docs/coming-from-kafka.md. */
+import { codesIn } from './reactions.ts';
 
 export interface Difference {
   /** The first cell of the row. */
@@ -11,7 +12,7 @@ export interface Difference {
 
 type When = Difference['when'];
 
-const errorsIn = (text: string): string => [...new Set(text.match(/\b[A-Z]+_[A-Z_\d]+\b/g))].join();
+const errorsIn = (text: string): string => codesIn(text).join();
 const refuses = (text: string): boolean => errorsIn(text.split(' → ')[0] ?? '') !== '';
 const effectOf = (text: string): string => text.split(' → ').slice(1).join();
 
@@ -127,7 +128,7 @@ export const DIFFERENCES: readonly Difference[] = [
   ),
   ...rows('Damaged compressed data', [
     /^batches (lz4: a wrong content|gzip: a reserved flag)/,
-    refusedWith(/CORRUPT_MESSAGE/),
+    refusedWith(/INVALID_RECORD/),
   ]),
   ...rows('Batches that are written again', [
     /^batches (times|header baseTimestamp|gzip|snappy|lz4|zstd)/,
@@ -208,3 +209,32 @@ export const SECURED_DIFFERENCES: readonly Difference[] = [
     (kafka, relevo) => refuses(kafka) && kafka.replace('$id', '0') === relevo,
   ]),
 ];
+
+/**
+ * The cases in which a client may give up or wait, although it would not with Kafka. Nothing excuses
+ * a code that makes it lose or repeat records.
+ */
+export const ALLOWED_STOPS: Readonly<Record<string, readonly RegExp[]>> = {
+  'A documented limit, which the application is told of at its first attempt': [
+    /32767 long/,
+    /^batches (size: 32 MiB \+ 1|times without a limit for the future)/,
+    /^settings .*"NaN"/,
+    /^(IncrementalAlterConfigs|CreateAcls|AlterClientQuotas|AlterUserScramCredentials) .*(=odd|salt=empty)$/,
+    /^AlterShareGroupOffsets .*startOffset=(-|min)/,
+    /^WriteTxnMarkers /,
+  ],
+  'None of the clients sends this': [
+    /^batches header (attributes=(64|128|-32768)|(producerId|producerEpoch|baseSequence)=-)/,
+    /^batches (records: (attributes|offsets|a negative offset)|bytes: one more after|sequences: a negative epoch)/,
+    /^batches (lz4: a wrong content|gzip: a reserved flag)/,
+    /^Produce .*in a transaction: acks=1/,
+    /^Fetch .*lastFetchedEpoch=max/,
+    /^Share(Fetch|Acknowledge) .*(=twice|firstOffset=-1|groupId=empty|shareAcquireMode=.*|partitionIndex=\+1|memberId=2\d\d long)$/,
+  ],
+  'The user may not read the topic in Kafka either': [/^OffsetForLeaderEpoch .* as /],
+  'The retry succeeds, or follows new metadata': [
+    /^batches sequences: an unknown producer/,
+    /^Fetch .*sessionId=(min|max)/,
+    /^ShareFetch .*topicId=(other|zero)/,
+  ],
+};

@@ -7,10 +7,12 @@ import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ALL_CASES, CASES } from './cases/all.ts';
 import { GROUPS } from './cases/groups.ts';
+import { FROZEN_CASES } from './cases/frozen.ts';
 import { VALUES } from './cases/settings.ts';
 import { compare } from './comparison.ts';
 import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import { shapeOf, valuesOf } from './messages.ts';
+import { codesIn, notRetrying } from './reactions.ts';
 import { readRecorded } from './recorded.ts';
 import { answersOf } from './run.ts';
 import { Scene } from './scene.ts';
@@ -60,3 +62,34 @@ test('Relevo answers as Kafka does, or the difference is documented', async () =
   const used = compare(new Map(answers), DIFFERENCES);
   expect(DIFFERENCES.filter((rule) => !used.has(rule))).toEqual([]);
 }, 300_000);
+
+test.each([
+  [
+    'batches sequences: repeated after five others',
+    'OUT_OF_ORDER_SEQUENCE_NUMBER',
+    'DUPLICATE_SEQUENCE_NUMBER',
+    'franz-go loses',
+  ],
+  ['batches bytes: only 5', 'INVALID_RECORD', 'UNKNOWN_PRODUCER_ID', 'Java repeats'],
+  [
+    'Fetch v4 topics.topic=empty',
+    'UNKNOWN_TOPIC_OR_PARTITION',
+    'UNKNOWN_TOPIC_ID',
+    'KafkaJS stops',
+  ],
+])('no rule excuses a code that harms a client: %s', (name, ofKafka, other, harm) => {
+  const answers = new Map([[name, recorded.get(name)?.replace(ofKafka, other) ?? '']]);
+  expect(() => compare(answers, [{ row: 'Anything', cases: /./, when: () => true }])).toThrow(harm);
+});
+
+test('clients retry what a frozen topic refuses, and succeed after the thaw', async () => {
+  for (const [name, answer] of await answersOf(address, FROZEN_CASES)) {
+    const [api = '', version] = name.split(' ');
+    const [frozen, thawed] = answer.split(' → ').map(codesIn);
+    // These two retry no code in common here, but KafkaJS sends old versions, and franz-go new ones.
+    const notSending = version === 'v0' || version === 'v1' ? 'franz-go' : 'KafkaJS';
+    const expected = api === 'TxnOffsetCommit' ? [notSending] : [];
+    expect.soft(notRetrying(api, frozen?.[0]), `${name}: ${answer}`).toEqual(expected);
+    expect.soft(thawed, `${name}: ${answer}`).toEqual([]);
+  }
+});

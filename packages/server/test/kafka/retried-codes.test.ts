@@ -1,0 +1,32 @@
+import { ERRORS } from '@relevo/base/errors';
+import { retriedCode, retriedCodeOf } from '#compiled/doors/kafka/retried-codes';
+import { expect, test } from 'vitest';
+import { notRetrying } from '../../../../test/interop/differential/reactions.ts';
+
+/** These are about the request, not about a state of the broker, and Kafka sends them too. */
+const OF_REQUESTS = /^(UNKNOWN_TOPIC|STALE_MEMBER_EPOCH|UNSTABLE_OFFSET_COMMIT)/;
+const PASSING = Object.keys(ERRORS).filter(
+  (code) => ERRORS[code].retriable && !OF_REQUESTS.test(code),
+);
+
+test.each([
+  ['Produce', 'produce', []],
+  ['Fetch', 'fetch', []],
+  ['ShareFetch', 'shareFetch', []],
+  ['FindCoordinator', 'findCoordinator', []],
+  ['JoinGroup', 'group', []],
+  ['OffsetCommit', 'group', []],
+  ['InitProducerId', 'transaction', []],
+  // KafkaJS does not outlast a change of Kafka's coordinators here either.
+  ['EndTxn', 'transaction', ['KafkaJS']],
+  ['TxnOffsetCommit', 'transactionOffsets', ['KafkaJS']],
+] as const)('clients retry %s in each passing state', (api, kind, exceptions) => {
+  expect(PASSING).toEqual(expect.arrayContaining(['DISK_FULL', 'THROTTLED', 'SHUTTING_DOWN']));
+  for (const code of PASSING)
+    expect(notRetrying(api, retriedCode(kind, code)), code).toEqual(exceptions);
+});
+
+test('a limit stays final, although it has the code of a freeze', () => {
+  const refusal = { code: 'POLICY_VIOLATION', message: 'there are too many queues' };
+  expect(retriedCodeOf('shareFetch', refusal)).toBe('POLICY_VIOLATION');
+});
