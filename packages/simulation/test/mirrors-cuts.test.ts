@@ -153,6 +153,20 @@ test('the switch is the first moment of the site that rejoins', () =>
     for (const { handover } of topics) expect(handover.moment.isExact).toBe(true);
   }, THREE));
 
+test('a site that lacks a broker still rejoins after a switch', () =>
+  mirrored(async (stage) => {
+    const { source: east, target: west } = stage;
+    for (const name of ['in', 'out']) await east.create(name, {});
+    await stage.create();
+    await east.write('in', 0, 5);
+    await copyUntil(east, 4);
+    await stage.mirrors.switch('old', { execute: true });
+    await west.write('in', 5, 10);
+    await east.cluster.process(2).kill({ unsynced: 'lose' });
+    await (await stage.rejoin()).untilCopied('in');
+    expect(await east.read('in')).toEqual(numbers(0, 10));
+  }, THREE));
+
 test('an excluded topic leaves the moments, and its groups keep their place', () =>
   mirrored(async (stage) => {
     const { source, target, mirrors, world } = stage;
