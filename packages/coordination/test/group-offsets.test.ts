@@ -364,6 +364,23 @@ describe('offsets expire', () => {
     expect(stored(coordinator)).toEqual(['orders-0: 7', 'orders-1: 3']);
   });
 
+  test.each([
+    ['both commits', DAY_MS, false],
+    ['both commits, and a new coordinator', DAY_MS, true],
+    ['the later commit', undefined, false],
+  ])('with their topic, also with a retention time in %s', (_, retentionMs, failsOver) => {
+    const coordinator = withOrders();
+    coordinator.call('commitOffsets', { ...commit(at(0, 7)), retentionMs });
+    if (failsOver) coordinator.failOver();
+    coordinator.topics.delete('orders');
+    coordinator.topics.set('orders', 6);
+    expect(stored(coordinator)).toEqual([]);
+    coordinator.call('commitOffsets', { ...commit(at(1, 2)), retentionMs: DAY_MS });
+    expect(stored(coordinator)).toEqual(['orders-1: 2']);
+    coordinator.failOver();
+    expect(stored(coordinator)).toEqual(['orders-1: 2']);
+  });
+
   test('with their topic; a new topic of that name starts without offsets', () => {
     const coordinator = withOrders();
     coordinator.topics.set('payments', 1);

@@ -102,6 +102,7 @@ export class GroupOffsets {
     // Without its topic id, an offset could pass to a new topic of the same name.
     const isPermanent = expireTimestamp === NEVER_MS && this.#topics.hasTimelines?.() === true;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
+    const bindings = new Map<string, readonly CoordinatorRecord[]>();
     let bytes = 0;
     for (const offset of request.offsets) {
       const { topic, partition } = offset;
@@ -122,12 +123,11 @@ export class GroupOffsets {
         expireTimestamp,
         topicId: found?.topicId ?? ZERO_UUID,
       };
+      const key = { group: request.group, topic: found?.storageName ?? topic, partition };
+      if (version === EXPIRING_VERSION && !bindings.has(topic))
+        bindings.set(topic, this.#binding(key, value));
       const record = {
-        key: encodeRecordKey(offsetCommitRecord, {
-          group: request.group,
-          topic: found?.storageName ?? topic,
-          partition,
-        }),
+        key: encodeRecordKey(offsetCommitRecord, key),
         value: encodeRecordValue(offsetCommitRecord, value, version),
       };
       bytes += RECORD_OVERHEAD + record.key.length + record.value.length;
@@ -139,7 +139,21 @@ export class GroupOffsets {
         `the ${records.length} offsets take ${bytes} bytes; up to ${COMMIT_BYTES_MAX} can be committed at once`,
       );
     }
-    return { response: refusals, records };
+    return { response: refusals, records: [...bindings.values(), records].flat() };
+  }
+
+  /**
+   * The records that tie a group's offsets to their topic, before a commit in `EXPIRING_VERSION`. That version has no topic
+   * id, so its offset could otherwise be taken for one of an earlier or later topic of the same name.
+   */
+  #binding(key: OffsetCommitKey, value: OffsetCommitValue): readonly CoordinatorRecord[] {
+    const offsets = this.committed.topics(key.group).get(key.topic);
+    if (offsets?.topicId === value.topicId) return [];
+    const ofDeleted = offsets?.isOf(value.topicId) === false ? [...offsets.partitions()] : [];
+    const tombstones = ofDeleted
+      .filter((partition) => !this.#pending.has({ ...key, partition }))
+      .map((partition) => tombstone(key.group, key.topic, partition));
+    return [...tombstones, recordOf(offsetCommitRecord, key, value)];
   }
 
   #refusalOf(
@@ -281,6 +295,13 @@ export class GroupOffsets {
 
   /** The first search for expired offsets comes after the usual interval. */
   loaded(now: Now): void {
+    // Compaction removes the record with the topic id that `#binding` has written.
+    for (const group of this.committed.groupIds()) {
+      for (const [topic, offsets] of this.committed.topics(group)) {
+        if (offsets.topicId === ZERO_UUID)
+          offsets.topicId = this.#topics.storedAs(topic)?.topicId ?? ZERO_UUID;
+      }
+    }
     this.#nextCheckMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
     this.#nextSweepMs = this.#nextCheckMs;
   }
