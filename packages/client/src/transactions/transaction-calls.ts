@@ -47,7 +47,7 @@ export class TransactionCalls<Key, Value> {
     this.#checkIdempotent();
     // The input of the first transaction may be blocked by the one that a predecessor has left open.
     this.#transactor = this.#newTransactor();
-    this.#transactor.takeOver();
+    this.#transactor.holdId();
   }
 
   get bufferedBytes(): number {

@@ -8,6 +8,8 @@
  *   any              PRODUCER_FENCED          the session is over; with a random id: init, as a new producer
  *   commit           TRANSACTION_ABORTABLE    abort
  *   commit, abort    another refusal          init, with the current epoch (KIP-360)
+ *
+ * After `renewalMs` without an answer, init is due too, because the coordinator may have forgotten the id.
  */
 import { assert } from '@relevo/base/assert';
 import { producerEpoch, producerId } from '@relevo/base/ids';
@@ -32,18 +34,26 @@ type Call = 'init' | 'commit' | 'abort';
 
 const VERBS = { init: 'beginning', commit: 'committing', abort: 'aborting' } as const;
 
+/** An id is renewed after this many transaction timeouts without use. */
+const RENEWAL_TIMEOUTS = 100;
+/** This is well below the default of `transactional.id.expiration.ms`. */
+const RENEWAL_MS_MAX = 86_400_000;
+
 export class TransactionSession {
   readonly transactionalId: string;
+  readonly renewalMs: number;
   readonly #settings: TransactionSettings;
   readonly #deps: LinkDeps;
   readonly #closed = new AbortController();
   #identity: ProducerIdentity | undefined;
   #due: Call | undefined = 'init';
+  #answeredMs = 0;
   #beginning: Promise<ProducerIdentity> | undefined;
   #fenced: RelevoError | undefined;
 
   constructor(settings: TransactionSettings, deps: LinkDeps) {
     this.transactionalId = settings.transactionalId;
+    this.renewalMs = Math.min(RENEWAL_TIMEOUTS * settings.timeoutMs, RENEWAL_MS_MAX);
     this.#settings = settings;
     this.#deps = deps;
   }
@@ -72,6 +82,12 @@ export class TransactionSession {
   }
 
   async #makeDueCalls(): Promise<ProducerIdentity> {
+    const idleMs = this.#deps.ports.clock.monotonicMs() - this.#answeredMs;
+    if (this.#due === undefined && idleMs >= this.renewalMs) {
+      this.#due = 'init';
+      // A random id has no successor, so it starts again even if it was fenced meanwhile.
+      if (this.#settings.isRandomId) this.#identity = undefined;
+    }
     while (this.#due !== undefined) {
       if (this.#fenced !== undefined) throw this.#fenced;
       const call = this.#due;
@@ -128,6 +144,7 @@ export class TransactionSession {
         producerEpoch: producerEpoch(next.producerEpoch),
       };
       this.#due = undefined;
+      this.#answeredMs = this.#deps.ports.clock.monotonicMs();
       return undefined;
     } catch (thrown) {
       const error = callError(what, thrown);

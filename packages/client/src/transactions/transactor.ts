@@ -4,6 +4,7 @@
  *   get the epoch --> run the function --> write records and offsets, at the same time --> commit | abort
  */
 import { messageOf } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
 import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { RelevoError, abortedError, closedError } from '../errors.ts';
@@ -65,6 +66,7 @@ export class Transactor {
   #last: Promise<unknown> = Promise.resolve();
   #waiting = 0;
   #isClosed = false;
+  #renewal: TimerHandle | undefined;
   /** Fails the open transaction without waiting for its function. */
   #interrupt: ((error: RelevoError) => void) | undefined;
 
@@ -96,6 +98,18 @@ export class Transactor {
     });
   }
 
+  /**
+   * Takes the id over, and renews it until `close`. The coordinator forgets an unused id together with whom it has fenced, and
+   * a predecessor could then take the id back.
+   */
+  holdId(): void {
+    if (this.#isClosed || this.#session.fenced !== undefined) return;
+    this.takeOver();
+    this.#renewal = this.#deps.ports.timers.after(this.#session.renewalMs, () => {
+      this.#last = this.#last.then(() => this.holdId());
+    });
+  }
+
   /** See `Producer.transaction`. */
   run<Result>(request: TransactionRequest<Result>): Promise<Result> {
     if (this.#waiting >= WAITING_MAX) {
@@ -114,6 +128,7 @@ export class Transactor {
     const { timers } = this.#deps.ports;
     await isDoneWithin(timers, timeoutMs, this.#last);
     this.#isClosed = true;
+    this.#renewal?.cancel();
     this.#interrupt?.(closedError('the producer'));
     await isDoneWithin(timers, this.#deps.connections.allowing(CLOSE_ABORT_MS), this.#last);
     this.#session.close();

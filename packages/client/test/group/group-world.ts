@@ -174,7 +174,15 @@ export class GroupWorld {
 /** Runs a scenario with the topic "orders" with four partitions. One broker is faster than three. */
 export function groupScenario(
   run: (scene: GroupWorld) => Promise<void>,
-  { brokers = 1, seed = 7 }: { readonly brokers?: 1 | 3; readonly seed?: number } = {},
+  {
+    brokers = 1,
+    seed = 7,
+    settings,
+  }: {
+    readonly brokers?: 1 | 3;
+    readonly seed?: number;
+    readonly settings?: Readonly<Record<string, string>>;
+  } = {},
 ): () => Promise<void> {
   return async () => {
     const world = new World({ seed, limitMs: 900_000 });
@@ -184,6 +192,7 @@ export function groupScenario(
         'group.consumer.session.timeout.ms': '10000',
         'default.replication.factor': String(brokers),
         'min.insync.replicas': brokers === 1 ? '1' : '2',
+        ...settings,
       };
       const cluster = new SimulatedCluster(world, { brokers, settings: () => few });
       cluster.bootAll();

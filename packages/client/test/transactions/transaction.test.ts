@@ -155,6 +155,31 @@ describe('a transaction', () => {
   );
 
   test(
+    'succeeds after a pause in which ids expire, unless its producer has a successor',
+    groupScenario(
+      async (scene) => {
+        const writes = [];
+        for (const [name, transactionalId] of [
+          ['old', 'shop'],
+          ['new', 'shop'],
+          ['random'],
+        ] as const) {
+          const producer = scene.admin.producer({ transactionalId, transactionTimeoutMs: 100 });
+          const write = () => outcomeOf(producer.transaction((tx) => tx.send(order(name))));
+          expect(await write()).toBe('ok');
+          writes.push(write);
+        }
+        await scene.world.sleep(60_000);
+        const outcomes = [];
+        for (const write of writes) outcomes.push(await write());
+        expect(outcomes).toEqual(['PRODUCER_FENCED', 'ok', 'ok']);
+        expect(await valuesOf(scene)).toEqual(['old', 'new', 'random', 'new', 'random']);
+      },
+      { settings: { 'transactional.id.expiration.ms': '25000' } },
+    ),
+  );
+
+  test(
     'is aborted as soon as its producer has a successor',
     groupScenario(async (scene) => {
       const zombie = scene.admin.producer({ transactionalId: 'shop' }).transaction(async (tx) => {
