@@ -54,7 +54,7 @@ import type { Partition } from './partition.ts';
 import { ProducerChecks } from './producer-checks.ts';
 import { InvalidRecords, refusalOf } from './refusals.ts';
 import { RepeatChecks } from './repeat-checks.ts';
-import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
+import { checkContinuable, checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
 
 /**
  * The minimum timeout of an append without `acks=all`; clients usually wait this long. A request's
@@ -166,7 +166,10 @@ export class Appends {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#led(at, IN_TRANSACTION);
       checkWritable(this.#deps.image(), partition);
-      if (partition.log.producers.isInTransaction(producerId, producerEpoch)) return 'ongoing';
+      if (partition.log.producers.isInTransaction(producerId, producerEpoch)) {
+        checkContinuable(partition, producerId, this.#deps.image());
+        return 'ongoing';
+      }
       return roleOf(partition).guards.take(producerId, producerEpoch);
     } catch (error) {
       const refusal = this.#refusalFor(error, at);

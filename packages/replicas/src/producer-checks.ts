@@ -15,6 +15,7 @@ import {
   restoreFence,
   serialOf,
 } from '@relevo/controller/producer-id-commands';
+import { LogError } from '@relevo/log/files/log-error';
 import { decideBatch, isKafkaClient } from '@relevo/log/producers/batch-decision';
 import type { BatchDecision, ProducerKind } from '@relevo/log/producers/batch-decision';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -80,6 +81,10 @@ export class ProducerChecks {
         `${name} was restored, and the sequence of producer ${producerId} does not fit any more: nothing was written; ` +
           'use a new producer id or epoch',
       );
+    }
+    if (reason === 'transactionNotAtZero') {
+      const message = `the transaction of producer ${producerId} must start at sequence 0, not ${baseSequence}: send its earlier batches, or abort it`;
+      throw new LogError('outOfOrderSequence', message);
     }
     if (decision.kind !== 'resumed') return;
     const nowMs = this.#deps.clock.monotonicMs();

@@ -91,3 +91,22 @@ function checkRange(name: string, value: number, min: number, max: number): void
   const message = `the marker has ${name} ${value}: use a number from ${min} to ${max}`;
   throw new ApiError('INVALID_REQUEST', message);
 }
+
+/**
+ * Throws if the producer's open transaction began before an unclean election. Its abort marker may
+ * be lost, and with transaction.version 1 the producer's next transaction would then commit it.
+ */
+export function checkContinuable(
+  partition: Partition,
+  producerId: number,
+  image: ClusterImage,
+): void {
+  const { name, topicId, number, log } = partition;
+  const uncleanEpoch = image.topicsById.get(topicId)?.partitions[number]?.uncleanEpoch ?? -1;
+  const open = log.transactions.open.get(producerId as ProducerId);
+  if (uncleanEpoch < 0 || open === undefined) return;
+  const firstEpoch = partition.epochAt(open.firstOffset);
+  if (firstEpoch < 0 || firstEpoch >= uncleanEpoch) return;
+  const message = `${name} has had an unclean election during a transaction of producer ${producerId}: abort, and run the transaction again`;
+  throw new ApiError('TRANSACTION_ABORTABLE', message);
+}

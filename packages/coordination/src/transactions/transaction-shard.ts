@@ -57,6 +57,8 @@ export interface TransactionShardDeps {
   readonly nameOf: (storageName: string) => string;
   /** A number that no shard of this process has got before. */
   readonly newOrderId: () => number;
+  /** Whether an unclean election may have removed records of this open transaction. Default: false. */
+  readonly mayHaveLostRecords?: (open: Transaction) => boolean;
 }
 
 type Decided = Decision<TransactionResponse, MarkerOrder>;
@@ -214,6 +216,11 @@ export class TransactionShard implements Shard<
       this.#change(draft, id, known, now);
     }
     const before = known;
+    const commits = calls.some(
+      ({ asked }) => asked.kind === 'endTransaction' && asked.request.result === 'commit',
+    );
+    if (commits && known?.state === 'Ongoing' && this.#deps.mayHaveLostRecords?.(known) === true)
+      known = abort(known, 'operator', now.wallMs);
     for (const { call, asked } of calls) {
       try {
         const { next, answer } = this.#step(known, asked, now.wallMs);

@@ -11,6 +11,7 @@
  *     Ongoing    commit                     PrepareCommit    + 1 with version 2
  *     Ongoing    abort                      PrepareAbort     + 1 with version 2
  *     Ongoing    init, timeout, operator    PrepareAbort     + 1; the init then waits
+ *     Ongoing    commit, unclean election   PrepareAbort     + 1, as by an operator
  *     Ongoing    a log is cut               PrepareAbort     all are used up
  *     Prepare…   all markers are written    Complete…
  *     Prepare…   init, add partitions       the call waits for Complete…
@@ -273,7 +274,9 @@ function notCurrent(known: Transaction, request: AddPartitions | EndTransaction)
   }
   if (cause !== undefined) {
     const why =
-      cause === 'timeout' ? `after its timeout of ${known.timeoutMs} ms` : 'by an operator';
+      cause === 'timeout'
+        ? `after its timeout of ${known.timeoutMs} ms`
+        : 'by an operator, or after an unclean election';
     const what = `the transaction of "${transactionalId}" was aborted ${why}`;
     // With version 1, the answer to an abort has no room for the new epoch.
     return version === 1

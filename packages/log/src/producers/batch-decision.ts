@@ -10,6 +10,7 @@
  *     has an id that was never issued (not checked for Kafka)     refused  unissuedId
  *     has no sequence: a marker, or a coordinator's batch         new
  *     has an older epoch than its producer                        refused  oldEpoch
+ *     continues a Kafka transaction (version 2) unknown here      refused  transactionNotAtZero
  *     is a Kafka client's, which the log has forgotten            resumed
  *
  *     If the log remembers batches of this epoch from before a restore, and none since:
@@ -102,6 +103,7 @@ export type RefusalReason =
   | 'gapAcrossRestore'
   | 'unknownProducer'
   | 'epochNotAtZero'
+  | 'transactionNotAtZero'
   | 'oldRepeat'
   | 'gap';
 
@@ -139,7 +141,11 @@ export function decideBatch(
   if (!isIdValid && !isMutated('producer-id-to-come-taken')) return refused('unissuedId');
   if (batch.isControl || !hasSequence(batch)) return NEW;
   if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
-  if (isForgotten(batch, producer)) return RESUMED;
+  if (isForgotten(batch, producer)) {
+    // With version 2 each transaction starts at sequence 0, and an open one never expires. So its
+    // earlier batches are missing.
+    return kind === 'kafka' && batch.isTransactional ? refused('transactionNotAtZero') : RESUMED;
+  }
   const usual = isAdmitted ? NEW : decideBySequence(batch, entry);
   if (restore === undefined || kind === 'relay' || entry?.epoch !== batch.producerEpoch)
     return usual;

@@ -21,6 +21,7 @@ import { MarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps } from './marker-writer.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
+import { UncleanElections } from './unclean-elections.ts';
 
 /** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;
@@ -35,7 +36,8 @@ export function createTransactions(
   config: NodeConfig,
   deps: CoordinatorsDeps & Pick<MarkerWriterDeps, 'groups'>,
 ): RunningTransactions {
-  const coordinators = createCoordinators(config, deps, (order, shard) =>
+  const uncleanElections = new UncleanElections(deps.clock);
+  const coordinators = createCoordinators(config, deps, uncleanElections, (order, shard) =>
     sender.send(order, shard),
   );
   const markerWriter = new MarkerWriter(deps);
@@ -53,6 +55,7 @@ export function createTransactions(
   const component: Component = {
     name: 'coordinators of transactions',
     start: () => monitor.start(),
+    imageChanged: (delta) => uncleanElections.imageChanged(delta),
     stop: () => {
       monitor.stop();
       sender.stop();
@@ -65,6 +68,7 @@ export function createTransactions(
 function createCoordinators(
   config: NodeConfig,
   deps: CoordinatorsDeps,
+  uncleanElections: UncleanElections,
   notify: (order: MarkerOrder, shard: number) => void,
 ): TransactionCoordinators {
   const settings = {
@@ -93,6 +97,7 @@ function createCoordinators(
           return topic === undefined ? storageName : labelOf(topic);
         },
         newOrderId: () => ++lastOrderId,
+        mayHaveLostRecords: (open) => uncleanElections.haveTouched(open),
       }),
     notify,
     sizeOf: ({ kind, request }) =>

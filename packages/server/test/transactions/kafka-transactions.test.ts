@@ -28,6 +28,7 @@ import { endTxnRequest } from '@relevo/kafka/gen/end-txn-request';
 import { writeTxnMarkersRequest } from '@relevo/kafka/gen/write-txn-markers-request';
 import { describeTransactionsRequest } from '@relevo/kafka/gen/describe-transactions-request';
 import { listTransactionsRequest } from '@relevo/kafka/gen/list-transactions-request';
+import { AdminService, deleteTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
   GroupAdminService,
   GroupsService,
@@ -40,7 +41,7 @@ import {
 } from '@relevo/rpc/gen/client/transactions';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { CALL, ID, TransactionWorld } from './transaction-world.ts';
 
 /** Versions by API, of a client from before KIP-588 and KIP-890. */
@@ -310,3 +311,77 @@ test('a producer that stalls after naming a group is disconnected, and its trans
     await it.world.sleep(3_000);
     expect(kafka.link.isOpen).toBe(true);
   }));
+
+test('a partition that lacks the first batch of a transaction never takes the second', () =>
+  TransactionWorld.run({}, async (it) => {
+    const producer = await it.init();
+    const kafka = await connect(it, 1);
+    expect(await kafka.produce(producer, 1, 'debit')).toBe('NONE');
+    await it.ask((channel) =>
+      channel.call(AdminService.deleteTopic, deleteTopicRequest({ name: 'orders' }), CALL),
+    );
+    await it.createOrders();
+    await kafka.produce(producer, 1, 'credit', 1);
+    await it.world.sleep(1_000);
+    expect(await kafka.produce(producer, 1, 'credit', 1)).toBe('OUT_OF_ORDER_SEQUENCE_NUMBER');
+    await it.send(await it.end(producer, 'abort'), 1, ['again']);
+    expect(await it.log(1)).toEqual(['abort', 'again']);
+  }));
+
+describe('after an unclean election', () => {
+  const LOSSY = {
+    replicationFactor: 2,
+    settings: {
+      'kafka.proxy': 'localhost:9092',
+      'min.insync.replicas': '1',
+      'unclean.leader.election.enable': 'true',
+    },
+  };
+
+  /** Makes orders-1 lose what `write` adds to it. */
+  async function lose(it: TransactionWorld, write: () => Promise<unknown>): Promise<void> {
+    const { cluster, world } = it;
+    await cluster.process(2).kill({ silent: false });
+    await world.sleep(3_000);
+    await write();
+    await cluster.process(1).kill({ silent: false });
+    cluster.boot(2);
+    await world.until('the stale replica leads', () => it.leaderOf(1) === 2, 30_000);
+    await it.untilAllServe([0, 2]);
+    await it.describe();
+  }
+
+  test('a transaction cannot commit the rest of its records, and others go on', () =>
+    TransactionWorld.run(LOSSY, async (it) => {
+      const [producer, other] = [await it.init(60_000), await it.init(60_000, 'other')];
+      await it.send(other, 0, ['other'], { transactionalId: 'other' });
+      await lose(it, () => it.send(producer, 1, ['debit']));
+      await it.end(other, 'commit', 'other');
+      await it.settledLog(0);
+      await it.send(producer, 0, ['credit']);
+      await expect(it.end(producer, 'commit')).rejects.toMatchObject({
+        code: 'TRANSACTION_ABORTABLE',
+      });
+      const next = await it.end(producer, 'abort');
+      await it.send(next, 1, ['again']);
+      await it.end(next, 'commit');
+      expect(await it.settledLog(0)).toEqual(['other', 'commit', 'credit', 'abort']);
+      expect(await it.settledLog(1)).toEqual(['abort', 'again', 'commit']);
+    }));
+
+  test("an old client's next transaction does not commit records whose abort marker is lost", () =>
+    TransactionWorld.run(LOSSY, async (it) => {
+      const producer = await it.init(60_000);
+      const kafka = await connect(it, 0, OLD);
+      await kafka.add(producer, [1]);
+      await kafka.produce(producer, 1, 'aborted');
+      await lose(it, async () => {
+        await kafka.end(producer, false);
+        await it.world.sleep(1_000);
+      });
+      expect(await kafka.add(producer, [1])).toEqual(['NONE']);
+      expect(await kafka.produce(producer, 1, 'next', 1)).toBe('INVALID_TXN_STATE');
+      await kafka.end(producer, false);
+      expect(await it.settledLog(1)).toEqual(['aborted', 'abort']);
+    }));
+});

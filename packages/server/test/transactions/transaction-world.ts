@@ -33,6 +33,7 @@ const ATTEMPTS_MAX = 300;
 
 interface Options {
   readonly seed?: number;
+  readonly replicationFactor?: number;
   readonly settings?: Readonly<Record<string, string>>;
 }
 
@@ -81,7 +82,7 @@ export class TransactionWorld {
       it.#ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
       cluster.bootAll();
       await it.untilAllServe();
-      await it.createOrders();
+      await it.createOrders(options.replicationFactor);
       await scenario(it);
     });
   }
@@ -117,15 +118,17 @@ export class TransactionWorld {
     return { topicId: this.broker().image().topicsByName.get(topic)?.id ?? '', partition };
   }
 
-  untilAllServe(): Promise<void> {
+  untilAllServe(ids: readonly number[] = this.cluster.ids): Promise<void> {
     const { cluster } = this;
     const serves = (id: number): boolean =>
       cluster.node(id) !== undefined && cluster.node(id)?.unready() === undefined;
-    return this.world.until('all brokers serve', () => cluster.ids.every(serves), 60_000);
+    return this.world.until('all brokers serve', () => ids.every(serves), 60_000);
   }
 
-  async createOrders(): Promise<void> {
-    const assignment = [0, 1, 2].map((id) => ({ replicas: [id, (id + 1) % 3, (id + 2) % 3] }));
+  async createOrders(replicationFactor = 3): Promise<void> {
+    const assignment = [0, 1, 2].map((id) => ({
+      replicas: [id, (id + 1) % 3, (id + 2) % 3].slice(0, replicationFactor),
+    }));
     const request = createTopicRequest({
       name: 'orders',
       partitions: -1,

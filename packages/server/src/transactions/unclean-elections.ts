@@ -1,0 +1,34 @@
+/**
+ * Remembers when this broker has learned of unclean elections, so that its coordinators do not commit a transaction that may
+ * have lost records in one. Every broker keeps the times, because a coordinator often moves in the same failure.
+ */
+import type { Clock } from '@relevo/base/ports';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { Transaction } from '@relevo/coordination/transactions/transaction';
+
+export class UncleanElections {
+  readonly #clock: Clock;
+  /** The wall time of the last one, by the topic's storage name and the partition. */
+  readonly #electedMs = new Map<string, Map<number, number>>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  imageChanged({ partitions, purgedTopics }: MetadataDelta): void {
+    for (const { storageName } of purgedTopics) this.#electedMs.delete(storageName);
+    for (const { topic, partition, before, after } of partitions) {
+      if (before === undefined || before.uncleanEpoch === after.uncleanEpoch) continue;
+      const times = this.#electedMs.get(topic.storageName) ?? new Map<number, number>();
+      this.#electedMs.set(topic.storageName, times.set(partition, this.#clock.wallMs()));
+    }
+  }
+
+  /** Whether a partition of the transaction has had an unclean election since the transaction began. */
+  haveTouched({ topics, startedMs }: Transaction): boolean {
+    return topics.some(({ topic, partitions }) => {
+      const times = this.#electedMs.get(topic);
+      return partitions.some((partition) => (times?.get(partition) ?? -Infinity) >= startedMs);
+    });
+  }
+}
