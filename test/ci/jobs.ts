@@ -204,7 +204,7 @@ const FULL: readonly Job[] = [
   tests('long-mongodb-source', [205, 0.6], 'long test/cluster/connect/mongodb-source', { needs: ['micromamba', 'history'] }),
   tests('long-clients', [255, 0.6], 'long test/interop/{kafkajs,restarts,undo}', { needs: CLIENTS }),
   tests('long-first-start', [30, 1], 'long test/interop/first-start', { needs: ['go', 'loghub'] }),
-  tests('long-logins', [145, 0.9], 'long test/interop/{logins,security-tools}', { needs: CLIENTS }),
+  tests('long-logins', [215, 0.7], 'long test/interop/{logins,passing-states,security-tools}', { needs: CLIENTS }),
   tests('long-rights', [200, 1], 'long test/interop/differential/'),
   tests('long-moves-from-kafka', [230, 0.8], 'long test/interop/{mirror,migration,recipes}', { needs: CLIENTS }),
   withFreshSeeds(tests('long-avro', [95, 0.7], 'long test/interop/avro/', { needs: ['java'] })),

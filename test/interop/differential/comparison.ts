@@ -4,7 +4,7 @@ import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
 import { ALLOWED_STOPS, DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import type { Difference } from './differences.ts';
-import { harmsOf } from './reactions.ts';
+import { harmsOf } from '../../lib/client-reactions.ts';
 import { readRecorded } from './recorded.ts';
 import { FAILED, answersOf } from './run.ts';
 import type { Case } from './variations.ts';

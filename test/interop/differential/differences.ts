@@ -1,5 +1,5 @@
 /** The differences that are meant. Each has a row, with its reason, in docs/coming-from-kafka.md. */
-import { codesIn } from './reactions.ts';
+import { codesIn } from '../../lib/client-reactions.ts';
 
 export interface Difference {
   /** The first cell of the row. */

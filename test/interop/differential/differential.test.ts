@@ -12,7 +12,7 @@ import { VALUES } from './cases/settings.ts';
 import { compare } from './comparison.ts';
 import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import { shapeOf, valuesOf } from './messages.ts';
-import { codesIn, notRetrying } from './reactions.ts';
+import { codesIn, notRetrying } from '../../lib/client-reactions.ts';
 import { readRecorded } from './recorded.ts';
 import { answersOf } from './run.ts';
 import { Scene } from './scene.ts';

@@ -1,7 +1,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import { retriedCode, retriedCodeOf } from '#compiled/doors/kafka/retried-codes';
 import { expect, test } from 'vitest';
-import { notRetrying } from '../../../../test/interop/differential/reactions.ts';
+import { notRetrying } from '../../../../test/lib/client-reactions.ts';
 
 /** These are about the request, not about a state of the broker, and Kafka sends them too. */
 const OF_REQUESTS = /^(UNKNOWN_TOPIC|STALE_MEMBER_EPOCH|UNSTABLE_OFFSET_COMMIT)/;

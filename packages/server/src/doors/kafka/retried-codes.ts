@@ -1,7 +1,7 @@
 /**
  * The codes for passing states. For each kind of request, Kafka's clients retry only a few codes,
  * and give up after others, even retriable ones. So a passing state gets one of those few.
- * `test/interop/differential/reactions.ts` says what each client does with each code.
+ * `test/lib/client-reactions.ts` says what each client does with each code.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
