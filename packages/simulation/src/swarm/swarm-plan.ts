@@ -161,6 +161,18 @@ export interface Round {
   readonly loadMs: number;
   /** What befalls the old site before a failover. */
   readonly disaster: 'none' | 'cut off' | 'power cut';
+  /** Whether over half of the table's `delete.retention.ms` passes before the rejoin. */
+  readonly isLate: boolean;
+}
+
+/** A site loses its power in the middle of a command. Commands run at the copy. */
+export interface SiteLoss {
+  readonly round: number;
+  readonly command: 'create' | 'switch' | 'failover' | 'rejoin';
+  readonly site: 'source' | 'copy';
+  /** `atMs` counts from when a topic enters this phase, or else from the start of the command. */
+  readonly phase?: MirrorPhase | undefined;
+  readonly atMs: number;
 }
 
 export const APPLICATIONS = [
@@ -170,6 +182,7 @@ export const APPLICATIONS = [
   'pipeline',
   'group',
   'queue',
+  'residents',
 ] as const;
 export type Application = (typeof APPLICATIONS)[number];
 
@@ -178,6 +191,7 @@ export interface SitesPlan {
   readonly distanceMs: number;
   readonly applications: readonly Application[];
   readonly rounds: readonly Round[];
+  readonly losses: readonly SiteLoss[];
 }
 
 /** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers at the start. */

@@ -47,6 +47,7 @@ function smallerSites({ sites, ...plan }: SwarmPlan): SwarmPlan[] {
   if (sites === undefined) return [];
   return [
     ...shorter(sites.rounds, 1).map((rounds) => ({ rounds })),
+    ...shorter(sites.losses).map((losses) => ({ losses })),
     ...shorter(sites.applications).map((applications) => ({ applications })),
   ].map((less) => ({ ...plan, sites: { ...sites, ...less } }));
 }

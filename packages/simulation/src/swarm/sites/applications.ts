@@ -19,7 +19,7 @@ export interface SiteStage extends Stage {
   writers: number;
 }
 
-interface App extends Actor<SiteStage> {
+export interface App extends Actor<SiteStage> {
   readonly client: Relevo;
   schema?: Write['schema'];
 }
@@ -40,7 +40,7 @@ export async function runApplications(actor: Actor<SiteStage>): Promise<void> {
   ]);
 }
 
-async function supervise(app: App, main: (app: App) => Promise<void>): Promise<void> {
+export async function supervise(app: App, main: (app: App) => Promise<void>): Promise<void> {
   for (;;) {
     try {
       return await main(app);
@@ -51,7 +51,7 @@ async function supervise(app: App, main: (app: App) => Promise<void>): Promise<v
   }
 }
 
-function noteRefusal({ stage: { world }, name }: App, error: unknown): void {
+export function noteRefusal({ stage: { world }, name }: App, error: unknown): void {
   if (!(error instanceof RelevoError)) throw error;
   world.count(`sites: an application gets ${error.code}`);
   world.note('refused', name, error.message);
@@ -85,9 +85,14 @@ async function nextWrite(
     app.schema = { id, field };
   }
   const key = `w${model.writes.size}`;
-  const entry = applications.includes('table')
-    ? { key: `k${prng.integer(0, 3)}`, value: prng.chance(0.2) ? null : key }
-    : undefined;
+  // Some keys of the table are never written again, so that no later write hides their loss.
+  const entry =
+    applications.includes('table') && topics.includes(PAYMENTS)
+      ? {
+          key: prng.chance(0.25) ? key : `k${prng.integer(0, 3)}`,
+          value: prng.chance(0.2) ? null : key,
+        }
+      : undefined;
   const write = { topics, entry, schema: app.schema };
   model.writes.set(key, write);
   // The value is a magic byte, the id of the schema, and a boolean.
@@ -136,7 +141,7 @@ async function transact(app: App): Promise<void> {
   }
 }
 
-async function runPipeline({ client, stage }: App): Promise<void> {
+export async function runPipeline({ client, stage }: App): Promise<void> {
   const processor = client.processor({
     ...stage.world.drawRack(),
     group: 'pipeline',

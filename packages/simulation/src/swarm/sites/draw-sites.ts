@@ -1,7 +1,7 @@
 /** Turns the plan of one cluster into that of two sites: draws the rounds, and aims each fault at a phase of one. */
 import type { Prng } from '../../world/prng.ts';
 import { APPLICATIONS, categoryOf } from '../swarm-plan.ts';
-import type { Round, RoundPhase, Step, StepKind, SwarmPlan } from '../swarm-plan.ts';
+import type { Round, RoundPhase, SiteLoss, Step, StepKind, SwarmPlan } from '../swarm-plan.ts';
 
 const ALWAYS: readonly RoundPhase[] = [
   'load',
@@ -12,6 +12,12 @@ const ALWAYS: readonly RoundPhase[] = [
   'rejoining',
   'mirroring',
 ];
+const PHASES_OF = {
+  create: ['mirroring'],
+  switch: ['promoting', 'sealing'],
+  failover: ['rewinding', 'sealing'],
+  rejoin: ['rejoining', 'mirroring', 'mirroring'],
+} as const;
 const LINK_FAULTS: readonly StepKind[] = ['partition', 'oneWay', 'isolate', 'brokenConnections'];
 
 /** These runs last ten times as long as others, and the checker walks the bucket after each change. */
@@ -22,7 +28,7 @@ const SLOWER_ARCHIVE = {
 };
 
 export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
-  const rounds = Array.from({ length: prng.pick([1, 1, 1, 1, 2]) }, (): Round => {
+  const rounds = Array.from({ length: prng.pick([1, 1, 1, 2, 2, 3]) }, (): Round => {
     const kind = prng.pick([
       'switch',
       'switch',
@@ -33,7 +39,7 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
     ] as const);
     const disaster =
       kind === 'failover' ? prng.pick(['none', 'cut off', 'power cut'] as const) : 'none';
-    return { kind, disaster, loadMs: prng.integer(100, 2_500) };
+    return { kind, disaster, loadMs: prng.integer(100, 2_500), isLate: prng.chance(0.5) };
   });
   const aimed = (step: Step, place: NonNullable<Step['during']>['place']): Step => {
     const [round, { kind, loadMs }] = prng.pick([...rounds.entries()]);
@@ -70,6 +76,25 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
       distanceMs: prng.pick([0, 2, 20]),
       applications: APPLICATIONS.filter(() => prng.chance(0.35)),
       rounds,
+      losses: drawLosses(prng.split('losses'), rounds),
     },
   };
+}
+
+function drawLosses(prng: Prng, rounds: readonly Round[]): SiteLoss[] {
+  const draw = (round: number, command: SiteLoss['command'], chance: number): SiteLoss[] => {
+    if (!prng.chance(chance)) return [];
+    const site = prng.chance(0.7) ? 'source' : 'copy';
+    const phase = prng.chance(0.3) ? undefined : prng.pick(PHASES_OF[command]);
+    const atMs = prng.integer(0, phase === undefined ? 300 : prng.pick([0, 20, 200]));
+    return [{ round, command, site, phase, atMs }];
+  };
+  return [
+    ...draw(0, 'create', 0.1),
+    ...rounds.flatMap(({ kind }, round) => [
+      ...draw(round, kind === 'switch' ? kind : 'failover', 0.2),
+      // After a switch the old site must be able to take over at once, so more can go wrong.
+      ...draw(round, 'rejoin', kind === 'switch' ? 0.6 : 0.2),
+    ]),
+  ];
 }

@@ -7,10 +7,10 @@ import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { check } from '../../cluster/run.ts';
 import { withRetries } from '../../workloads/archive/check-restored.ts';
 import type { Rig } from '../../workloads/rig.ts';
-import { INVOICES, ORDERS, PAYMENTS, TABLE, keysOf } from './site-model.ts';
+import { INVOICES, LEDGER, ORDERS, PAYMENTS, TABLE, keysOf } from './site-model.ts';
 import type { Contents, Row, SiteModel } from './site-model.ts';
 
-const TOPICS = [ORDERS, PAYMENTS, TABLE, INVOICES];
+const TOPICS = [ORDERS, PAYMENTS, TABLE, INVOICES, LEDGER];
 const isolation = 'read_committed';
 
 /** `nameOf` gives the topic that is read in place of each. One that does not exist is empty. */
@@ -20,12 +20,23 @@ export async function contentsOf(
 ): Promise<Contents> {
   const read = async (topic: string): Promise<[string, Row[]]> => [
     topic,
-    await withRetries(site.world, `${nameOf(topic)} is read`, () => rowsOf(site, nameOf(topic))),
+    await rowsOf(site, nameOf(topic)),
   ];
   return new Map(await Promise.all(TOPICS.map(read)));
 }
 
-async function rowsOf({ world, cluster, client }: Rig, topic: string): Promise<Row[]> {
+/** Reads what all failovers and rejoins of the site have saved from a topic. */
+export async function savedRowsOf(site: Rig, topic: string): Promise<Row[]> {
+  const names = [...site.cluster.image.topicsByName.keys()].filter(
+    (name) => name.startsWith('stranded.') && name.endsWith(`.${topic}`),
+  );
+  return (await Promise.all(names.map((name) => rowsOf(site, name)))).flat();
+}
+
+export const rowsOf = (site: Rig, topic: string): Promise<Row[]> =>
+  withRetries(site.world, `${topic} is read`, () => readOnce(site, topic));
+
+async function readOnce({ world, cluster, client }: Rig, topic: string): Promise<Row[]> {
   if (!cluster.image.topicsByName.has(topic)) return [];
   const ends = await client.admin.listOffsets({ topic, isolation, at: 'latest' });
   const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));

@@ -1,9 +1,9 @@
 /** Starts the faults of one round when their phases begin. */
 import type { Moments } from '../steps/moments.ts';
-import { crash } from '../steps/process-faults.ts';
 import { runStep } from '../steps/run-steps.ts';
 import type { Swarm } from '../steps/step-context.ts';
 import type { Round, RoundPhase, Step } from '../swarm-plan.ts';
+import { cutPower, onPhase } from './site-losses.ts';
 
 export interface Site extends Swarm {
   readonly moments: Moments;
@@ -20,14 +20,7 @@ export class RoundFaults {
     this.#old = old;
     this.#next = next;
     this.#waiting = new Set(old.plan.steps.filter(({ during }) => during?.round === round));
-    for (const { cluster } of [old, next]) {
-      let before = cluster.image.mirroredTopics;
-      cluster.monitor.imageListeners.add(() => {
-        for (const [id, { phase }] of cluster.image.mirroredTopics)
-          if (before.get(id)?.phase !== phase) this.begin(phase);
-        before = cluster.image.mirroredTopics;
-      });
-    }
+    for (const { cluster } of [old, next]) onPhase(cluster, (phase) => this.begin(phase));
   }
 
   begin(phase: RoundPhase): void {
@@ -48,16 +41,15 @@ export class RoundFaults {
   }
 
   /** The old site suffers the disaster for as long as `work` takes. */
-  async during(disaster: Round['disaster'], work: () => Promise<void>): Promise<void> {
+  async during<Result>(disaster: Round['disaster'], work: () => Promise<Result>): Promise<Result> {
     const { cluster } = this.#old;
     const join =
       disaster === 'cut off' ? this.#part(cluster.hosts, this.#next.cluster.hosts) : undefined;
-    const done = work();
-    const outages = (disaster === 'power cut' ? cluster.members : []).map((id) =>
-      crash({ cluster, id, wait: () => done }, { unsynced: 'lose', silent: true }),
-    );
-    await Promise.all([done, ...outages]);
+    const outage = disaster === 'power cut' ? cutPower(this.#old) : undefined;
+    const result = await work();
+    await outage?.end();
     join?.();
+    return result;
   }
 
   async end(): Promise<void> {

@@ -2,6 +2,7 @@
  * What the applications have done, and what a site must therefore hold. It knows nothing of logs, markers or mirrors.
  * The key of a record is the id of its write, which is never used again; only TABLE has other keys.
  */
+import { LedgerModel } from './ledger-model.ts';
 
 /** Every write goes here. The pipeline, the group and the queue read it. */
 export const ORDERS = 'orders';
@@ -10,6 +11,10 @@ export const PAYMENTS = 'payments';
 export const TABLE = 'table';
 /** The pipeline copies ORDERS to this topic. */
 export const INVOICES = 'invoices';
+/** The residents write here, where their long transactions hold up no other reader. */
+export const LEDGER = 'ledger';
+/** The `delete.retention.ms` of TABLE. */
+export const TOMBSTONES_MS = 600_000;
 
 export interface Row {
   readonly partition: number;
@@ -47,6 +52,7 @@ class Acknowledgements {
 }
 
 export class SiteModel {
+  readonly ledger: LedgerModel = new LedgerModel();
   readonly writes: Map<string, Write> = new Map();
   /** The writes that were aborted, or left behind by a failover. */
   readonly gone: Set<string> = new Set();
@@ -90,6 +96,17 @@ export class SiteModel {
     return stranded;
   }
 
+  /** Checks that the rows have each key of TABLE that was handed over, unless somebody has tried to delete it. */
+  *checkKeys(rows: readonly Row[]): Generator<string> {
+    const keys = new Set(
+      [...this.acknowledged.write.kept].flatMap((id) => this.writes.get(id)?.entry?.key ?? []),
+    );
+    for (const { entry } of this.writes.values()) if (entry?.value === null) keys.delete(entry.key);
+    for (const { key } of rows) keys.delete(key);
+    for (const key of keys)
+      yield `emptied: the old site had ${key}, which is now neither in its table nor saved`;
+  }
+
   /** `saved` has the records that the old site has saved at its rejoin, by their original topic. */
   *checkSaved(stranded: readonly string[], saved: Contents): Generator<string> {
     for (const topic of [ORDERS, PAYMENTS]) {
@@ -109,7 +126,7 @@ export const keysOf = (contents: Contents, topic: string): string[] =>
 
 /** Compares a copy with its source, which was read later and may have more records. Each site compacts TABLE by itself. */
 export function* compareSites(copy: Contents, source: Contents): Generator<string> {
-  for (const topic of [ORDERS, PAYMENTS, INVOICES]) {
+  for (const topic of [ORDERS, PAYMENTS, INVOICES, LEDGER]) {
     const rows = copy.get(topic) ?? [];
     const last = new Map(rows.map(({ partition, offset }) => [partition, offset]));
     const wanted = source

@@ -1,0 +1,46 @@
+/**
+ * What the residents were told about LEDGER. They write at any site that lets them, so this model knows no times:
+ * a booking is whole or absent, and an acknowledged one is in the topic or among the saved records.
+ */
+import type { Row } from './site-model.ts';
+
+export interface Booking {
+  /** The keys of its records. Several are one transaction. */
+  readonly keys: readonly string[];
+  outcome: 'unknown' | 'acknowledged' | 'refused';
+}
+
+export class LedgerModel {
+  /** The keys that the reader at each site has got. */
+  readonly seen: Map<string, Set<string>> = new Map();
+  readonly #bookings: Booking[] = [];
+
+  add(parts: readonly string[]): Booking {
+    const keys = parts.map((part) => `${part}-${this.#bookings.length}`);
+    const booking: Booking = { keys, outcome: 'unknown' };
+    this.#bookings.push(booking);
+    return booking;
+  }
+
+  /** Checks the topic once no transaction is open. `saved` has all that either site has cut from it. */
+  *check(rows: readonly Row[], saved: readonly Row[]): Generator<string> {
+    const savedKeys = new Set(saved.map(({ key }) => key));
+    for (const { keys, outcome } of this.#bookings) {
+      const found = rows.flatMap(({ key }) => (keys.includes(key) ? key : []));
+      if (found.length === 0) {
+        if (outcome === 'acknowledged' && !keys.every((key) => savedKeys.has(key)))
+          yield `unsaved: ${keys.join()} was acknowledged, but is neither in the ledger nor saved`;
+      } else if (new Set(found).size < found.length)
+        yield `duplicate: the ledger has ${found.join()}`;
+      else if (found.length < keys.length)
+        yield `torn-transaction: the ledger has ${found.join()} alone (${outcome})`;
+      else if (outcome === 'refused')
+        yield `aborted-read: the ledger has ${found.join()}, which was refused`;
+    }
+  }
+
+  *unread(rows: readonly Row[]): Generator<string> {
+    for (const [name, seen] of this.seen)
+      for (const { key } of rows) if (!seen.has(key)) yield `skipped: ${name} never gets ${key}`;
+  }
+}

@@ -1,0 +1,358 @@
+/**
+ * The operator moves the applications between two sites, repeats each command that fails, and checks what the sites hold.
+ * If a site is lost during a command, the operator fails over where that must be exact, and otherwise waits for the site.
+ */
+import { defined } from '@relevo/base/assert';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import type { FailoverMoment } from '@relevo/rpc/gen/client/mirrors';
+import { check, report } from '../../cluster/run.ts';
+import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import { withRetries } from '../../workloads/archive/check-restored.ts';
+import { KAFKA_PORT } from '../../workloads/kafka/kafka-clients.ts';
+import { bootActor, stageOf } from '../../workloads/stage.ts';
+import type { World } from '../../world/world.ts';
+import type { Round, SiteLoss, SitesPlan } from '../swarm-plan.ts';
+import { runApplications } from './applications.ts';
+import type { SiteStage } from './applications.ts';
+import { runResidents } from './residents.ts';
+import { checkSchemas, contentsOf, logsOf, rowsOf, savedRowsOf } from './site-checks.ts';
+import { RoundFaults } from './site-faults.ts';
+import type { Site } from './site-faults.ts';
+import { interrupt } from './site-losses.ts';
+import type { Outage } from './site-losses.ts';
+import {
+  INVOICES,
+  LEDGER,
+  ORDERS,
+  SiteModel,
+  TABLE,
+  TOMBSTONES_MS,
+  compareSites,
+  keysOf,
+} from './site-model.ts';
+import type { Contents } from './site-model.ts';
+
+const MIRROR = 'other';
+const APPS = 'apps';
+/** The operator interrupts a command after this time, and repeats it. */
+const CALL = { timeoutMs: 8_000 };
+/** A switch may wait for two rounds of schemas, and a rejoin reads the whole registry. */
+const SLOW_CALL = { timeoutMs: 30_000 };
+const LOOK_MS = 500;
+
+interface Handover {
+  /** What has happened in fact: a switch that loses its source may end as a failover. */
+  readonly kind: Round['kind'];
+  /** The acknowledged writes that only the old site has. */
+  readonly stranded: readonly string[];
+}
+
+export class Operator {
+  readonly #world: World;
+  readonly #plan: SitesPlan;
+  readonly #model = new SiteModel();
+  readonly #residents = new Map<Site, SiteStage>();
+  #round = 0;
+  #active: Site;
+  #standby: Site;
+  /** Undefined while the applications are stopped. */
+  #stage: SiteStage | undefined;
+
+  constructor(plan: SitesPlan, active: Site, standby: Site) {
+    this.#world = active.world;
+    this.#plan = plan;
+    [this.#active, this.#standby] = [active, standby];
+    for (const { clientFaults } of [active, standby])
+      clientFaults.push(() => this.#killApplications().then(() => this.#bootApplications()));
+  }
+
+  async run(): Promise<void> {
+    this.#startApplications();
+    await (await this.#interrupted('create', (signal) => this.#create(signal)))?.end();
+    await this.#create();
+    await this.#untilMoment();
+    for (const round of this.#plan.rounds) {
+      await this.#runRound(round);
+      this.#round++;
+    }
+    await this.#finish();
+    this.#world.count(`sites: rounds in a run: ${this.#round}`);
+  }
+
+  async #runRound(round: Round): Promise<void> {
+    const { kind, loadMs, disaster, isLate } = round;
+    const faults = new RoundFaults(this.#round, this.#active, this.#standby);
+    faults.begin('load');
+    await this.#world.sleep(loadMs);
+    faults.begin('handover');
+    let handover = await faults.during(disaster, () => this.#handOver(round));
+    if (isLate) this.#skipTime(TOMBSTONES_MS / 2);
+    faults.begin('rejoin');
+    const outage = await this.#interrupted('rejoin', (signal) => this.#rejoin(signal));
+    if (outage?.site === this.#active) handover = await this.#fallBack(round, handover);
+    await outage?.end();
+    await this.#rejoin();
+    await this.#checkSaved(handover);
+    await faults.end();
+    await this.#untilMoment();
+    const copy = await contentsOf(this.#standby);
+    await checkSchemas(this.#standby, this.#model, copy);
+    report(compareSites(copy, await contentsOf(this.#active)));
+    this.#world.count(`sites: ${kind}, disaster: ${disaster}`);
+  }
+
+  async #handOver({ kind, loadMs }: Round): Promise<Handover> {
+    const outage = await (kind === 'switch'
+      ? this.#interrupted('switch', (signal) => this.#switch(signal))
+      : this.#interrupted('failover', (signal) => this.#failOver({ signal })));
+    const hasSource = outage?.site !== this.#active;
+    if (hasSource) await outage?.end();
+    let timeMs = Infinity;
+    if (kind === 'switch' && hasSource) await this.#switch();
+    else {
+      const moment = await this.#failOver();
+      // A switch that has copied everything ends without its source, and leaves nothing to fail over.
+      if (kind !== 'switch' || this.#copyOfOrders()?.cut?.savedTopic) {
+        check(
+          moment?.isExact === true,
+          'no-moment: the mirror had a moment, but the failover is not exact',
+        );
+        timeMs = defined(moment, 'the moment').timeMs;
+      }
+    }
+    let handover: Handover = { kind, stranded: [] };
+    if (kind === 'drill') await this.#check(this.#standby, timeMs);
+    // The applications go on at the old site for a while.
+    else handover = await this.#world.sleep(loadMs / 10).then(() => this.#moveApplications(timeMs));
+    await outage?.end();
+    return handover;
+  }
+
+  /** Fails over to a site whose rejoin has lost its source, if that must be exact. Returns the latest handover. */
+  async #fallBack({ isLate }: Round, last: Handover): Promise<Handover> {
+    const site = this.#standby;
+    if (last.kind === 'switch')
+      report(
+        this.#model.checkKeys([
+          ...(await rowsOf(site, TABLE)),
+          ...(await savedRowsOf(site, TABLE)),
+        ]),
+      );
+    const phase = this.#copyOfOrders()?.phase;
+    if (phase !== 'rejoining' && phase !== 'mirroring') return last;
+    const { moment } = await this.#command('status', (mirrors) => mirrors.status(MIRROR));
+    const isCopiedWhole = isLate && this.#plan.applications.includes('table');
+    if (moment?.isExact !== true && (last.kind !== 'switch' || isCopiedWhole)) return last;
+    if (phase === 'mirroring') await this.#checkSaved(last);
+    const reached = await this.#failOver({ asCopied: phase === 'rejoining' });
+    this.#world.count(`sites: a failover while ${phase} after a ${last.kind}`);
+    return this.#moveApplications(reached?.timeMs ?? -Infinity);
+  }
+
+  /** The standby must have all work that was acknowledged before `timeMs`, which is Infinity after a switch. */
+  async #moveApplications(timeMs: number): Promise<Handover> {
+    this.#stage = undefined;
+    await this.#killApplications();
+    const stranded = this.#model.handOver(await this.#check(this.#standby, timeMs), timeMs);
+    [this.#active, this.#standby] = [this.#standby, this.#active];
+    this.#startApplications();
+    return { kind: timeMs === Infinity ? 'switch' : 'failover', stranded };
+  }
+
+  /** Runs the command only if the plan loses a site during it. */
+  async #interrupted(
+    name: SiteLoss['command'],
+    command: (signal: AbortSignal) => Promise<unknown>,
+  ): Promise<Outage | undefined> {
+    const loss = this.#plan.losses.find((one) => one.round === this.#round && one.command === name);
+    return loss && interrupt(loss, { source: this.#active, copy: this.#standby }, command);
+  }
+
+  /** Sets all wall clocks forward, because idle minutes would cost more than the rest of a run. */
+  #skipTime(ms: number): void {
+    this.#world.note('phase', 'scenario', `${ms} ms pass`);
+    const hosts = [this.#active, this.#standby].flatMap((site) => [
+      ...site.cluster.hosts,
+      residentsOf(site),
+    ]);
+    for (const host of [APPS, ...hosts]) this.#world.process(host).clock.wallOffsetMs += ms;
+  }
+
+  #copyOfOrders(): MirroredTopic | undefined {
+    return [...this.#standby.cluster.image.mirroredTopics.values()].find(
+      ({ name }) => name === ORDERS,
+    );
+  }
+
+  #create(signal?: AbortSignal): Promise<unknown> {
+    return this.#command(
+      'create',
+      (mirrors) => mirrors.create(MIRROR, this.#definition(), signal && { signal }),
+      signal,
+    );
+  }
+
+  #switch(signal?: AbortSignal): Promise<unknown> {
+    const options = { ...SLOW_CALL, execute: true, ...(signal && { signal }) };
+    return this.#command('switch', (mirrors) => mirrors.switch(MIRROR, options), signal);
+  }
+
+  async #failOver(
+    given: Parameters<Mirrors['failover']>[1] = {},
+  ): Promise<FailoverMoment | undefined> {
+    const options = { ...CALL, force: true, ...given };
+    const topics = await this.#command(
+      'failover',
+      (mirrors) => mirrors.failover(MIRROR, options),
+      given.signal,
+    );
+    return topics.find(({ name }) => name === ORDERS)?.handover?.moment;
+  }
+
+  #rejoin(signal?: AbortSignal): Promise<unknown> {
+    const limit = this.#plan.applications.includes('schemas') ? SLOW_CALL : CALL;
+    const options = { ...limit, execute: true, ...(signal && { signal }) };
+    return this.#command(
+      'rejoin',
+      (mirrors) => mirrors.rejoin(MIRROR, this.#definition(), options),
+      signal,
+    );
+  }
+
+  async #check(site: Site, timeMs: number): Promise<Contents> {
+    const contents = await contentsOf(site);
+    report(this.#model.check(contents, timeMs));
+    await checkSchemas(site, this.#model, contents);
+    return contents;
+  }
+
+  async #checkSaved({ kind, stranded }: Handover): Promise<void> {
+    if (kind === 'drill') return;
+    const { topics } = await this.#command('status', (mirrors) => mirrors.status(MIRROR));
+    const saved = await contentsOf(
+      this.#standby,
+      (topic) => topics.find(({ name }) => name === topic)?.handover?.savedTopic ?? '',
+    );
+    report(this.#model.checkSaved(stranded, saved));
+    await checkSchemas(this.#standby, this.#model, saved);
+    this.#world.count('sites: stranded writes found among the saved', stranded.length);
+  }
+
+  /** The writers stop, the readers must get all orders, and the sites must become equal. */
+  async #finish(): Promise<void> {
+    const [active, standby] = [this.#active, this.#standby];
+    const stages = [defined(this.#stage, 'the applications run'), ...this.#residents.values()];
+    for (const stage of stages) stage.phase = 'ending';
+    await active.cluster.until(() =>
+      stages.some(({ writers }) => writers > 0) ? ['a writer does not end'] : this.#unsettled(),
+    );
+    const deadlineMs = this.#world.nowMs + WITHIN_MS / 2;
+    for (let left; (left = this.#unread(await contentsOf(active))).length > 0;) {
+      if (this.#world.nowMs > deadlineMs) report(left);
+      await this.#world.sleep(LOOK_MS);
+    }
+    await active.cluster.until(() => [
+      ...this.#unsettled(),
+      ...active.cluster.unhealthy(),
+      ...standby.cluster.unhealthy(),
+    ]);
+    for (const { cluster } of [active, standby])
+      for (const { topic, partition, end } of logsOf(cluster))
+        if (topic !== TABLE) report(cluster.differences(topic, partition, end));
+    const [source, copy] = await Promise.all([
+      this.#check(active, Infinity),
+      this.#check(standby, Infinity),
+    ]);
+    report([...compareSites(copy, source), ...compareSites(source, copy)]);
+    const saved = await Promise.all([active, standby].map((site) => savedRowsOf(site, LEDGER)));
+    report(this.#model.ledger.check(source.get(LEDGER) ?? [], saved.flat()));
+  }
+
+  #unsettled(): string[] {
+    const copies = logsOf(this.#standby.cluster);
+    return logsOf(this.#active.cluster).flatMap(({ topic, partition, stable, end }, at) =>
+      stable === end && copies[at]?.stable === end
+        ? []
+        : `${topic}-${partition} ends at ${end}, but is stable up to ${stable}, and its copy up to ${copies[at]?.stable}`,
+    );
+  }
+
+  #unread(contents: Contents): string[] {
+    const seen = { ...this.#model.seen, pipeline: new Set(keysOf(contents, INVOICES)) };
+    return Object.entries(seen)
+      .filter(([reader]) => this.#plan.applications.some((one) => one === reader))
+      .flatMap(([reader, ids]) =>
+        keysOf(contents, ORDERS).flatMap((id) =>
+          ids.has(id) ? [] : `skipped: the ${reader} never gets ${id}`,
+        ),
+      )
+      .concat(...this.#model.ledger.unread(contents.get(LEDGER) ?? []));
+  }
+
+  #untilMoment(): Promise<void> {
+    const { cluster } = this.#standby;
+    return cluster.until(() =>
+      [...cluster.image.mirroredTopics.values()].flatMap(({ name, phase, moment }) =>
+        phase === 'promoted' || moment?.isReached === true
+          ? []
+          : `the copy of ${name} reaches no moment`,
+      ),
+    );
+  }
+
+  #definition(): Parameters<Mirrors['create']>[1] {
+    const { cluster } = this.#active;
+    return {
+      source: { bootstrap: cluster.members.map((id) => `${cluster.hostOf(id)}:${KAFKA_PORT}`) },
+      options: { topics: ['*'], refreshMs: 2_000 },
+      ...(this.#plan.applications.includes('schemas') && {
+        registry: { url: `http://${cluster.addressOf(0)}` },
+      }),
+    };
+  }
+
+  /** All commands go to the standby site. */
+  #command<Result>(
+    name: string,
+    call: (mirrors: Mirrors) => Promise<Result>,
+    signal?: AbortSignal,
+  ): Promise<Result> {
+    const { cluster, client } = this.#standby;
+    this.#world.note('phase', 'scenario', `mirror ${name} at ${cluster.name}`);
+    return withRetries(this.#world, `mirror ${name} succeeds`, () => {
+      signal?.throwIfAborted();
+      return call(client.admin.mirrors);
+    });
+  }
+
+  #startApplications(): void {
+    const { applications } = this.#plan;
+    this.#stage = {
+      ...stageOf(this.#world, this.#active.cluster.bootstrap),
+      applications,
+      model: this.#model,
+      writers: 1,
+    };
+    this.#bootApplications();
+    const site = this.#active;
+    if (!applications.includes('residents') || this.#residents.has(site)) return;
+    const stage = { ...this.#stage, writers: 1 };
+    this.#residents.set(site, stage);
+    bootActor({ stage, name: residentsOf(site), prng: this.#world.prng }, (actor) =>
+      runResidents(actor, () => site === this.#active),
+    );
+  }
+
+  #bootApplications(): void {
+    if (this.#stage === undefined || this.#world.process(APPS).alive) return;
+    bootActor({ stage: this.#stage, name: APPS, prng: this.#world.prng }, runApplications);
+  }
+
+  #killApplications(): Promise<void> {
+    return this.#world.process(APPS).kill({ unsynced: 'keep' });
+  }
+}
+
+const residentsOf = ({ cluster }: Site): string => `residents-${cluster.name}`;
+
+type Mirrors = Site['client']['admin']['mirrors'];

@@ -1,0 +1,100 @@
+/**
+ * The residents are clients that nobody restarts or redirects. They stay at their site while it dies, rejoins and takes
+ * over again, and keep each producer and consumer until the SDK says that it has ended.
+ */
+import { RelevoError } from '@relevo/client';
+import { connectSdk, pause } from '../../workloads/stage.ts';
+import type { Actor } from '../../workloads/stage.ts';
+import { noteRefusal, runPipeline, supervise } from './applications.ts';
+import type { App, SiteStage } from './applications.ts';
+import { LEDGER } from './site-model.ts';
+
+/** A transaction may stay open for a whole run. */
+const TRANSACTION_TIMEOUT_MS = 900_000;
+const LOOK_MS = 100;
+
+/** `isActive` tells whether the other applications use this site. */
+export async function runResidents(
+  actor: Actor<SiteStage>,
+  isActive: () => boolean,
+): Promise<void> {
+  const { stage } = actor;
+  const app: App = { ...actor, client: await connectSdk(actor) };
+  const writers = [deposit(app), supervise(app, () => transfer(app, isActive))];
+  await Promise.all([
+    Promise.all(writers).then(() => stage.writers--),
+    supervise(app, audit),
+    stage.applications.includes('pipeline') &&
+      supervise(app, () => until(app, isActive).then(() => runPipeline(app))),
+  ]);
+}
+
+async function until(app: App, holds: () => boolean): Promise<void> {
+  while (!holds()) await pause(app, LOOK_MS);
+}
+
+/** Sends a booking and notes its outcome. Rejects only if the producer is of no more use. */
+async function book(
+  app: App,
+  parts: readonly string[],
+  send: (records: { topic: string; key: string; value: string }[]) => Promise<unknown>,
+): Promise<void> {
+  const { world, model } = app.stage;
+  const booking = model.ledger.add(parts);
+  try {
+    await send(booking.keys.map((key) => ({ topic: LEDGER, key, value: app.name })));
+    booking.outcome = 'acknowledged';
+    world.tally.acknowledged++;
+    world.note('ack', app.name, booking.keys.join());
+  } catch (error) {
+    if (!(error instanceof RelevoError)) throw error;
+    if (!error.outcomeUnknown) booking.outcome = 'refused';
+    if (error.code === 'PRODUCER_FENCED') throw error;
+    noteRefusal(app, error);
+  }
+  await pause(app, app.prng.between(0, 1_000));
+}
+
+async function deposit(app: App): Promise<void> {
+  const producer = app.client.producer();
+  while (app.stage.phase !== 'ending')
+    await book(app, ['deposit'], (records) =>
+      Promise.all(records.map((record) => producer.send(record))),
+    );
+}
+
+/** Most transactions that a handover interrupts go on only when their site is active again. */
+async function transfer(app: App, isActive: () => boolean): Promise<void> {
+  const { client, stage, prng } = app;
+  const producer = client.producer({
+    transactionalId: 'bank',
+    transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+  });
+  const hesitate = (): Promise<void> => {
+    const [dueMs, isPatient] = [stage.world.nowMs + prng.pick([0, 500, 8_000]), prng.chance(0.8)];
+    const isDue = (): boolean => stage.world.nowMs >= dueMs && (isActive() || !isPatient);
+    return until(app, () => stage.phase === 'ending' || isDue());
+  };
+  while (stage.phase !== 'ending')
+    await book(app, ['debit', 'credit'], (records) =>
+      producer.transaction(
+        async (tx) => {
+          for (const record of records) await tx.send(record).then(hesitate);
+        },
+        { attempts: 1 },
+      ),
+    );
+}
+
+/** This reader begins again after an error, so it lacks only what it has skipped without one. */
+async function audit({ client, stage, name }: App): Promise<void> {
+  const seen = new Set<string>();
+  stage.model.ledger.seen.set(name, seen);
+  const consumer = client.consumer({
+    ...stage.world.drawRack(),
+    topics: [LEDGER],
+    from: 'earliest',
+    isolation: 'read_committed',
+  });
+  for await (const { key } of consumer) seen.add(String(key));
+}
