@@ -99,8 +99,12 @@ export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void
     if (timeMs <= checkedMs) return;
     checkedMs = timeMs;
     let [newestMs, lackingMs] = [-Infinity, Infinity];
-    for (const { sourceTopicId: topicId, moment } of copy.image.mirroredTopics.values()) {
+    const topics = [...copy.image.mirroredTopics.values()];
+    const isFirst = topics.some(({ phase }) => phase === 'rejoining');
+    for (const { sourceTopicId: topicId, name, moment, cut } of topics) {
       if (moment?.isReached !== true) continue;
+      // The first moment of a rejoin is the old site's own, which never had what the new site saved as a standby.
+      if (isFirst && cut === undefined && name.startsWith('stranded.')) continue;
       for (const [partition, end] of moment.ends.entries()) {
         for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {
           if (nextOffsetAt(batch) <= end) newestMs = Math.max(newestMs, atMs);
