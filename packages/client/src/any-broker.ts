@@ -17,7 +17,7 @@ import {
   isRetriable,
   mayHaveHappened,
 } from './errors.ts';
-import { sleepUnlessAborted } from './waiting.ts';
+import { onAbort, sleepUnlessAborted } from './waiting.ts';
 
 /** Timeout of one attempt, ms; then the next broker is tried. */
 const ATTEMPT_MS = 2_000;
@@ -122,11 +122,15 @@ export class AnyBroker {
       try {
         const deadlineMs = Math.max(1, Math.min(left, attemptMs));
         const channel = this.#connections.channel(address);
-        const response = await channel.call(method, request, { deadlineMs });
+        const response = await unlessAborted(
+          channel.call(method, request, { deadlineMs }),
+          options,
+        );
         this.#connections.answers++;
         this.#connections.answeredIn(clock.monotonicMs() - sentMs);
         return { response, address, retriedBlindly };
       } catch (error) {
+        if (error instanceof RelevoError && error.code === 'ABORTED') throw error;
         if (isTimeout(error)) timeouts++;
         const round = Math.floor(attempt / Math.max(1, this.#addresses().length));
         const waitMs = attempt === 0 ? 0 : backoffMs(DEFAULT_RETRY, round, random);
@@ -157,6 +161,19 @@ export class AnyBroker {
     if (address === undefined) throw new RelevoError('NO_BROKER', 'no broker address is known');
     return address;
   }
+}
+
+/** One attempt may take minutes, so the signal must also end the wait for a request that is on its way. */
+function unlessAborted<Response>(
+  call: Promise<Response>,
+  { what, signal }: AnyBrokerCall,
+): Promise<Response> {
+  if (signal === undefined) return call;
+  return new Promise((resolve, reject) => {
+    const abort = (): void =>
+      reject(abortedError(what, { cause: signal.reason, outcomeUnknown: true }));
+    call.finally(onAbort(signal, abort)).then(resolve, reject);
+  });
 }
 
 /**

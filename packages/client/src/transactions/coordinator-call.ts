@@ -45,6 +45,7 @@ export async function callCoordinator<Request, Response>(
       call.check?.(response);
       return response;
     } catch (error) {
+      if (error instanceof RelevoError && error.code === 'ABORTED') break;
       const cause = callError(what, error);
       if (!cause.retriable && !isRetriable(error)) {
         const outcomeUnknown =
