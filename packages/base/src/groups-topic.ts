@@ -6,6 +6,9 @@ export const GROUPS_TOPIC = '__consumer_offsets';
 /** The leader of a share group's partition stores which of its jobs are finished. */
 export const SHARE_STATE_TOPIC = '__share_group_state';
 
+/** A mirror keeps the groups of its moment here. */
+export const MIRROR_STATE_TOPIC = '__relevo_mirror_state';
+
 /** Kafka's rule: the absolute value of Java's `String.hashCode`, modulo the number of partitions. */
 export function groupPartition(group: string, partitionCount: number): number {
   let hash = 0;

@@ -1,6 +1,7 @@
 /** Creation, growth, deletion and settings of topics. */
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';
+import { MIRROR_STATE_TOPIC } from '@relevo/base/groups-topic';
 import {
   NO_BROKER,
   NO_LEADER_EPOCH,
@@ -275,7 +276,7 @@ function chosenAssignment(
   checkPartitionCount(count);
   const given = command.replicationFactor !== 0 && command.replicationFactor !== -1;
   const replicationFactor = given ? command.replicationFactor : defaults.replicationFactor;
-  const brokers = liveBrokers(image);
+  const brokers = brokersFor(image, command.name, replicationFactor);
   checkReplicationFactor(replicationFactor, brokers.length, given);
   const { seed } = command;
   return placeReplicas(image, {
@@ -287,6 +288,20 @@ function chosenAssignment(
     racks,
     replicasMax: defaults.replicasPerBrokerMax,
   });
+}
+
+/**
+ * The brokers that a new topic may use. A site that rejoins has only one chance to store its first
+ * moment, so the topic for that may have a minority of its replicas on brokers that are down.
+ */
+function brokersFor(image: ClusterImage, topic: string, factor: number): BrokerImage[] {
+  const live = liveBrokers(image);
+  const lacking = factor - live.length;
+  if (topic !== MIRROR_STATE_TOPIC || lacking <= 0 || lacking >= live.length) return live;
+  const down = [...image.brokers.values()]
+    .filter(({ id }) => !isEligible(image, id) && !image.decommissioning.has(id))
+    .sort((a, b) => a.id - b.id);
+  return down.length < lacking ? live : [...live, ...down.slice(0, lacking)];
 }
 
 function checkPartitionCount(count: number): void {

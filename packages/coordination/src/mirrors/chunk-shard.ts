@@ -4,10 +4,11 @@
  * the text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { MIRROR_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, Shard } from '../shard.ts';
 
-export const CHUNKS_TOPIC = '__relevo_mirror_state';
+export const CHUNKS_TOPIC: typeof MIRROR_STATE_TOPIC = MIRROR_STATE_TOPIC;
 
 const SWEEP_MS = 10_000;
 const DELETIONS_PER_SWEEP = 2_000;

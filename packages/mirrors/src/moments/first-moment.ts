@@ -5,12 +5,12 @@
  *
  * A rejoin that removes records has no such moment, because the state here counts on those records.
  */
+import { ApiError } from '@relevo/base/errors';
 import { timelineOf } from '@relevo/base/timeline';
 import type { ClusterImage } from '@relevo/controller/image';
 import { NO_MOMENT } from '@relevo/controller/mirror-moments';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { readOwnState } from '../state/own-state.ts';
@@ -43,10 +43,9 @@ export async function keepFirstMoment(
   if (!own.topics.every(({ isSettled }) => isSettled)) return;
   const state = await readOwnState(deps, link, own, entries);
   const stored = await new StateWriter(name, deps).write(state).catch((error: unknown) => {
-    // No moment can be stored until the broker is back, and the copy must not wait for that.
-    const { topicsByName, brokers } = deps.image();
-    const lacksBroker = [...brokers.values()].some(({ fenced }) => fenced);
-    if (topicsByName.has(CHUNKS_TOPIC) || !lacksBroker) throw error;
+    // With too few brokers no moment can be stored at all, and the copy must not wait for them.
+    const cause = error instanceof ApiError && error.cause;
+    if (!(cause instanceof ApiError && cause.code === 'INVALID_REPLICATION_FACTOR')) throw error;
   });
   if (!stored) return;
   const value = {

@@ -234,16 +234,17 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     const topic = { name, partitions, replicationFactor, config };
     this.#creating ??= internalTopics.ensure(topic).finally(() => (this.#creating = undefined));
     let reason = 'it was just created';
+    let cause: ApiError | undefined;
     try {
       await this.#creating;
       const created = this.topic;
       if (created !== undefined) return created;
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      reason = error.message;
+      [cause, reason] = [error, error.message];
       if (error.code === 'INVALID_REPLICATION_FACTOR') reason += ` (${names.replicationSetting})`;
     }
     const message = `${name}, the topic with the state of all ${names.feature}, is not available yet: ${reason}`;
-    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message, { cause });
   }
 }
