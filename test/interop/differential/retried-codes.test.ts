@@ -1,11 +1,13 @@
+/** Each retriable state of a broker reaches clients as a code that they retry. */
 import { ERRORS } from '@relevo/base/errors';
-import { retriedCode, retriedCodeOf } from '#compiled/doors/kafka/retried-codes';
+import type { ErrorCode } from '@relevo/base/errors';
+import { retriedCode, retriedCodeOf } from '@relevo/server/doors/kafka/retried-codes';
 import { expect, test } from 'vitest';
-import { notRetrying } from '../../../../test/lib/client-reactions.ts';
+import { notRetrying } from '../../lib/client-reactions.ts';
 
 /** These are about the request, not about a state of the broker, and Kafka sends them too. */
 const OF_REQUESTS = /^(UNKNOWN_TOPIC|STALE_MEMBER_EPOCH|UNSTABLE_OFFSET_COMMIT)/;
-const PASSING = Object.keys(ERRORS).filter(
+const PASSING = (Object.keys(ERRORS) as ErrorCode[]).filter(
   (code) => ERRORS[code].retriable && !OF_REQUESTS.test(code),
 );
 
@@ -27,6 +29,6 @@ test.each([
 });
 
 test('a limit stays final, although it has the code of a freeze', () => {
-  const refusal = { code: 'POLICY_VIOLATION', message: 'there are too many queues' };
+  const refusal = { code: 'POLICY_VIOLATION', message: 'there are too many queues' } as const;
   expect(retriedCodeOf('shareFetch', refusal)).toBe('POLICY_VIOLATION');
 });
