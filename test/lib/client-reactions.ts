@@ -111,7 +111,8 @@ function costOf(relevo: Reaction, kafka: Reaction): Harm['kind'] | undefined {
 
 /** The harm that each code does which only Relevo's answer has. Answers are compared request by request. */
 export function harmsOf(api: string, kafka: string, relevo: string): Harm[] {
-  const ofKafka = kafka.split(' → ').map(codesIn);
+  // A request after which Kafka always closes the connection fails in the end, like a code without a row.
+  const ofKafka = kafka.replaceAll('closes the connection', 'NO_ANSWER').split(' → ').map(codesIn);
   return relevo.split(' → ').flatMap((answer, step) => {
     const theirs = ofKafka[step] ?? [];
     const ours = codesIn(answer).filter((code) => !theirs.includes(code));
