@@ -192,7 +192,7 @@ async function runQueue(app: App): Promise<void> {
   const { client, prng, stage } = app;
   for await (const job of client.queue({ group: 'queue', topics: [ORDERS], concurrency: 8 })) {
     const work = async (): Promise<void> => {
-      if (stage.phase !== 'ending') await pause(app, prng.pick([0, 0, 600]));
+      if (stage.phase !== 'ending') await pause(app, prng.pick([0, 0, 0, 600, 1_500]));
       if (job.attempt === 1 && prng.chance(0.15)) return job.release({ delayMs: 500 });
       received(app, 'queue', String(job.key));
       await job.accept();
