@@ -15,7 +15,7 @@ import { highWaterMarkOf } from '../options.ts';
 import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
 import type { TopicPartition } from '../topic-partition.ts';
-import { onAbort } from '../waiting.ts';
+import { onAbort, poll } from '../waiting.ts';
 import {
   checkedEpoch,
   checkedOffset,
@@ -34,6 +34,7 @@ import type {
 import type { PartitionReader } from './partition-reader.ts';
 import { PartitionSet } from './partition-set.ts';
 import type { PartitionSetDeps } from './partition-set.ts';
+import { mayBeEnd } from './start-offsets.ts';
 
 /** What a client needs to know about its consumers. */
 export interface OpenConsumer {
@@ -119,10 +120,14 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     return Readable.from(this, { objectMode: true, highWaterMark: highWaterMarkOf(options) });
   }
 
-  /** Looks up the partitions and their start offsets. The first read does this automatically. */
-  start(): Promise<void> {
-    this.#starting ??= this.#start();
-    return this.#starting;
+  /** Looks up the partitions. Resolves when all that is sent from now on will be read. The first read starts automatically. */
+  async start(): Promise<void> {
+    await this.#assigned();
+    await poll(this.#deps.ports, {}, async () => {
+      const late = this.#partitions.readers.find(({ start }) => mayBeEnd(start));
+      if (late !== undefined) this.#partitions.checkNotEnded();
+      return late?.name;
+    });
   }
 
   /** The partitions of this consumer; complete when `start` has resolved. */
@@ -148,7 +153,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   async seek(to: PartitionOffset): Promise<void> {
     checkedOffset(to.offset);
     checkedEpoch(to.leaderEpoch);
-    await this.start();
+    await this.#assigned();
     const reader = this.#reader(to);
     this.#partitions.moveTo(reader, to.offset, to.leaderEpoch);
     if (this.#partitions.hasFailedAt(reader)) this.#recover();
@@ -164,8 +169,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   /**
-   * The number of readable offsets after the position, from the leader's last answer. Undefined if it is not known:
-   * before the first answer, and while the partition cannot be read.
+   * The number of offsets after the position, also behind an open transaction, from the leader's last answer. Undefined if it
+   * is not known: before the first answer, and while the partition cannot be read.
    */
   lag(partition: TopicPartition): number | undefined {
     const reader = this.#readerOrNone(partition);
@@ -180,7 +185,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     timestampMs: number,
   ): Promise<readonly (TopicPartition & { readonly offset: number | undefined })[]> {
     checkedStart({ timestamp: timestampMs });
-    await this.start();
+    await this.#assigned();
     const found = new Map<OffsetQuery, FoundOffset>();
     const { readers } = this.#partitions;
     const queries = readers.map((reader) => queryOf(reader, timestampMs));
@@ -212,7 +217,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
       const failure = this.#partitions.failure();
       if (failure !== undefined) return Promise.reject(failure);
       if (isLate) return Promise.reject(new RelevoError('CLOSED', CLOSED_BEFORE));
-      if (this.#starting === undefined) void this.start().catch(() => undefined);
+      if (this.#starting === undefined) void this.#assigned().catch(() => undefined);
       if (this.#closed) return Promise.resolve({ done: true, value: undefined });
       return this.#partitions.next(take);
     };
@@ -229,6 +234,12 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   // ------------------------------------------------------------------------------------------- starting
+
+  /** Resolves when the partitions are known. Their start offsets may not be. */
+  #assigned(): Promise<void> {
+    this.#starting ??= this.#start();
+    return this.#starting;
+  }
 
   async #start(): Promise<void> {
     try {

@@ -286,8 +286,7 @@ export class Fetcher {
         this.#events.onDiverging(reader, answer.diverging);
         return;
       }
-      const isCommitted = this.#settings.isolation === 'read_committed';
-      reader.endOffset = isCommitted ? answer.lastStableOffset : answer.highWatermark;
+      this.#noteEnd(reader, answer);
       if (answer.batches.length === 0) return;
       this.#deps.figures.bytesFetched += answer.batches.length;
       reader.push(answer.batches, answer.aborted);
@@ -306,6 +305,26 @@ export class Fetcher {
     } else {
       this.#events.onFailed(reader, brokerError(reader.name, answer.error, answer.message));
     }
+  }
+
+  /** Notes how far the partition can be read. Each transaction that blocks it for long is reported once. */
+  #noteEnd(reader: PartitionReader, answer: FetchedPartition): void {
+    const isCommitted = this.#settings.isolation === 'read_committed';
+    const endOffset = isCommitted ? answer.lastStableOffset : answer.highWatermark;
+    const hasMoved = endOffset !== reader.endOffset || answer.batches.length > 0;
+    reader.endOffset = endOffset;
+    reader.highWatermark = answer.highWatermark;
+    if (hasMoved || reader.blocked === 0) {
+      reader.block = undefined;
+      return;
+    }
+    const { clock, logger } = this.#deps.ports;
+    reader.block ??= { sinceMs: clock.monotonicMs(), isTold: false };
+    const forMs = Math.round(clock.monotonicMs() - reader.block.sinceMs);
+    if (reader.block.isTold || forMs < STALL_REPORT_MS) return;
+    reader.block.isTold = true;
+    const facts = { partition: reader.name, forMs, why: reader.whyBlocked };
+    logger.warn('a transaction blocks the partition', facts);
   }
 
   #waitsForGroup(reader: PartitionReader, code: ErrorCode): boolean {

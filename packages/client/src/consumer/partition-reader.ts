@@ -93,6 +93,9 @@ export class PartitionReader {
   stall: { readonly sinceMs: number; tellMs: number; isTold: boolean } | undefined;
   /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */
   endOffset = -1;
+  highWatermark = -1;
+  /** Since when fetching stands at the open transaction that begins at `endOffset`, monotonic ms. */
+  block: { readonly sinceMs: number; isTold: boolean } | undefined;
   /** Records from this offset on are not returned. */
   until: number = Infinity;
   /** Set after a truncation, until the next seek. The logs may diverge even earlier (KIP-279). */
@@ -129,6 +132,15 @@ export class PartitionReader {
   /** Whether the consumer may take records. */
   get isOpen(): boolean {
     return !this.isPaused && !this.isHeld && !this.#isClosed && this.burial === undefined;
+  }
+
+  /** The number of unread offsets that an open transaction holds back. */
+  get blocked(): number {
+    return Math.max(0, this.highWatermark - Math.max(this.endOffset, this.position ?? 0));
+  }
+
+  get whyBlocked(): string {
+    return `${this.blocked} records wait behind an open transaction that begins at offset ${this.endOffset}; "relevo transaction producers ${this.topic}" names its producer`;
   }
 
   get hasData(): boolean {

@@ -15,7 +15,7 @@ import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
-import { RelevoError, callError } from '../errors.ts';
+import { RelevoError, callError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
@@ -132,8 +132,20 @@ export class PartitionSet<Key, Value> {
     return this.#failure?.error;
   }
 
-  /** Undefined: not known, for example because the partition cannot be read at the moment. */
-  lag({ endOffset, position, stall }: PartitionReader): number | undefined {
+  /** Throws why nothing is read any more, if that is so. */
+  checkNotEnded(): void {
+    if (this.#failure !== undefined) throw this.#failure.error;
+    if (this.#hasEnded) throw closedError('the consumer');
+  }
+
+  /** All unread offsets. Undefined: not known, for example because the partition cannot be read at the moment. */
+  lag(reader: PartitionReader): number | undefined {
+    const readable = this.readableLag(reader);
+    return readable === undefined ? undefined : readable + reader.blocked;
+  }
+
+  /** The part of the lag before the first open transaction. */
+  readableLag({ endOffset, position, stall }: PartitionReader): number | undefined {
     const isCut = stall !== undefined || this.#deps.metadata.contact.status.state !== 'connected';
     if (isCut || endOffset < 0 || position === undefined) return undefined;
     return Math.max(0, endOffset - position);

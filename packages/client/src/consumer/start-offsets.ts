@@ -6,6 +6,7 @@ import type { Isolation } from '../isolation.ts';
 import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { LookupDeps, OffsetQuery } from '../offset-lookup.ts';
 import { wireTimestamp } from './consumer-options.ts';
+import type { StartPosition } from './consumer-options.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
 export interface StartOffsetEvents {
@@ -16,6 +17,10 @@ export interface StartOffsetEvents {
   /** These partitions cannot start. */
   onFailed(readers: readonly PartitionReader[], error: RelevoError): void;
 }
+
+/** Whether the start can be the end of the log, so that it moves until it is looked up. */
+export const mayBeEnd = (start: StartPosition | undefined): boolean =>
+  start === 'latest' || (typeof start === 'object' && 'timestamp' in start);
 
 export class StartOffsets {
   readonly #deps: LookupDeps;

@@ -9,6 +9,7 @@ import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
+import { mayBeEnd } from '../consumer/start-offsets.ts';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
@@ -18,6 +19,7 @@ import { Ownership } from './ownership.ts';
 import { EarlierRecords } from './earlier-records.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
+import { untilGroupStarted } from './group-start.ts';
 import { Membership } from './membership.ts';
 import type { Loss } from './membership.ts';
 import { GroupOffsets, isFenced, isGone } from './offsets.ts';
@@ -108,7 +110,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Joins the group. Resolves when the consumer has its first partitions, or knows that there are none for it yet. */
-  start(): Promise<void> {
+  join(): Promise<void> {
     const topics = this.#deps.metadata.view
       .topics()
       .filter(({ name }) => this.#settings.reads(name));
@@ -118,6 +120,25 @@ export class Assignments<Key, Value> {
     if (this.#settings.autoCommit) this.#commitLater();
     for (const name of this.#settings.topics) this.#lookFor(name);
     return this.membership.join();
+  }
+
+  /** Resolves when the group will read all that is written from now on. Call it after `join`. */
+  untilStarted(): Promise<void> {
+    const { metadata, ports } = this.#deps;
+    const atEnd = (): GroupPartition[] =>
+      [...this.#countsAtStart]
+        .flatMap(([topicId, length]) => {
+          const topic = metadata.view.topicById(topicId)?.name;
+          if (topic === undefined) return [];
+          return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
+        })
+        .filter((each) => {
+          // Other members do not commit a start that they have found by its time.
+          const start = this.#startOf(each);
+          return start === 'latest' || (mayBeEnd(start) && this.find(each) !== undefined);
+        });
+    const deps = { ports, link: this.membership.link, partitions: this.#partitions, atEnd };
+    return untilGroupStarted(this.#settings.group, deps);
   }
 
   /** The group reads a topic as soon as it exists, so a wrong name is no error, but must not go unnoticed. */
@@ -377,7 +398,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Without a committed offset. A partition that is newer than this consumer is read from its beginning. */
-  #startOf({ topic, topicId, partition }: Ownership): StartPosition {
+  #startOf({ topic, topicId, partition }: GroupPartition): StartPosition {
     const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
     const isNew = partition >= (this.#countsAtStart.get(topicId) ?? 0);
     return from === 'latest' && isNew ? 'earliest' : from;

@@ -164,18 +164,18 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       mayRead: () => this.#assignments.membership.mayRead(),
       onFailed: (error) => this.#fail(error),
     });
-    void this.start().catch(() => undefined);
+    void this.#joined().catch(() => undefined);
     this.#runner.pump();
     return this.#running.promise;
   }
 
   /**
-   * Joins the group. Resolves when this consumer has its first partitions, or knows that there are none for it yet. The first
-   * read does this automatically.
+   * Joins the group. Resolves when this consumer has its first partitions, or knows that there are none for it yet, and the
+   * group will read all that is sent from now on. The first read joins automatically.
    */
-  start(): Promise<void> {
-    this.#starting ??= this.#start();
-    return this.#starting;
+  async start(): Promise<void> {
+    await this.#joined();
+    await this.#assignments.untilStarted();
   }
 
   // ------------------------------------------------------------------------------------------ partitions
@@ -228,7 +228,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return this.#assignments.find(partition)?.reader.position;
   }
 
-  /** The number of records after the position; undefined if it is not known, or the consumer does not have the partition. */
+  /** The number of records after the position, also behind an open transaction; undefined if it is not known, or the consumer does not have the partition. */
   lag(partition: TopicPartition): number | undefined {
     const ownership = this.#assignments.find(partition);
     return ownership === undefined ? undefined : this.#partitions.lag(ownership.reader);
@@ -362,10 +362,15 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return [...this.#lastReturned].some(({ isBusy }) => isBusy);
   }
 
-  async #start(): Promise<void> {
+  #joined(): Promise<void> {
+    this.#starting ??= this.#join();
+    return this.#starting;
+  }
+
+  async #join(): Promise<void> {
     if (this.#closing !== undefined) throw closedError('the consumer');
     this.#partitions.start();
-    await this.#assignments.start();
+    await this.#assignments.join();
   }
 
   #records(last: LastReturned): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
@@ -386,7 +391,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       if (isLate) return Promise.reject(new RelevoError('CLOSED', CLOSED_BEFORE));
       if (this.#isClosingLate) return this.closed.then(() => ({ done: true, value: undefined }));
       if (this.#closing !== undefined) return Promise.resolve({ done: true, value: undefined });
-      if (this.#starting === undefined) void this.start().catch(() => undefined);
+      if (this.#starting === undefined) void this.#joined().catch(() => undefined);
       return this.#partitions.next(take);
     };
     return {

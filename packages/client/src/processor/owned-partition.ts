@@ -12,8 +12,10 @@ export interface OwnedPartition extends TopicPartition {
   readonly position: number | undefined;
   /** What was committed with the offset at which reading began; undefined: there was no such offset. */
   readonly metadata: string | undefined;
-  /** Unread offsets; undefined: not known. */
+  /** Unread offsets that can be read now; undefined: not known. */
   readonly lag: number | undefined;
+  /** Further offsets, which wait behind an open transaction. */
+  readonly blocked?: number;
   /** The next record, if it has been fetched. The view changes with the next call. */
   peek(): RecordView | undefined;
   /** Moves past the record that `peek` has just returned. */
@@ -56,7 +58,11 @@ export class ProcessorPartition implements OwnedPartition {
   }
 
   get lag(): number | undefined {
-    return this.#partitions.lag(this.#ownership.reader);
+    return this.#partitions.readableLag(this.#ownership.reader);
+  }
+
+  get blocked(): number {
+    return this.#ownership.reader.blocked;
   }
 
   peek(): RecordView | undefined {

@@ -6,7 +6,6 @@ import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Logger } from '@relevo/base/ports';
-import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import type { Admin } from '../admin.ts';
 import type { Gap } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
@@ -14,6 +13,7 @@ import { PartitionSet } from '../consumer/partition-set.ts';
 import { RelevoError, callError } from '../errors.ts';
 import { Assignments } from '../group/assignments.ts';
 import { groupSettings } from '../group/group-options.ts';
+import { offsetsOfGroup } from '../group/group-start.ts';
 import { commitRequests } from '../group/offset-snapshot.ts';
 import type { GroupOffset } from '../group/offsets.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
@@ -133,11 +133,12 @@ export class TransactionalMember {
     );
   }
 
-  /** Joins the group. Resolves when the member has its first partitions, or knows that there are none for it yet. */
-  start(): Promise<void> {
+  /** Joins the group, with the promise of `GroupConsumer.start`. */
+  async start(): Promise<void> {
     this.#transactor.takeOver();
     this.#partitions.start();
-    return this.#assignments.start();
+    await this.#assignments.join();
+    await this.#assignments.untilStarted();
   }
 
   assignment(): readonly OwnedPartition[] {
@@ -176,18 +177,10 @@ export class TransactionalMember {
   }
 
   /** The committed offsets of the whole group, without waiting for open transactions. */
-  async groupOffsets(): Promise<
+  groupOffsets(): Promise<
     readonly Pick<GroupOffset, 'topic' | 'partition' | 'offset' | 'metadata'>[]
   > {
-    const request = {
-      group: this.#options.group,
-      memberId: '',
-      memberEpoch: -1,
-      topics: [],
-      requireStable: false,
-    };
-    return (await this.#assignments.membership.link.call(GroupsService.fetchOffsets, request))
-      .offsets;
+    return offsetsOfGroup(this.#assignments.membership.link, this.#options.group);
   }
 
   /** The last transaction got no answer, and blocks the committed offsets until the next `commit`, which may be empty. */

@@ -260,7 +260,7 @@ describe('a read_committed consumer', () => {
         await tx.send(order('a'));
         await consumer.start();
         await world.sleep(1000);
-        expect([consumer.position(FIRST), consumer.lag(FIRST)]).toEqual([0, 0]);
+        expect([consumer.position(FIRST), consumer.lag(FIRST)]).toEqual([0, 1]);
       });
       expect(await consumer[Symbol.asyncIterator]().next()).toMatchObject({ value: { offset: 0 } });
       expect([consumer.position(FIRST), consumer.lag(FIRST)]).toEqual([2, 0]);

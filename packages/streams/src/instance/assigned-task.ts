@@ -117,9 +117,9 @@ export class AssignedTask {
 
   /** Counts from the committed offsets, because a record that was read may never be finished. */
   lag(): StreamsMetrics['lag'] {
-    return this.sources.flatMap(({ topic, partition, position, lag, isOpen }) => {
+    return this.sources.flatMap(({ topic, partition, position, lag, blocked = 0, isOpen }) => {
       if (!isOpen || position === undefined || lag === undefined) return [];
-      const end = Math.max(position + lag, this.endOffsets.get(topic) ?? 0);
+      const end = Math.max(position + lag + blocked, this.endOffsets.get(topic) ?? 0);
       return { topic, partition, records: end - (this.#committed.get(topic) ?? position) };
     });
   }

@@ -1,0 +1,64 @@
+/**
+ * Waits until a group will read all that is written from now on.
+ *
+ * A partition without a committed offset may start at the end of its log. Its first owner looks that end up and commits it,
+ * and what is written before is skipped. That owner may be another member, so the committed offsets have to tell.
+ */
+import { partitionName } from '@relevo/base/ids';
+import { GroupsService } from '@relevo/rpc/gen/client/groups';
+import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
+import type { ClientPorts } from '../client-ports.ts';
+import type { PartitionSet } from '../consumer/partition-set.ts';
+import { callError, isRetriable } from '../errors.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+import { poll } from '../waiting.ts';
+import type { CoordinatorLink } from './coordinator-link.ts';
+
+/** How long to wait for other members. Those with other options, or with another client, may never commit. */
+const OTHERS_WAIT_MS = 5_000;
+
+interface GroupStartDeps {
+  readonly ports: ClientPorts;
+  readonly link: CoordinatorLink;
+  readonly partitions: Pick<PartitionSet<unknown, unknown>, 'find' | 'checkNotEnded'>;
+  /** The partitions of the group that may start at their end. */
+  readonly atEnd: () => readonly TopicPartition[];
+}
+
+export async function untilGroupStarted(group: string, deps: GroupStartDeps): Promise<void> {
+  const { ports, link, partitions } = deps;
+  const readerOf = ({ topic, partition }: TopicPartition) => partitions.find(topic, partition);
+  let giveUpMs: number | undefined;
+  await poll(ports, {}, async () => {
+    const unknown = deps.atEnd().filter((each) => readerOf(each)?.position === undefined);
+    if (unknown.length === 0) return undefined;
+    partitions.checkNotEnded();
+    const offsets = await offsetsOfGroup(link, group).catch((error: unknown) => {
+      partitions.checkNotEnded();
+      if (!isRetriable(error)) throw callError(`starting group "${group}"`, error);
+    });
+    if (offsets === undefined) return 'no coordinator';
+    const committed = new Set(offsets.map(nameOf));
+    const missing = unknown.filter((each) => !committed.has(nameOf(each)));
+    if (missing.length === 0) return undefined;
+    if (missing.some((each) => readerOf(each) !== undefined)) return 'no start of this member';
+    giveUpMs ??= ports.clock.monotonicMs() + OTHERS_WAIT_MS;
+    if (ports.clock.monotonicMs() < giveUpMs) return 'no start of another member';
+    ports.logger.warn(
+      "other members have not committed where they start, so records that are sent now may be skipped; from: 'earliest' avoids that",
+      { group, partitions: missing.map(nameOf) },
+    );
+    return undefined;
+  });
+}
+
+/** The committed offsets of the whole group, without waiting for open transactions. Rejects with an RpcError. */
+export async function offsetsOfGroup(
+  link: CoordinatorLink,
+  group: string,
+): Promise<readonly CommittedOffset[]> {
+  const request = { group, memberId: '', memberEpoch: -1, topics: [], requireStable: false };
+  return (await link.call(GroupsService.fetchOffsets, request)).offsets;
+}
+
+const nameOf = ({ topic, partition }: TopicPartition): string => partitionName(topic, partition);
