@@ -19,6 +19,14 @@ export class Fifo<Item> {
     return this.size === 0 ? undefined : this.#items.at(-1);
   }
 
+  findLast(matches: (item: Item) => boolean): Item | undefined {
+    return this.#items.findLast((item) => item !== undefined && matches(item));
+  }
+
+  toArray(): Item[] {
+    return this.#items.filter((item) => item !== undefined);
+  }
+
   shift(): Item | undefined {
     const item = this.#items[this.#head];
     if (item === undefined) return undefined;
@@ -33,7 +41,7 @@ export class Fifo<Item> {
 
   /** Removes and returns all items. */
   clear(): Item[] {
-    const items = this.#items.filter((item) => item !== undefined);
+    const items = this.toArray();
     this.#items = [];
     this.#head = 0;
     return items;

@@ -236,3 +236,5 @@ export type {
   TypedProcessorOptions,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';
+export type { UnsentRecords } from './producer/producer-options.ts';
+export type { CloseOptions, CloseReport } from './shutdown.ts';

@@ -18,6 +18,8 @@ import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
 import { Metadata } from './metadata.ts';
 import type { MetricsRegistry } from './metric-family.ts';
+import { OpenReaders } from './open-readers.ts';
+import type { ReaderLabel } from './open-readers.ts';
 import { checkMethods, checkNames, flag, invalid, list, oneOf, text, within } from './options.ts';
 import type { NamesOf } from './options.ts';
 import { setMemberFactory } from './processor/member-factory.ts';
@@ -29,6 +31,7 @@ import { HandlerTransform } from './processor/transform.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
+import { Producers } from './producer/producers.ts';
 import { isList } from './producer/send-all.ts';
 import { register } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
@@ -44,6 +47,8 @@ import type {
 } from './schemas/typed-options.ts';
 import { checkedSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
+import { Shutdown } from './shutdown.ts';
+import type { CloseOptions, CloseReport } from './shutdown.ts';
 import { loadTracing } from './tracing/load-tracing.ts';
 import type { TracedRecord, Tracing } from './tracing/tracing.ts';
 import { setPorts } from './until-available.ts';
@@ -116,13 +121,13 @@ export class Relevo {
   readonly #connections: Connections;
   readonly #metadata: Metadata;
   readonly #tracing: Tracing | undefined;
-  readonly #producers = new Set<Producer<never, never>>();
+  readonly #producers: Producers;
+  readonly #readers: OpenReaders;
   readonly #consumers = new Set<OpenConsumer>();
-  readonly #queues = new Set<Pick<Queue, 'close'>>();
   readonly #figures = new Figures();
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
-  #closing: Promise<void> | undefined;
+  readonly #shutdown: Shutdown;
 
   private constructor(
     clientId: string,
@@ -136,12 +141,20 @@ export class Relevo {
     this.#connections = connections;
     this.#metadata = metadata;
     this.#tracing = tracing;
+    this.#producers = new Producers(ports);
+    this.#readers = new OpenReaders(ports.logger);
+    this.#shutdown = new Shutdown({
+      ports,
+      readers: this.#readers,
+      producers: this.#producers,
+      disconnect: () => this.#disconnect(),
+    });
     this.admin = new Admin({ ports, metadata, connections });
     setPorts(this, ports);
-    setMemberFactory(
-      this,
-      (options) => new TransactionalMember(options, { ...this.#consumerDeps(), admin: this.admin }),
-    );
+    setMemberFactory(this, (options) => {
+      const deps = this.#consumerDeps(() => member('an instance of group', options));
+      return new TransactionalMember(options, { ...deps, admin: this.admin });
+    });
   }
 
   /**
@@ -198,16 +211,15 @@ export class Relevo {
     return this.#metadata.contact.on(event, listener);
   }
 
+  /**
+   * A producer is cheap, and needs no `close`. Those with the default delivery options share their producer id, streams and
+   * buffer, but not their transactions.
+   */
   producer<Key = DefaultInput, Value = DefaultInput>(
     options: ProducerOptions<Key, Value> = {},
   ): Producer<Key, Value> {
-    this.#checkOpen();
-    const producer: Producer<Key, Value> = new Producer(options, {
-      ...this.#deps(),
-      onClosed: () => this.#producers.delete(producer),
-    });
-    this.#producers.add(producer);
-    return producer;
+    this.#checkOpen({ isForHandlers: true });
+    return new Producer(options, this.#deps());
   }
 
   /** With `group`, the consumer shares the partitions of its topics with the other consumers of the group. */
@@ -230,7 +242,7 @@ export class Relevo {
   consumer<Key, Value>(given: object): Consumer<Key, Value> | GroupConsumer<Key, Value> {
     type Options = ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>;
     const [options, decoderOf] = withNames<Options>(given, this.#deps());
-    const deps = { ...this.#consumerDeps(), decoderOf };
+    const deps = { ...this.#consumerDeps(() => labelOf(options)), decoderOf };
     return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
   }
 
@@ -258,7 +270,11 @@ export class Relevo {
         return () => ({ decode });
       });
     const settings = processorSettings(options);
-    const deps = { ...this.#consumerDeps(), admin: this.admin, decoderOf };
+    const deps = {
+      ...this.#consumerDeps(() => member('a processor of group', options)),
+      admin: this.admin,
+      decoderOf,
+    };
     return new Processor(settings, new HandlerTransform(options, settings, deps), deps);
   }
 
@@ -276,9 +292,9 @@ export class Relevo {
     const queue: Queue<Key, Value> = new Queue(options, {
       ...this.#deps(),
       decoderOf,
-      onClosed: () => this.#queues.delete(queue),
+      onClosed: () => this.#readers.delete(queue),
     });
-    this.#queues.add(queue);
+    this.#readers.add(queue, member('a worker of queue', queue));
     return queue;
   }
 
@@ -302,7 +318,7 @@ export class Relevo {
     const { recordsAcknowledged, bytesAcknowledged, recordsFailed, batchesRepeated } =
       this.#figures;
     const { recordsConsumed, bytesFetched, offsetsSkipped } = this.#figures;
-    const producers = [...this.#producers];
+    const producers = [...this.#producers.awake];
     return {
       isConnected: this.status.state === 'connected',
       recordsAcknowledged,
@@ -331,51 +347,54 @@ export class Relevo {
    * Closes consumers and workers, sends the pending records of all producers, then closes producers and connections. If the loop of a
    * group is still busy after 1 s, this resolves, and the rest is closed when that loop ends: see `GroupConsumer.close`.
    */
-  async close(): Promise<void> {
-    const consumers = Promise.all([...this.#consumers, ...this.#queues].map((one) => one.close()));
-    this.#closing ??= this.#close(consumers);
-    await consumers;
-    if (this.#groupConsumers().length === 0) await this.#closing;
-    // A loop is still busy, and may be the caller. It needs the producers and connections until it ends.
-    else await Promise.allSettled([...this.#producers].map((producer) => producer.flush()));
+  close(): Promise<void>;
+  /**
+   * Closes the client within a time limit, and logs and returns what that has cut off. This also waits for busy loops, so do not
+   * wait for it in a loop or a handler.
+   */
+  close(options: CloseOptions): Promise<CloseReport>;
+  close(options?: CloseOptions): Promise<CloseReport | void> {
+    // As the listener of a process signal, this gets the signal's name.
+    return typeof options === 'object' && options !== null
+      ? this.#shutdown.closeWithin(options)
+      : this.#shutdown.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  #groupConsumers(): readonly Pick<GroupConsumer, 'closed'>[] {
-    return [...this.#consumers].filter((consumer) => consumer instanceof GroupConsumer);
-  }
-
-  async #close(consumers: Promise<unknown>): Promise<void> {
-    await consumers;
-    await Promise.all(this.#groupConsumers().map(({ closed }) => closed));
-    await Promise.all([...this.#producers].map((producer) => producer.close()));
+  #disconnect(): void {
     for (const unregister of this.#unregister) unregister();
     this.#metadata.close();
     this.#connections.close();
   }
 
-  #checkOpen(): void {
+  /** What running handlers need stays available until they have finished. */
+  #checkOpen({ isForHandlers } = { isForHandlers: false }): void {
     this.#metadata.checkNotFailed();
-    if (this.#closing !== undefined) throw closedError('the client');
+    if (isForHandlers ? this.#producers.isClosing : this.#shutdown.hasBegun)
+      throw closedError('the client');
   }
 
-  #consumerDeps(): ConsumerDeps & { readonly clientId: string } {
+  /** `describe` is called when the reader has checked its options. */
+  #consumerDeps(describe: () => ReaderLabel): ConsumerDeps & { readonly clientId: string } {
     return {
       ...this.#deps(),
       onOpened: (consumer: OpenConsumer) => {
-        this.#checkOpen();
+        const label = describe();
+        this.#checkOpen({ isForHandlers: !label.isMember });
+        this.#readers.add(consumer, label);
         this.#consumers.add(consumer);
       },
       onClosed: (consumer: OpenConsumer) => {
+        this.#readers.delete(consumer);
         this.#consumers.delete(consumer);
       },
     };
   }
 
-  #deps(): Omit<ProducerDeps, 'onClosed'> {
+  #deps(): ProducerDeps {
     return {
       clientId: this.clientId,
       ports: this.#ports,
@@ -383,6 +402,8 @@ export class Relevo {
       connections: this.#connections,
       figures: this.#figures,
       tracing: this.#tracing,
+      producers: this.#producers,
+      deadline: this.#shutdown.deadline,
     };
   }
 }
@@ -391,6 +412,19 @@ const isOfGroup = <Key, Value>(
   options: ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>,
 ): options is GroupConsumerOptions<Key, Value> =>
   typeof options === 'object' && options !== null && 'group' in options;
+
+const member = (kind: string, { group }: { readonly group: string }): ReaderLabel => ({
+  name: `${kind} "${group}"`,
+  isMember: true,
+});
+
+function labelOf<Key, Value>(
+  options: ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>,
+): ReaderLabel {
+  if (isOfGroup(options)) return member('a consumer of group', options);
+  const topics = new Set(options.topics ?? options.partitions?.map(({ topic }) => topic));
+  return { name: `a consumer of ${[...topics].join(', ')}`, isMember: false };
+}
 
 const lagOf = (consumer: OpenConsumer): ClientMetrics['lag'] =>
   consumer.assignment().flatMap(({ topic, partition }) => {

@@ -100,18 +100,37 @@ export function bounded<Value>(wait: Deferred<Value>, options: WaitOptions): Pro
   });
 }
 
-/** Waits for `work`, at most `ms`. False: the time is over. */
+/** Waits for `work`, at most `ms`. False: the time is over, or the signal is aborted. */
 export async function isDoneWithin(
   timers: Timers,
   ms: number,
   work: Promise<unknown>,
+  signal?: AbortSignal,
 ): Promise<boolean> {
   const late = deferred<boolean>();
   const timer = timers.after(Math.max(0, ms), () => late.resolve(false));
+  const stopListening = onAbort(signal, () => late.resolve(false));
+  if (signal?.aborted === true) late.resolve(false);
   try {
     return await Promise.race([work.then(() => true), late.promise]);
   } finally {
+    stopListening();
     timer.cancel();
+  }
+}
+
+/** Waits for `work`. False: the signal is aborted. */
+export async function isDoneBefore(
+  signal: AbortSignal | undefined,
+  work: Promise<unknown>,
+): Promise<boolean> {
+  const aborted = deferred<boolean>();
+  if (signal?.aborted === true) aborted.resolve(false);
+  const stopListening = onAbort(signal, () => aborted.resolve(false));
+  try {
+    return await Promise.race([work.then(() => true), aborted.promise]);
+  } finally {
+    stopListening();
   }
 }
 

@@ -4,7 +4,8 @@ import { Relevo, serializers } from '@relevo/client';
 const relevo = await Relevo.connect({
   bootstrap: process.env['RELEVO_BOOTSTRAP'] ?? 'localhost:9093',
 });
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void relevo.close());
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => void relevo.close({ timeoutMs: 20_000 }));
 
 const queue = relevo.queue({
   group: 'link-checker',

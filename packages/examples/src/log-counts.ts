@@ -38,7 +38,7 @@ const logs = relevo.consumer({
   // They start at the committed offset, which is the first line of a minute.
   onAssigned: ({ partitions }) => partitions.forEach(({ partition }) => current.delete(partition)),
 });
-process.once('SIGTERM', () => void relevo.close());
+process.once('SIGTERM', () => void relevo.close({ timeoutMs: 20_000 }));
 
 for await (const { topic, partition, offset, value } of logs) {
   const line = value ?? '';

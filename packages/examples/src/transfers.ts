@@ -30,7 +30,8 @@ const processor = relevo.processor({
   },
 });
 
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void processor.close());
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => void relevo.close({ timeoutMs: 20_000 }));
 try {
   await processor.run();
 } finally {

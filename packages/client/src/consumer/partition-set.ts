@@ -14,6 +14,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
+import type { CloseDeadline } from '../close-deadline.ts';
 import type { Connections } from '../connections.ts';
 import { RelevoError, callError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
@@ -41,6 +42,7 @@ export interface PartitionSetDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
+  readonly deadline?: CloseDeadline;
   readonly figures: Figures;
   readonly tracing?: Tracing | undefined;
   /** For defined topics. What it decodes replaces the record's fields. */

@@ -13,7 +13,7 @@ import { mayBeEnd } from '../consumer/start-offsets.ts';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
-import { deferred, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
+import { deferred, isDoneBefore, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { Callbacks } from './callbacks.ts';
 import { Ownership } from './ownership.ts';
 import { EarlierRecords } from './earlier-records.ts';
@@ -442,7 +442,7 @@ export class Assignments<Key, Value> {
     const { clock, logger } = this.#deps.ports;
     const endMs = clock.monotonicMs() + timeoutMs;
     const idle = Promise.all(ownerships.map((ownership) => ownership.idle()));
-    if (!(await this.#isDone(idle, endMs))) {
+    if (!(await this.#isDone(idle, endMs, this.#deps.deadline?.near))) {
       const partitions = ownerships.filter(({ isIdle }) => !isIdle).map(({ name }) => name);
       const busy = this.#busy().filter(({ ownership }) => ownerships.includes(ownership));
       logger.warn('processing takes too long: giving up the partitions', {
@@ -464,7 +464,7 @@ export class Assignments<Key, Value> {
     }
     // A commit that is repeated later could undo those of the next owner.
     await this.#isDone(this.offsets.settled(), endMs);
-    await this.autoCommit(ours);
+    await isDoneBefore(this.#deps.deadline?.passed, this.autoCommit(ours));
   }
 
   /** Commits if `autoCommit` is on. A failure is only logged. */
@@ -518,9 +518,13 @@ export class Assignments<Key, Value> {
   }
 
   /** False: the time is over. */
-  #isDone(work: Promise<unknown>, endMs: number): Promise<boolean> {
+  #isDone(
+    work: Promise<unknown>,
+    endMs: number,
+    signal = this.#deps.deadline?.passed,
+  ): Promise<boolean> {
     const { clock, timers } = this.#deps.ports;
-    return isDoneWithin(timers, endMs - clock.monotonicMs(), work);
+    return isDoneWithin(timers, endMs - clock.monotonicMs(), work, signal);
   }
 
   #commitLater(): void {

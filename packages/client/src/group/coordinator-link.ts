@@ -20,6 +20,7 @@ import type {
   MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '../client-ports.ts';
+import type { CloseDeadline } from '../close-deadline.ts';
 import type { Connections } from '../connections.ts';
 import { callError } from '../errors.ts';
 import { deferred } from '../waiting.ts';
@@ -33,6 +34,7 @@ export interface LinkDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
+  readonly deadline?: CloseDeadline;
 }
 
 /** `cut`: the coordinator may think that the member ended the stream. */

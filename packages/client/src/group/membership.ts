@@ -12,7 +12,7 @@ import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, callError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
-import { deferred } from '../waiting.ts';
+import { deferred, isDoneBefore } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
 import type { LinkDeps } from './coordinator-link.ts';
@@ -152,7 +152,7 @@ export class Membership {
         this.#leaving?.resolve(),
       );
       this.#sayGoodbye();
-      await this.#leaving.promise;
+      await isDoneBefore(this.#deps.deadline?.passed, this.#leaving.promise);
       timer.cancel();
     }
     this.#link.close();

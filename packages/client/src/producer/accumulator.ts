@@ -6,10 +6,12 @@
  * batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Waiting records keep
  * the order of the calls. While one waits for memory, later ones queue behind it.
  */
+import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '../client-ports.ts';
+import type { CloseDeadline } from '../close-deadline.ts';
 import type { PartitionView, TopicView, ViewChange } from '../cluster-view.ts';
 import type { Connections } from '../connections.ts';
 import { RelevoError, callError, closedError } from '../errors.ts';
@@ -22,15 +24,16 @@ import type { Deferred } from '../waiting.ts';
 import { BufferPool } from './buffer-pool.ts';
 import { IdentitySource } from './identity.ts';
 import { Linger } from './linger.ts';
-import { StickyPartition, keyedPartition, namedPartition } from './partitioner.ts';
+import { StickyPartition, checkForwarded, keyedPartition, namedPartition } from './partitioner.ts';
 import { PartitionWriter, batchCapacity, grownBatchBytes } from './partition-writer.ts';
 import type { TransactionalIdentity, WriterContext } from './partition-writer.ts';
 import { checkedRecord, roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
+import type { Share } from './share.ts';
 import { StallReport } from './stall-report.ts';
-import type { Delivery, ProducerSettings } from './producer-options.ts';
+import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
 import { WaitingRoom } from './waiting-room.ts';
 import type { WaitingRecord } from './waiting-room.ts';
 
@@ -38,8 +41,17 @@ export interface AccumulatorDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
+  readonly deadline?: CloseDeadline;
   readonly figures: Figures;
   readonly tracing?: Tracing | undefined;
+  readonly producers?: AccumulatorEvents;
+}
+
+export interface AccumulatorEvents {
+  /** The accumulator is awake, and has no records: before its first one, and after each last one. */
+  onIdle(accumulator: Accumulator): void;
+  /** Its streams have ended, after `rest` or `close`. */
+  onRested(accumulator: Accumulator): void;
 }
 
 export interface AccumulatorOptions {
@@ -84,8 +96,8 @@ export class Accumulator {
   #expiryTimer: TimerHandle | undefined;
   #closed = false;
   readonly #abort = new AbortController();
-  readonly #ignoreFailure: () => void;
-  readonly #stopListening: () => void;
+  /** Undefined while the accumulator rests. */
+  #stopListening: (() => void) | undefined;
 
   constructor({ settings, onDelivery, transactional }: AccumulatorOptions, deps: AccumulatorDeps) {
     const { ports, metadata } = deps;
@@ -100,10 +112,21 @@ export class Accumulator {
     this.#identity = needsId ? this.#newIdentity() : undefined;
     this.#waiting = this.#newWaitingRoom();
     this.#context = this.#newContext(transactional);
-    this.#ignoreFailure = metadata.onFailure(({ code, message }) =>
-      this.reset((outcomeUnknown) => new RelevoError(code, message, { outcomeUnknown })),
-    );
-    this.#stopListening = metadata.onChange((change) => this.#onMetadata(change));
+  }
+
+  get isIdle(): boolean {
+    return this.#active.size === 0 && this.#waiting.bytes === 0;
+  }
+
+  get mayBeFenced(): boolean {
+    return this.#identity?.mayBeFenced === true;
+  }
+
+  unsent(): UnsentRecords[] {
+    const waiting = this.#waiting
+      .records()
+      .map(({ record: { topic } }) => ({ topic, recordCount: 1, outcomeUnknown: false }));
+    return [...this.#active].flatMap((writer) => writer.unsent()).concat(waiting);
   }
 
   /** Size of the unsettled records in the buffer, in bytes. */
@@ -118,10 +141,12 @@ export class Accumulator {
     await this.#drained.promise;
   }
 
-  /** Sends all records at once, and resolves when they are settled. */
-  async flush(signal?: AbortSignal): Promise<void> {
-    if (this.#closed) return;
-    const settled = bounded(this.#settledOfAll(), {
+  /** Sends all records at once, and resolves when they are settled, or those of the share. */
+  async flush(signal?: AbortSignal, share?: Share): Promise<void> {
+    if (this.#closed || share?.isClosed === true) return;
+    const all = this.#settledOf(share);
+    share?.flushes.add(all);
+    const settled = bounded(all, {
       timers: this.#ports.timers,
       // Every record has its own deadline. This one is only a safeguard.
       timeoutMs: this.#settings.deliveryTimeoutMs * 2,
@@ -129,7 +154,7 @@ export class Accumulator {
         new RelevoError('TIMED_OUT', 'flush did not finish in time', { outcomeUnknown: true }),
       signal,
     });
-    await this.hurryUntil(settled);
+    await this.hurryUntil(settled).finally(() => share?.flushes.delete(all));
   }
 
   /** Sends batches without lingering until `done` is settled. */
@@ -151,29 +176,80 @@ export class Accumulator {
 
   /** Waits for the pending records, at most `timeoutMs`. The rest fails with CLOSED. */
   async close(timeoutMs: number): Promise<void> {
-    if (timeoutMs > 0) {
-      await isDoneWithin(this.#ports.timers, timeoutMs, this.flush()).catch((error: unknown) => {
-        this.#ports.logger.warn('flush before close failed', { error: messageOf(error) });
-      });
-    }
+    if (timeoutMs > 0) await this.#isFlushedWithin(timeoutMs, undefined);
     this.#closed = true;
     this.#abort.abort();
     this.#identity?.close();
-    this.#stopListening();
-    this.#ignoreFailure();
-    this.#linger.close();
-    this.#stalls.close();
-    this.#expiryTimer?.cancel();
-    this.reset((outcomeUnknown) => closedError('the producer', outcomeUnknown));
+    this.#detach();
+    this.reset(closedProducer);
     await Promise.all([...this.#channels.values()].map((channel) => channel.close()));
     this.#channels.clear();
     this.#drained?.resolve();
+    this.#deps.producers?.onRested(this);
+  }
+
+  /** Like `close`, but only for the records of one share. */
+  async closeShare(share: Share, timeoutMs: number): Promise<void> {
+    const isFlushed = timeoutMs > 0 && (await this.#isFlushedWithin(timeoutMs, share));
+    share.close();
+    if (isFlushed) return;
+    this.#waiting.withdraw(share, closedProducer(false));
+    for (const writer of [...this.#active]) writer.withdraw(share, closedProducer);
+    this.#waiting.admit();
+    this.#onWaitingMoved();
+  }
+
+  #isFlushedWithin(timeoutMs: number, share: Share | undefined): Promise<boolean> {
+    const { timers, logger } = this.#ports;
+    return isDoneWithin(timers, timeoutMs, this.flush(undefined, share)).catch((error: unknown) => {
+      logger.warn('flush before close failed', { error: messageOf(error) });
+      return false;
+    });
+  }
+
+  // ------------------------------------------------------------------------------------------- resting
+
+  /** Gives up the streams, and everything that refers to this accumulator, until the next record. */
+  async rest(): Promise<void> {
+    assert(this.isIdle, 'only an accumulator without records rests');
+    this.#detach();
+    await Promise.all([...this.#channels.values()].map((channel) => channel.rest()));
+    if (this.#stopListening === undefined) this.#deps.producers?.onRested(this);
+  }
+
+  #detach(): void {
+    this.#stopListening?.();
+    this.#linger.rest();
+    this.#stalls.rest();
+    this.#expiryTimer?.cancel();
+    this.#stopListening = this.#expiryTimer = undefined;
+  }
+
+  #wake(): void {
+    if (this.#closed) throw closedProducer(false);
+    const metadata = this.#metadata;
+    const ignoreFailure = metadata.onFailure(({ code, message }) =>
+      this.reset((outcomeUnknown) => new RelevoError(code, message, { outcomeUnknown })),
+    );
+    const ignoreChanges = metadata.onChange((change) => this.#onMetadata(change));
+    this.#stopListening = () => {
+      ignoreFailure();
+      ignoreChanges();
+    };
+    for (const { view } of this.#topics.values())
+      if (metadata.view.topic(view.name) !== view) this.#onDeleted(view);
+    this.#tellIfIdle();
+  }
+
+  #tellIfIdle(): void {
+    if (this.isIdle && !this.#closed) this.#deps.producers?.onIdle(this);
   }
 
   // ----------------------------------------------------------------------------- records into batches
 
   /** Makes all checks now that otherwise follow when the record gets into a batch. Throws if it is invalid. */
   checked(record: PreparedRecord): PreparedRecord {
+    if (this.#stopListening === undefined) this.#wake();
     const view = this.#topics.get(record.topic)?.view ?? this.#metadata.view.topic(record.topic);
     return checkedRecord(record, view, this.#settings.maxRecordBytes);
   }
@@ -195,6 +271,7 @@ export class Accumulator {
       return;
     }
     this.#metadata.checkNotFailed();
+    if (this.#stopListening === undefined) this.#wake();
     if (handle === undefined) this.#checkOverfull(record);
     else handle.timestamp = record.timestamp;
     const topic = this.#waiting.tryComplete(record) ? this.#topics.get(record.topic) : undefined;
@@ -227,6 +304,7 @@ export class Accumulator {
   #place(topic: TopicState, record: PreparedRecord, handle: SendHandle | undefined): void {
     const { key, value, headers, timestamp } = record;
     const partition = choosePartition(topic, record);
+    if (record.isForwarded === true) checkForwarded(topic.view, key, partition, this.#ports.logger);
     const writer = topic.writers[partition] ?? this.#newWriter(topic, partition);
     this.#bufferedBytes += writer.append(key, value, headers, timestamp, handle);
     if (this.#waiting.isShortOfMemory) this.#grown.add(writer);
@@ -254,6 +332,7 @@ export class Accumulator {
   #refuse(waiting: WaitingRecord, error: RelevoError): void {
     const { record, handle } = waiting;
     this.#deps.figures.recordsFailed++;
+    this.#tellIfIdle();
     if (handle !== undefined) {
       handle.reject(error);
       return;
@@ -337,19 +416,17 @@ export class Accumulator {
     return '';
   }
 
-  /** Resolves when all current records, waiting or buffered, are settled. */
-  #settledOfAll(): Deferred<void> {
+  /** Resolves when all current records, or those of the share, are settled, whether they wait or are buffered. */
+  #settledOf(share: Share | undefined): Deferred<void> {
     const all = deferred<void>();
-    this.#waiting.onceGone(() => {
+    this.#waiting.onceGone(share, () => {
       let left = 1;
       const settled = (): void => {
         if (--left === 0) all.resolve();
       };
-      for (const writer of this.#active) {
-        for (const batch of writer.batches()) {
-          left++;
-          batch.onSettled(settled);
-        }
+      for (const batch of share?.batches() ?? [...this.#active].flatMap((each) => each.batches())) {
+        left++;
+        batch.onSettled(settled);
       }
       settled();
     });
@@ -398,6 +475,7 @@ export class Accumulator {
   #onSettled(writer: PartitionWriter, sizeInBytes: number): void {
     this.#bufferedBytes -= sizeInBytes;
     if (writer.isIdle) this.#active.delete(writer);
+    this.#tellIfIdle();
     if (this.#waiting.isShortOfMemory) this.#waiting.admit();
     else this.#tellDrained();
   }
@@ -505,6 +583,9 @@ export class Accumulator {
     };
   }
 }
+
+const closedProducer = (outcomeUnknown: boolean): RelevoError =>
+  closedError('the producer', outcomeUnknown);
 
 function choosePartition({ view, sticky }: TopicState, record: PreparedRecord): number {
   const partition = namedPartition(view, record);

@@ -29,12 +29,20 @@ export class IdentitySource {
   #formerId: ProducerId | undefined;
   #issuer = '';
   #asking = false;
+  #isFenced = false;
   readonly #abort = new AbortController();
 
   constructor(metadata: Metadata, options: { readonly timeoutMs: number }, events: IdentityEvents) {
     this.#metadata = metadata;
     this.#timeoutMs = options.timeoutMs;
     this.#events = events;
+  }
+
+  /** Whether the cluster has refused to renew the id, or may do so because another cluster has issued it. */
+  get mayBeFenced(): boolean {
+    return (
+      this.#isFenced || (this.#issuer !== '' && this.#issuer !== this.#metadata.view.clusterId)
+    );
   }
 
   /** Returns an id other than `spent`. Undefined while it is being requested; then `onReady` is called. */
@@ -65,6 +73,7 @@ export class IdentitySource {
     this.#asking = false;
     if (signal.aborted) return;
     if (made instanceof RelevoError) {
+      this.#isFenced ||= made.code === 'PRODUCER_FENCED';
       this.#events.onFailed(made);
     } else {
       this.#current = made;

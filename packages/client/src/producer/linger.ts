@@ -54,8 +54,10 @@ export class Linger {
     });
   }
 
-  close(): void {
+  /** Stops the timer until the next batch. */
+  rest(): void {
     this.#timer?.cancel();
+    this.#timer = undefined;
     this.#queue.clear();
   }
 

@@ -33,7 +33,8 @@ import type { BatchAttempt, ChannelUser, ProduceChannel } from './produce-channe
 import { tooLargeError } from './prepared-record.ts';
 import { ProducerBatch } from './producer-batch.ts';
 import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
-import type { ProducerSettings } from './producer-options.ts';
+import type { ProducerSettings, UnsentRecords } from './producer-options.ts';
+import type { Share } from './share.ts';
 
 /** The producer of transactional batches. */
 export interface TransactionalIdentity {
@@ -195,6 +196,14 @@ export class PartitionWriter implements ChannelUser {
     return this.#open === undefined ? sealed : [...sealed, this.#open];
   }
 
+  unsent(): UnsentRecords[] {
+    return this.batches().map(({ topic, recordCount }, at) => ({
+      topic,
+      recordCount,
+      outcomeUnknown: this.#producer.queue[at]?.isInDoubt ?? false,
+    }));
+  }
+
   /** Adds a record and returns how much memory it added, in bytes. Throws MESSAGE_TOO_LARGE. */
   append(
     key: FieldInput,
@@ -208,7 +217,9 @@ export class PartitionWriter implements ChannelUser {
     if (open !== undefined) {
       const before = open.sizeInBytes;
       if (open.tryAppend(key, value, headers, timestampMs, handle, this.#batchLimit())) {
-        return open.sizeInBytes - before;
+        const added = open.sizeInBytes - before;
+        handle?.share?.add(open, added);
+        return added;
       }
       this.#seal(open);
     }
@@ -219,6 +230,7 @@ export class PartitionWriter implements ChannelUser {
       throw tooLargeError(this.name, maxRecordBytes);
     }
     this.#open = batch;
+    handle?.share?.add(batch, batch.sizeInBytes);
     this.#context.onOpened(this, batch);
     if (batch.sizeInBytes >= settings.batchBytes) this.#seal(batch);
     if (open !== undefined || this.#open === undefined) this.drain();
@@ -317,6 +329,20 @@ export class PartitionWriter implements ChannelUser {
     for (const pending of [...this.#producer.queue]) {
       this.#giveUp(pending, error(pending.isInDoubt));
     }
+  }
+
+  /** Fails the records of a closed share. A batch goes on if other shares need it, or its place in the sequence. */
+  withdraw(share: Share, error: (outcomeUnknown: boolean) => RelevoError): void {
+    if (this.#open?.isAbandoned === true) this.#seal(this.#open);
+    const { queue } = this.#producer;
+    for (const pending of queue.filter(({ batch }) => batch.isAbandoned)) {
+      if (pending === queue[0] || pending.numbers === undefined)
+        this.#giveUp(pending, error(pending.isInDoubt));
+    }
+    for (const decision of this.#producer.decideAnswered()) this.#follow(decision);
+    const unknown = error(true);
+    for (const batch of this.batches()) batch.rejectSendsOf(share, unknown);
+    this.drain();
   }
 
   #begin(): ProducerBatch {

@@ -1,6 +1,6 @@
 /** Chooses the partition of a record, like Kafka's clients. */
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Clock, Random } from '@relevo/base/ports';
+import type { Clock, Logger, Random } from '@relevo/base/ports';
 import { murmur2, murmur2OfAscii, partitionForHash } from '@relevo/record/murmur2';
 import type { TopicView } from '../cluster-view.ts';
 import { RelevoError } from '../errors.ts';
@@ -36,6 +36,25 @@ export function keyedPartition(key: Uint8Array | string, partitionCount: number)
   const hash =
     typeof key === 'string' ? (murmur2OfAscii(key) ?? murmur2(utf8Encode(key))) : murmur2(key);
   return partitionForHash(hash, partitionCount);
+}
+
+const warnedTopics = new WeakSet<TopicView>();
+
+/** A copy of a topic may keep its partitions on purpose, so this only warns, once for each client and topic. */
+export function checkForwarded(
+  topic: TopicView,
+  key: Uint8Array | string | null,
+  partition: number,
+  logger: Logger,
+): void {
+  if (key === null || warnedTopics.has(topic)) return;
+  const partitionOfKey = keyedPartition(key, topic.partitionCount);
+  if (partition === partitionOfKey) return;
+  warnedTopics.add(topic);
+  logger.warn(
+    'a forwarded record keeps its old partition, so records with the same key can lose their order: send { topic, key, value, headers } instead of { ...record }',
+    { topic: topic.name, partition, partitionOfKey },
+  );
 }
 
 /** After this time the partition changes even if it got few records. */

@@ -40,6 +40,8 @@ export interface PreparedRecord extends PartitionChoice, Keyed {
   /** The accumulator writes the schema ids of this topic into the record. */
   readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
+  /** It is a copy of a consumed record, so its partition may be a leftover. */
+  readonly isForwarded?: boolean;
 }
 
 /** The types of a defined topic's record have been checked where it was sent. */
@@ -155,6 +157,7 @@ export class RecordPreparer<Key, Value> {
       timestamp,
       partition,
       choose: partition === undefined ? this.#chooser(input) : undefined,
+      isForwarded: partition !== undefined && 'offset' in input,
     };
   }
 

@@ -13,7 +13,8 @@ import type { Attempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
 import { isLoginRefusal } from '../errors.ts';
-import { deferred } from '../waiting.ts';
+import { deferred, isDoneWithin } from '../waiting.ts';
+import type { Deferred } from '../waiting.ts';
 import type { ProducerBatch } from './producer-batch.ts';
 
 /** After this time an answer is late, and the metadata is refreshed in case the leader changed, ms. */
@@ -65,8 +66,8 @@ export class ProduceChannel {
   /** The broker's silence until then is its quota's doing. */
   #throttledUntilMs = -Infinity;
   #closed = false;
-  /** Resolves when the stream has ended after `close`. */
-  readonly #ended = deferred<void>();
+  /** With acks "none": the last stream is still ending. Requests on a new one could overtake its last ones. */
+  #ending: Deferred<void> | undefined;
 
   constructor(
     address: string,
@@ -83,7 +84,7 @@ export class ProduceChannel {
   /** Whether a request can be sent now. If not, `onChannelReady` is called later. */
   accepts(user: ChannelUser): boolean {
     if (this.#closed) return false;
-    if (!this.#isFull && this.#reopenTimer === undefined) return true;
+    if (!this.#isFull && this.#reopenTimer === undefined && this.#ending === undefined) return true;
     this.#waiting.add(user);
     return false;
   }
@@ -115,19 +116,30 @@ export class ProduceChannel {
   /** With acks "none", resolves when the last requests have been sent, or after a timeout. */
   async close(): Promise<void> {
     this.#closed = true;
+    const ended = this.rest();
+    if (this.#ending === undefined) return;
+    await isDoneWithin(this.#ports.timers, this.#connections.allowing(CLOSE_WAIT_MS), ended);
+  }
+
+  /** Ends the stream until the next request. With acks "none", resolves when the broker has received the last ones. */
+  async rest(): Promise<void> {
     this.#reopenTimer?.cancel();
     this.#watchdog?.cancel();
+    this.#reopenTimer = this.#watchdog = undefined;
     this.#sent.clear();
     this.#waiting.clear();
+    this.#isFull = false;
     const stream = this.#stream;
     this.#stream = undefined;
+    if (stream !== undefined && !this.#options.answered) this.#ending = deferred();
     stream?.end();
-    if (stream === undefined || this.#options.answered) return;
-    const timer = this.#ports.timers.after(this.#connections.allowing(CLOSE_WAIT_MS), () =>
-      this.#ended.resolve(),
-    );
-    await this.#ended.promise;
-    timer.cancel();
+    await this.#ending?.promise;
+  }
+
+  #onRested(): void {
+    this.#ending?.resolve();
+    this.#ending = undefined;
+    this.#wake();
   }
 
   #open(): MessageStream<ProduceRequest> {
@@ -143,7 +155,7 @@ export class ProduceChannel {
       },
       onEnd: (error) => {
         if (this.#stream === stream) this.#onEnd(error);
-        else if (this.#closed) this.#ended.resolve();
+        else if (this.#ending !== undefined) this.#onRested();
       },
     });
     this.#stream = stream;

@@ -16,12 +16,15 @@ import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { RelevoError } from '../errors.ts';
 import type { Delivery, Receipt } from './producer-options.ts';
+import type { Share } from './share.ts';
 
 /** The promise of one `send` call. */
 export interface SendHandle {
   resolve: (receipt: Receipt) => void;
   reject: (error: RelevoError) => void;
   timestamp: number;
+  /** Whose record it is, if the accumulator is shared. */
+  share?: Share | undefined;
 }
 
 /** Called with the outcome of a batch. */
@@ -76,6 +79,16 @@ export class ProducerBatch {
   /** Whether the batch can be encoded: compression is not running. */
   get isPacked(): boolean {
     return !this.#packing;
+  }
+
+  /** Whether all its records are of shares that are closed. */
+  get isAbandoned(): boolean {
+    return this.#handles.every((handle) => handle?.share?.isClosed === true);
+  }
+
+  /** Rejects the sends of a share. Their records stay in the batch, and their later outcome is ignored. */
+  rejectSendsOf(share: Share, error: RelevoError): void {
+    for (const handle of this.#handles) if (handle?.share === share) handle.reject(error);
   }
 
   /** Returns false if there is no room. `handle` is undefined for enqueued records. */

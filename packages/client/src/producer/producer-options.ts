@@ -75,6 +75,14 @@ export type Delivery =
       readonly error: RelevoError;
     };
 
+/** Records of one topic that were not acknowledged. */
+export interface UnsentRecords {
+  readonly topic: string;
+  readonly recordCount: number;
+  /** True: they may be in the log, because they were sent without an answer. */
+  readonly outcomeUnknown: boolean;
+}
+
 export type Partitioner<Key, Value> = (
   record: ProducerRecord<Key, Value> & { readonly value: Exclude<Value, undefined> | null },
   partitionCount: number,
@@ -191,6 +199,13 @@ const NAMES: NamesOf<ProducerOptions<never, never>> = {
   transactionTimeoutMs: true,
   onDelivery: true,
 };
+
+export const DEFAULT_SETTINGS: ProducerSettings = producerSettings({});
+const DEFAULT_VALUES: readonly unknown[] = Object.values(DEFAULT_SETTINGS);
+
+/** Whether a result of `producerSettings` has only defaults. */
+export const areDefaults = (settings: ProducerSettings): boolean =>
+  Object.values(settings).every((value, index) => value === DEFAULT_VALUES[index]);
 
 /** Throws INVALID_ARGUMENT. */
 export function producerSettings<Key, Value>(

@@ -12,19 +12,21 @@ import { CoarseClock } from './coarse-clock.ts';
 import { RecordPreparer } from './prepared-record.ts';
 import type { AnyRecord, PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
-import { producerSettings } from './producer-options.ts';
+import { areDefaults, producerSettings } from './producer-options.ts';
 import type {
   ProducerOptions,
   ProducerRecord,
   ProducerSettings,
   Receipt,
 } from './producer-options.ts';
+import type { Producers } from './producers.ts';
 import { recordStream } from './record-stream.ts';
 import { allWritten, isList, prepareAll } from './send-all.ts';
+import { Share } from './share.ts';
 
 export interface ProducerDeps extends AccumulatorDeps {
   readonly clientId: string;
-  readonly onClosed: () => void;
+  readonly producers: Producers;
 }
 
 interface SendOptions {
@@ -38,6 +40,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   readonly #reportsDeliveries: boolean;
   /** For records outside of transactions. */
   readonly #accumulator: Accumulator;
+  /** Undefined: this producer has the accumulator for itself. */
+  readonly #share: Share | undefined;
   readonly #transactions: TransactionCalls<Key, Value>;
   #closing: Promise<void> | undefined;
 
@@ -50,12 +54,16 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), options, deps.tracing);
     this.#reportsDeliveries = onDelivery !== undefined;
     this.#transactions = new TransactionCalls(options, this.#preparer, deps);
-    this.#accumulator = new Accumulator({ settings, onDelivery }, deps);
+    const isShared = onDelivery === undefined && areDefaults(settings);
+    this.#share = isShared ? new Share() : undefined;
+    this.#accumulator = isShared
+      ? deps.producers.shared(deps)
+      : new Accumulator({ settings, onDelivery }, deps);
   }
 
   /** Size of the unsettled records in the buffer, in bytes. */
   get bufferedBytes(): number {
-    return this.#accumulator.bufferedBytes + this.#transactions.bufferedBytes;
+    return (this.#share ?? this.#accumulator).bufferedBytes + this.#transactions.bufferedBytes;
   }
 
   /**
@@ -131,7 +139,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
 
   /** Resolves when the buffer has room for `enqueue` again. */
   drained(): Promise<void> {
-    return this.#accumulator.drained();
+    return this.#share?.isClosed === true ? Promise.resolve() : this.#accumulator.drained();
   }
 
   /**
@@ -148,7 +156,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     work: (tx: Transaction<Key, Value>) => Result | PromiseLike<Result>,
     options: TransactionOptions = {},
   ): Promise<Result> {
-    if (this.#closing !== undefined) return Promise.reject(closedError('the producer'));
+    if (this.#isClosing) return Promise.reject(closedError('the producer'));
     const run = (): Promise<Result> => this.#transactions.run(work, options);
     return this.#deps.tracing?.transaction(run) ?? run();
   }
@@ -159,7 +167,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    */
   async flush(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     checkNames('flush', options, { signal: true });
-    await this.#accumulator.flush(options.signal);
+    await this.#accumulator.flush(options.signal, this.#share);
   }
 
   /**
@@ -177,25 +185,33 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     await this.close();
   }
 
+  get #isClosing(): boolean {
+    return this.#closing !== undefined || this.#deps.producers.isClosing;
+  }
+
   async #close(timeoutMs: number): Promise<void> {
-    await Promise.all([this.#accumulator.close(timeoutMs), this.#transactions.close(timeoutMs)]);
-    this.#deps.onClosed();
+    const records =
+      this.#share === undefined
+        ? this.#accumulator.close(timeoutMs)
+        : this.#accumulator.closeShare(this.#share, timeoutMs);
+    await Promise.all([records, this.#transactions.close(timeoutMs)]);
   }
 
   /** Throws if the record is invalid. */
   #prepare(input: AnyRecord<Key, Value>): PreparedRecord {
-    if (this.#closing !== undefined) throw closedError('the producer');
+    if (this.#isClosing) throw closedError('the producer');
     this.#transactions.checkOutside();
     return this.#preparer.prepare(input);
   }
 
   #send(record: PreparedRecord, signal: AbortSignal | undefined): Promise<Receipt> {
     return new Promise<Receipt>((resolve, reject) => {
-      this.#submit(record, { resolve, reject, timestamp: 0 }, signal);
+      this.#submit(record, { resolve, reject, timestamp: 0, share: undefined }, signal);
     });
   }
 
   #submit(record: PreparedRecord, handle: SendHandle, signal: AbortSignal | undefined): void {
+    handle.share = this.#share;
     if (signal !== undefined) followSignal(handle, signal);
     try {
       this.#accumulator.submit(record, handle);

@@ -25,7 +25,7 @@ export function allWritten<Prepared>(
         if (outcomes.every(isReceipt)) resolve(outcomes);
         else reject(commonError(outcomes));
       };
-      submit(record, { resolve: settle, reject: settle, timestamp: 0 });
+      submit(record, { resolve: settle, reject: settle, timestamp: 0, share: undefined });
     });
   });
 }

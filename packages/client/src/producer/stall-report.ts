@@ -54,8 +54,10 @@ export class StallReport {
     this.#stalled.delete(writer);
   }
 
-  close(): void {
+  /** Stops the timer until the next batch. */
+  rest(): void {
     this.#timer?.cancel();
+    this.#timer = undefined;
   }
 
   #look(): void {

@@ -10,6 +10,7 @@ import type { Topic } from '../schemas/topic.ts';
 import { roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
+import type { Share } from './share.ts';
 
 export interface WaitingRecord {
   readonly record: PreparedRecord;
@@ -98,7 +99,7 @@ export class WaitingRoom {
   /** Rejects the records that are past their deadline; returns the next deadline. */
   expire(nowMs: number, reason: (waiting: WaitingRecord) => RelevoError): number {
     let earliest = Infinity;
-    for (const queue of [this.#forMemory, ...this.#byTopic.values()]) {
+    for (const queue of this.#queues()) {
       for (;;) {
         const head = queue.peek();
         if (head === undefined) break;
@@ -115,14 +116,35 @@ export class WaitingRoom {
   }
 
   refuseAll(error: RelevoError): void {
-    const queues = [this.#forMemory, ...this.#byTopic.values()];
-    for (const waiting of queues.flatMap((queue) => queue.clear())) this.#refuse(waiting, error);
+    for (const waiting of this.#queues().flatMap((queue) => queue.clear()))
+      this.#refuse(waiting, error);
   }
 
-  /** Calls `run` when all records that wait now have left; immediately if there are none. */
-  onceGone(run: () => void): void {
-    const lasts = [this.#forMemory, ...this.#byTopic.values()].flatMap(
-      (queue) => queue.last() ?? [],
+  /** Refuses the records of one share. */
+  withdraw(share: Share, error: RelevoError): void {
+    for (const queue of this.#queues()) {
+      for (const waiting of queue.clear()) {
+        if (waiting.handle?.share !== share) {
+          queue.push(waiting);
+          continue;
+        }
+        // Whoever waits for this record also waits for those before it.
+        const before = queue.last();
+        if (before && waiting.onGone) (before.onGone ??= []).push(...waiting.onGone.splice(0));
+        this.#refuse(waiting, error);
+      }
+    }
+  }
+
+  records(): readonly WaitingRecord[] {
+    return this.#queues().flatMap((queue) => queue.toArray());
+  }
+
+  /** Calls `run` when all records that wait now, or those of the share, have left; immediately if there are none. */
+  onceGone(share: Share | undefined, run: () => void): void {
+    const lasts = this.#queues().flatMap(
+      (queue) =>
+        queue.findLast(({ handle }) => share === undefined || handle?.share === share) ?? [],
     );
     let left = lasts.length;
     if (left === 0) run();
@@ -132,6 +154,10 @@ export class WaitingRoom {
         if (--left === 0) run();
       });
     }
+  }
+
+  #queues(): Fifo<Waiting>[] {
+    return [this.#forMemory, ...this.#byTopic.values()];
   }
 
   #enter(

@@ -9,6 +9,7 @@ import type { RelevoError } from '../errors.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Metadata } from '../metadata.ts';
 import { Turns } from '../turns.ts';
+import { isDoneBefore } from '../waiting.ts';
 import { Prefetch } from './prefetch.ts';
 import type { WorkerSettings } from './queue-options.ts';
 
@@ -96,7 +97,9 @@ export class JobFeed {
 
   /** Releases the started jobs, and waits for the outcomes of all acknowledgements. */
   async leave(): Promise<void> {
-    await this.#session?.leave();
+    const session = this.#session;
+    if (session && !(await isDoneBefore(this.#deps.deadline?.passed, session.leave())))
+      session.abort('the client is closed');
     this.#stopListening?.();
   }
 

@@ -7,7 +7,7 @@ import type { JoinQueueRequest, QueueSubscription } from '@relevo/rpc/gen/client
 import { callError, isRetriable } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import { deferred } from '../waiting.ts';
+import { deferred, isDoneBefore } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 
 /** The broker sends a message every second. After this long without one, another broker is tried. */
@@ -69,7 +69,7 @@ export class QueueMembership {
     this.#left = deferred();
     this.#stream.end();
     this.#expectAnswer(LEAVE_MS);
-    await this.#left.promise;
+    await isDoneBefore(this.#deps.deadline?.passed, this.#left.promise);
   }
 
   #expectAnswer(withinMs: number): void {

@@ -12,7 +12,7 @@ import { checkNames, within } from '../options.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
-import { deferred, onAbort } from '../waiting.ts';
+import { deferred, isDoneBefore, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
 import { ACCEPT, DeliveredJob, acknowledgementError, errorText } from './job.ts';
@@ -169,7 +169,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     for (const end of this.#schemaWaits) end();
     this.#stopListening();
     this.#ignoreFailure();
-    await Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
+    const finished = Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
+    await isDoneBefore(this.#deps.deadline?.near, finished);
     await this.#feed.leave();
     await this.#membership.leave();
     this.#deps.onClosed();

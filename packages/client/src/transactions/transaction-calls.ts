@@ -6,6 +6,7 @@ import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
+import type { Producers } from '../producer/producers.ts';
 import { isList, prepareAll } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
@@ -17,7 +18,7 @@ import type { Transaction, TransactionOptions } from './transaction-options.ts';
 import { TransactionScope } from './transaction-scope.ts';
 import { Transactor } from './transactor.ts';
 
-type Deps = AccumulatorDeps & { readonly clientId: string };
+type Deps = AccumulatorDeps & { readonly clientId: string; readonly producers: Producers };
 
 const TIMEOUT_MS = 30_000;
 
@@ -47,7 +48,8 @@ export class TransactionCalls<Key, Value> {
     this.#checkIdempotent();
     // The input of the first transaction may be blocked by the one that a predecessor has left open.
     this.#transactor = this.#newTransactor();
-    this.#transactor.holdId();
+    deps.producers.idHolders.add(this);
+    this.#transactor.holdId(() => deps.producers.idHolders.delete(this));
   }
 
   get bufferedBytes(): number {
@@ -71,16 +73,19 @@ export class TransactionCalls<Key, Value> {
     this.checkOutside();
     const { consumer, attempts, signal } = options;
     this.#transactor ??= this.#newTransactor();
-    return this.#transactor.run({
+    const done = this.#transactor.run({
       work: (open) => this.#scope.run(() => work(transactionOf(open, this.#preparer))),
       offsets: consumer === undefined ? undefined : GroupConsumer.offsetsOfLoops(consumer),
       attempts,
       signal,
     });
+    this.#deps.producers.hold(this, done);
+    return done;
   }
 
-  async close(timeoutMs: number): Promise<void> {
+  async close(timeoutMs: number = this.#producer.deliveryTimeoutMs): Promise<void> {
     await this.#transactor?.close(timeoutMs);
+    this.#deps.producers.idHolders.delete(this);
   }
 
   #checkIdempotent(): void {

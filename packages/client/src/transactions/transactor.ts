@@ -102,11 +102,11 @@ export class Transactor {
    * Takes the id over, and renews it until `close`. The coordinator forgets an unused id together with whom it has fenced, and
    * a predecessor could then take the id back.
    */
-  holdId(): void {
-    if (this.#isClosed || this.#session.fenced !== undefined) return;
+  holdId(onReleased: () => void): void {
+    if (this.#isClosed || this.#session.fenced !== undefined) return onReleased();
     this.takeOver();
     this.#renewal = this.#deps.ports.timers.after(this.#session.renewalMs, () => {
-      this.#last = this.#last.then(() => this.holdId());
+      this.#last = this.#last.then(() => this.holdId(onReleased));
     });
   }
 
@@ -130,7 +130,12 @@ export class Transactor {
     this.#isClosed = true;
     this.#renewal?.cancel();
     this.#interrupt?.(closedError('the producer'));
-    await isDoneWithin(timers, this.#deps.connections.allowing(CLOSE_ABORT_MS), this.#last);
+    await isDoneWithin(
+      timers,
+      this.#deps.connections.allowing(CLOSE_ABORT_MS),
+      this.#last,
+      this.#deps.deadline?.passed,
+    );
     this.#session.close();
     await this.#accumulator.close(0);
   }

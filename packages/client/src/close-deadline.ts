@@ -1,0 +1,7 @@
+/** The time limit of `Relevo.close`, as its readers and transactions see it. Without a limit, neither signal is aborted. */
+export interface CloseDeadline {
+  /** Unfinished work must be given up now. A moment is left to commit the finished work, and to leave. */
+  readonly near: AbortSignal;
+  /** Nothing may be waited for any more. */
+  readonly passed: AbortSignal;
+}

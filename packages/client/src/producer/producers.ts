@@ -1,0 +1,132 @@
+/**
+ * What a client knows of its producers. Applications make a producer for one send and drop it, so the client refers only to
+ * work: to running transactions, and to accumulators that are *awake*.
+ *
+ *   resting --a record--> awake --idle for IDLE_MS, or while IDLE_MAX others were used--> resting
+ *
+ * A resting accumulator keeps its producer id and sequences, but has no streams, timers or listeners.
+ */
+import type { TimerHandle } from '@relevo/base/ports';
+import type { ClientPorts } from '../client-ports.ts';
+import { Accumulator } from './accumulator.ts';
+import type { AccumulatorDeps, AccumulatorEvents } from './accumulator.ts';
+import { DEFAULT_SETTINGS } from './producer-options.ts';
+import type { UnsentRecords } from './producer-options.ts';
+
+interface Transactions {
+  close(timeoutMs?: number): Promise<void>;
+}
+
+const IDLE_MS = 10_000;
+/** Each has a stream to each leader, and a broker serves 500 on a connection. */
+const IDLE_MAX = 100;
+
+export class Producers implements AccumulatorEvents {
+  /** The producers with a `transactionalId`. They renew it until they are closed or fenced. */
+  readonly idHolders: Set<Transactions> = new Set();
+  readonly #ports: Pick<ClientPorts, 'clock' | 'timers'>;
+  readonly #awake = new Set<Accumulator>();
+  /** When accumulators were last seen without records, earliest first. They may have new ones by now. */
+  readonly #idleSinceMs = new Map<Accumulator, number>();
+  readonly #running = new Map<Promise<unknown>, Transactions>();
+  #shared: Accumulator | undefined;
+  #timer: TimerHandle | undefined;
+  #isClosing = false;
+
+  constructor(ports: Pick<ClientPorts, 'clock' | 'timers'>) {
+    this.#ports = ports;
+  }
+
+  /** All accumulators that may have records, also those of transactions, processors and dead letters. */
+  get awake(): ReadonlySet<Accumulator> {
+    return this.#awake;
+  }
+
+  /** True: no producer accepts records any more. */
+  get isClosing(): boolean {
+    return this.#isClosing;
+  }
+
+  get hasTransactions(): boolean {
+    return this.#running.size > 0;
+  }
+
+  /** The accumulator for the default delivery options. A restore fences the producers from before it, but not new ones. */
+  shared(deps: AccumulatorDeps): Accumulator {
+    if (this.#shared === undefined || this.#shared.mayBeFenced)
+      this.#shared = new Accumulator({ settings: DEFAULT_SETTINGS }, deps);
+    return this.#shared;
+  }
+
+  /** Keeps a producer's transactions for `close`, until `work` is settled. */
+  hold(transactions: Transactions, work: Promise<unknown>): void {
+    const release = (): void => void this.#running.delete(work);
+    this.#running.set(work, transactions);
+    work.then(release, release);
+  }
+
+  onIdle(accumulator: Accumulator): void {
+    this.#awake.add(accumulator);
+    if (this.#isClosing) return;
+    this.#idleSinceMs.delete(accumulator);
+    this.#idleSinceMs.set(accumulator, this.#ports.clock.monotonicMs());
+    if (this.#timer === undefined) this.#sweepAfter(IDLE_MS);
+    if (this.#idleSinceMs.size === IDLE_MAX + 1) this.#ports.timers.soon(() => this.#sweep());
+  }
+
+  onRested(accumulator: Accumulator): void {
+    this.#awake.delete(accumulator);
+    this.#idleSinceMs.delete(accumulator);
+  }
+
+  unsent(): UnsentRecords[] {
+    const sums = new Map<string, UnsentRecords>();
+    for (const records of [...this.#awake].flatMap((each) => each.unsent())) {
+      const key = `${records.outcomeUnknown} ${records.topic}`;
+      const recordCount = records.recordCount + (sums.get(key)?.recordCount ?? 0);
+      sums.set(key, { ...records, recordCount });
+    }
+    return [...sums.values()];
+  }
+
+  /** Resolves when all current records are settled. Each send reports its own failure. */
+  async flush(): Promise<void> {
+    await Promise.allSettled([...this.#awake].map((each) => each.flush()));
+  }
+
+  /** Aborts the transactions that still run after `timeoutMs`. Default: the delivery timeout of their producer. */
+  async endTransactions(timeoutMs?: number): Promise<void> {
+    const all = new Set([...this.#running.values(), ...this.idHolders]);
+    await Promise.all([...all].map((each) => each.close(timeoutMs)));
+  }
+
+  /** Accepts no more records or transactions, and waits for the pending ones. */
+  async finish(): Promise<void> {
+    this.#isClosing = true;
+    await Promise.all([this.flush(), this.endTransactions()]);
+  }
+
+  /** Fails the pending records with CLOSED, and ends all streams. */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    this.#timer?.cancel();
+    this.#idleSinceMs.clear();
+    await Promise.all([this.endTransactions(0), ...[...this.#awake].map((each) => each.close(0))]);
+  }
+
+  #sweepAfter(ms: number): void {
+    this.#timer = this.#ports.timers.after(ms, () => this.#sweep());
+  }
+
+  #sweep(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    const nowMs = this.#ports.clock.monotonicMs();
+    for (const [accumulator, sinceMs] of this.#idleSinceMs) {
+      const leftMs = Math.floor(sinceMs + IDLE_MS - nowMs);
+      if (leftMs > 0 && this.#idleSinceMs.size <= IDLE_MAX) return this.#sweepAfter(leftMs);
+      this.#idleSinceMs.delete(accumulator);
+      if (accumulator.isIdle) void accumulator.rest();
+    }
+  }
+}

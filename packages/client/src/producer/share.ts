@@ -1,0 +1,47 @@
+/** One producer's part of an accumulator that several producers share. A batch can have records of many shares. */
+import type { Deferred } from '../waiting.ts';
+
+interface Batch {
+  onSettled(listener: () => void): void;
+}
+
+export class Share {
+  /** The unsettled batches, and what this share has added to each. */
+  readonly #parts = new Map<Batch, { bytes: number }>();
+  /** The flushes that wait. Closing ends them, although their batches may go on for other shares. */
+  readonly flushes: Set<Deferred<void>> = new Set();
+  #bufferedBytes = 0;
+  #isClosed = false;
+
+  get bufferedBytes(): number {
+    return this.#isClosed ? 0 : this.#bufferedBytes;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  batches(): readonly Batch[] {
+    return [...this.#parts.keys()];
+  }
+
+  add(batch: Batch, bytes: number): void {
+    this.#bufferedBytes += bytes;
+    const part = this.#parts.get(batch);
+    if (part === undefined) this.#join(batch, { bytes });
+    else part.bytes += bytes;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const flush of this.flushes) flush.resolve();
+  }
+
+  #join(batch: Batch, part: { bytes: number }): void {
+    this.#parts.set(batch, part);
+    batch.onSettled(() => {
+      this.#parts.delete(batch);
+      this.#bufferedBytes -= part.bytes;
+    });
+  }
+}

@@ -1,0 +1,131 @@
+/**
+ * Closes a client: first the readers, whose handlers may still send, then the producers, then the connections.
+ * Each call of `close` can add a time limit, and the earliest counts.
+ */
+import type { ClientPorts } from './client-ports.ts';
+import type { CloseDeadline } from './close-deadline.ts';
+import type { OpenReaders } from './open-readers.ts';
+import { checkMethods, checkNames, within } from './options.ts';
+import type { UnsentRecords } from './producer/producer-options.ts';
+import type { Producers } from './producer/producers.ts';
+import { isDoneBefore, onAbort } from './waiting.ts';
+
+export interface CloseOptions {
+  /**
+   * The time for everything, ms. Handlers and transactions that still run are given up 1 s before its end, so that the finished
+   * work can be committed. Default: 30 s for handlers, and then `deliveryTimeoutMs` for records.
+   */
+  readonly timeoutMs?: number;
+  /** Aborting it ends the wait: at once, or within 1 s if readers or transactions are still open. */
+  readonly signal?: AbortSignal;
+}
+
+/** What the timeout or the signal of `Relevo.close` has cut off. */
+export interface CloseReport {
+  /** The sends of these records have failed with CLOSED. */
+  readonly unsent: readonly UnsentRecords[];
+  /** The readers and transactions that were given up, for people. The unfinished records of readers will come again. */
+  readonly unfinished: readonly string[];
+}
+
+interface ShutdownDeps {
+  readonly ports: Pick<ClientPorts, 'timers' | 'logger'>;
+  readonly readers: OpenReaders;
+  readonly producers: Producers;
+  readonly disconnect: () => void;
+}
+
+/** The time from `near` to `passed`. */
+const LEAVE_MS = 1_000;
+const WARN_AFTER_MS = 5_000;
+const DAY_MS = 86_400_000;
+
+export class Shutdown {
+  readonly #deps: ShutdownDeps;
+  readonly #near = new AbortController();
+  readonly #passed = new AbortController();
+  readonly deadline: CloseDeadline = { near: this.#near.signal, passed: this.#passed.signal };
+  /** Each function removes a timer or a listener. */
+  readonly #cleanUps: (() => void)[] = [];
+  #closing: Promise<CloseReport> | undefined;
+  #unfinished: readonly string[] = [];
+
+  constructor(deps: ShutdownDeps) {
+    this.#deps = deps;
+  }
+
+  get hasBegun(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  /** Does not wait for the busy loop of a group, which may be the caller. */
+  async close(): Promise<void> {
+    const { readers, producers } = this.#deps;
+    this.#closing ??= this.#close();
+    await Promise.race([readers.closeMembers(), this.#closing]);
+    await (readers.members.length === 0 ? this.#closing : producers.flush());
+  }
+
+  async closeWithin(options: CloseOptions): Promise<CloseReport> {
+    checkNames('call of close', options, { timeoutMs: true, signal: true });
+    const { timeoutMs = Infinity, signal } = options;
+    checkMethods('signal', signal, ['addEventListener', 'removeEventListener']);
+    if (timeoutMs !== Infinity) {
+      within('timeoutMs', timeoutMs, 0, DAY_MS);
+      this.#after(Math.max(timeoutMs - LEAVE_MS, timeoutMs / 2), () => this.#giveUp());
+      this.#after(timeoutMs, () => this.#passed.abort());
+    }
+    this.#closing ??= this.#close();
+    const abort = (): void => {
+      this.#giveUp();
+      this.#after(this.#unfinished.length > 0 ? LEAVE_MS : 0, () => this.#passed.abort());
+    };
+    if (signal?.aborted === true) this.#after(0, abort);
+    this.#cleanUps.push(onAbort(signal, abort));
+    return this.#closing.finally(() => this.#cleanUp());
+  }
+
+  async #close(): Promise<CloseReport> {
+    const { readers, producers, ports, disconnect } = this.#deps;
+    const { passed } = this.deadline;
+    this.#after(WARN_AFTER_MS, () =>
+      ports.logger.warn(
+        'closing still waits: check for a handler that hangs, or a loop that was dropped without return(); close({ timeoutMs }) limits the wait',
+        { waitsFor: this.#working(), unsent: producers.unsent() },
+      ),
+    );
+    await isDoneBefore(passed, readers.close());
+    // Handlers may have opened further consumers.
+    await isDoneBefore(passed, Promise.all([producers.finish(), readers.close()]));
+    const report = { unsent: producers.unsent(), unfinished: this.#unfinished };
+    if (report.unsent.length + report.unfinished.length > 0)
+      ports.logger.warn('the client was closed before all its work was done', report);
+    await isDoneBefore(passed, producers.close());
+    disconnect();
+    this.#cleanUp();
+    return report;
+  }
+
+  #giveUp(): void {
+    if (this.deadline.near.aborted) return;
+    this.#unfinished = this.#working();
+    this.#near.abort();
+    void this.#deps.producers.endTransactions(0);
+    void this.#deps.producers.flush();
+  }
+
+  #working(): string[] {
+    const { readers, producers } = this.#deps;
+    const names = readers.members.map(({ name }) => name);
+    return [...new Set(names), ...(producers.hasTransactions ? ['a transaction'] : [])];
+  }
+
+  #after(ms: number, run: () => void): void {
+    const timer = this.#deps.ports.timers.after(ms, run);
+    this.#cleanUps.push(() => timer.cancel());
+  }
+
+  #cleanUp(): void {
+    for (const cleanUp of this.#cleanUps.splice(0)) cleanUp();
+  }
+}
