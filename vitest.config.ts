@@ -15,7 +15,7 @@ const SIMULATIONS = [
 const INTEGRATION = [
   'packages/{cli,kafka,log,mirrors,quorum,rpc,runtime,server}/test/**/*.test.ts',
   'packages/replicas/test/partitions/*.test.ts',
-  'packages/client/test/{group,queue,receipts,transactions}/*.test.ts',
+  'packages/client/test/{group,handlers,queue,receipts,transactions}/*.test.ts',
   'test/*.test.ts',
   'test/{ci,rules,faults/chaos}/*.test.ts',
 ];

@@ -26,23 +26,24 @@ const SECTIONS: readonly (readonly [title: string, where: string, ...types: stri
   ['Group', '`relevo.consumer(options)` with `group`', 'GroupConsumerOptions'],
   [
     'Handlers',
-    '`consumer.run(options)`, with one of the two handlers',
+    '`run(options)` of a group, with one of the two handlers. Queues and processors [take the same](../packages/client/README.md#handlers)',
     'RecordRunOptions',
     'BatchRunOptions',
   ],
-  ['Retries', '`retry` of a handler or a processor', 'RetryOptions'],
+  ['Retries', '`retry` of `run`', 'RetryOptions'],
   [
     'Queue',
     '`relevo.queue(options)`, which stores [some options](queues.md#settings) for all workers',
     'QueueOptions',
   ],
-  ['Job handlers', '`queue.run(handler, options)`', 'QueueRunOptions'],
+  ['Job handlers', '`queue.run(options)`', 'JobRunOptions'],
   ['Releasing a job', '`job.release(options)`', 'ReleaseOptions'],
   [
     'Processor',
     '`relevo.processor(options)`, where `from` is `earliest` by default',
-    'ProcessorOptions',
+    'ProcessorSetup',
   ],
+  ['Processor handlers', '`processor.run(options)`', 'ProcessorRunOptions'],
   ['Admin', 'every call of `relevo.admin`', 'AdminCallOptions'],
   ['Topic', '`relevo.admin.createTopic(options)`', 'NewTopic'],
   ['Topic definition', '[`defineTopic(name, options)`](schemas/typed-topics.md)', 'TopicOptions'],
@@ -115,6 +116,8 @@ function rowsFor(checker: Checker, option: TypeSymbol): string[] {
     .replace(/^Pick<\w+, (.*)>$/, (_, names) => `{ ${names.match(/\w+/g).join(', ')} }`)
     .replaceAll('"', "'");
   const meaning = checker.getDocumentationCommentOfSymbol(option).replaceAll(/\s+/g, ' ');
+  // The manual shows one form.
+  if (meaning.startsWith('The older name')) return [];
   const cells = [label(option), `\`${short}\``, meaning];
   return [`| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`];
 }

@@ -26,6 +26,11 @@ const MEMBER: Hints = {
 const HANDLING: Hints = {
   eachMessage: meant('handler'),
   partitionsConsumedConcurrently: meant('concurrency'),
+  ordering: meant('by'),
+  ...forAll(
+    ['attempts', 'backoff', 'backoffMs', 'backoffMaxMs'],
+    'use "retry": { attempts, initialMs, maxMs }',
+  ),
 };
 const CONSUMER: Hints = {
   ...MEMBER,
@@ -45,8 +50,8 @@ const REMOVAL = forAll(
 const JOB: Hints = {
   ...REMOVAL,
   delay: 'set "deliverAt" of the record to Date.now() + delay',
-  attempts: 'pass "attempts" to relevo.queue()',
-  backoff: 'pass "backoffMs" to relevo.queue()',
+  attempts: 'pass "retry": { attempts } to run() of relevo.queue()',
+  backoff: 'pass "retry": { initialMs } to run() of relevo.queue()',
   priority: 'use a topic per priority, and pass "prioritized" to relevo.queue()',
   repeat: 'jobs do not repeat; send each one with "deliverAt"',
   ...forAll(['jobId', 'deduplication'], 'jobs are not deduplicated; the receipt identifies a job'),
@@ -74,7 +79,7 @@ const HINTS: Readonly<Record<string, Hints>> = {
     allowAutoTopicCreation: CREATE_TOPIC,
     ...forAll(['retry', 'retries'], 'it retries until "deliveryTimeoutMs" has passed'),
     connection: CONNECTION,
-    defaultJobOptions: 'pass "attempts" and "backoffMs" to relevo.queue()',
+    defaultJobOptions: 'pass "retry" to run() of relevo.queue()',
   },
   record: {
     ...SENDING,
@@ -103,20 +108,31 @@ const HINTS: Readonly<Record<string, Hints>> = {
     maxRetryTime: meant('maxMs'),
   },
   processor: { ...MEMBER, ...HANDLING },
+  "processor's run": HANDLING,
   queue: {
     ...READING,
     ...JOB,
     ...forAll(['name', 'queueName'], meant('group')),
-    ...forAll(['eachMessage', 'handler', 'processor'], 'pass the function to run(handler)'),
+    ...forAll(['eachMessage', 'handler', 'processor'], 'pass the function to run({ handler })'),
     ...forAll(['lockDuration', 'stalledInterval'], meant('lockMs')),
-    backoff: meant('backoffMs'),
-    defaultJobOptions: 'use "attempts" and "backoffMs"',
+    defaultJobOptions: 'pass "retry" to run()',
     maxStalledCount: 'a lost lock counts as one of the "attempts"',
     limiter: 'queues have no rate limit; "concurrency" limits the jobs of a worker',
-    autorun: 'call run(handler) to start the work',
+    autorun: 'call run({ handler }) to start the work',
     connection: CONNECTION,
   },
-  'call of run': { concurrency: 'pass "concurrency" to relevo.queue()', connection: CONNECTION },
+  "worker's run": {
+    ...HANDLING,
+    lockMs: 'pass "lockMs" to relevo.queue()',
+    connection: CONNECTION,
+  },
+  'call of run': {
+    ...forAll(
+      ['concurrency', 'by', 'retry', 'deadLetterTopic', 'timeoutMs'],
+      'pass it beside the handler: run({ handler, … })',
+    ),
+    connection: CONNECTION,
+  },
   'call of createTopic': {
     numPartitions: meant('partitions'),
     configEntries: meant('config'),

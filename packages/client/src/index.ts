@@ -35,7 +35,12 @@ export type {
   TransactionsQuery,
 } from './transactions/transaction-admin.ts';
 export type { Processor } from './processor/processor.ts';
-export type { ProcessorContext, ProcessorOptions } from './processor/processor-options.ts';
+export type {
+  ProcessorContext,
+  ProcessorOptions,
+  ProcessorRunOptions,
+  ProcessorSetup,
+} from './processor/processor-options.ts';
 export type { Consumer, PartitionOffset, RecordStream } from './consumer/consumer.ts';
 export type { InvalidRecord, InvalidRecordPolicy } from './consumer/invalid-records.ts';
 export type {
@@ -56,13 +61,9 @@ export type {
   GroupConsumerOptions,
 } from './group/group-options.ts';
 export type { GroupOffset } from './group/offsets.ts';
-export type {
-  BatchRunOptions,
-  HandlerContext,
-  RecordRunOptions,
-  RetryOptions,
-  RunOptions,
-} from './group/run-options.ts';
+export type { BatchRunOptions, RecordRunOptions, RunOptions } from './group/run-options.ts';
+export type { HandlerContext, HandlingOptions, RetryOptions } from './handlers/handling-options.ts';
+export { UnrecoverableError } from './handlers/unrecoverable-error.ts';
 export type { TopicPartition, Truncation } from './topic-partition.ts';
 export type { Admin } from './admin.ts';
 export type {
@@ -101,6 +102,7 @@ export type { Queue } from './queue/queue.ts';
 export type { Job, JobData, ReleaseOptions } from './queue/job.ts';
 export type {
   JobHandler,
+  JobRunOptions,
   QueueOptions,
   QueueRunOptions,
   QueueSettings,
@@ -234,6 +236,7 @@ export type {
   TypedConsumerOptions,
   TypedGroupOptions,
   TypedProcessorOptions,
+  TypedProcessorSetup,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';
 export type { UnsentRecords } from './producer/producer-options.ts';

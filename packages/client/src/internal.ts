@@ -9,6 +9,7 @@ export type { DeadLetter } from './consumer/dead-letters.ts';
 export { callError } from './errors.ts';
 export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
+export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
 export { metricFamily } from './metric-family.ts';
 export type { Register } from './metric-family.ts';
 export {

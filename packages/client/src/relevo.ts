@@ -24,10 +24,13 @@ import { checkMethods, checkNames, flag, invalid, list, oneOf, text, within } fr
 import type { NamesOf } from './options.ts';
 import { setMemberFactory } from './processor/member-factory.ts';
 import { Processor } from './processor/processor.ts';
-import { processorSettings } from './processor/processor-options.ts';
-import type { ProcessorOptions } from './processor/processor-options.ts';
+import type {
+  GivenOptions,
+  ProcessorHandler,
+  ProcessorOptions,
+  ProcessorSetup,
+} from './processor/processor-options.ts';
 import { TransactionalMember } from './processor/transactional-member.ts';
-import { HandlerTransform } from './processor/transform.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
@@ -43,6 +46,7 @@ import type {
   TypedConsumerOptions,
   TypedGroupOptions,
   TypedProcessorOptions,
+  TypedProcessorSetup,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';
 import { checkedSecurity } from './security/connection-options.ts';
@@ -248,20 +252,25 @@ export class Relevo {
 
   /** A processor of defined topics. Its handler can also send to defined topics. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
+    options: TypedProcessorSetup<From, OutKey, OutValue> & { readonly handler?: never },
+  ): Processor<TypedProcessorOptions<From, OutKey, OutValue>['handler']>;
+  /**
+   * Reads topics as a member of a group, and writes the outputs of a handler for each record exactly once, whatever fails.
+   * Instances with the same group share the work. Pass the handler to `run`.
+   */
+  processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
+    options: ProcessorSetup<Key, Value, OutKey, OutValue> & { readonly handler?: never },
+  ): Processor<ProcessorHandler<Key, Value, OutKey, OutValue>>;
+  /** The older form for defined topics, which also takes the options of `run`. */
+  processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: TypedProcessorOptions<From, OutKey, OutValue>,
   ): Processor;
-  /**
-   * Reads topics as a member of a group, and writes the outputs of `handler` for each record exactly once, whatever fails.
-   * Instances with the same group share the work. Start it with `run`.
-   */
+  /** The older form, which also takes the options of `run`. */
   processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
   ): Processor;
   processor(given: object): Processor {
-    const [options, typed] = withNames<ProcessorOptions<unknown, unknown, unknown, unknown>>(
-      given,
-      this.#deps(),
-    );
+    const [options, typed] = withNames<GivenOptions>(given, this.#deps());
     // The consumer only waits for the schemas, because dead letters need the bytes.
     const decoderOf: DecoderOf<object> | undefined =
       typed &&
@@ -269,13 +278,12 @@ export class Relevo {
         const decode = typed(record);
         return () => ({ decode });
       });
-    const settings = processorSettings(options);
     const deps = {
       ...this.#consumerDeps(() => member('a processor of group', options)),
       admin: this.admin,
       decoderOf,
     };
-    return new Processor(settings, new HandlerTransform(options, settings, deps), deps);
+    return new Processor(options, deps);
   }
 
   /** A worker whose jobs are the records of defined topics. */

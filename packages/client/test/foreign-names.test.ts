@@ -63,7 +63,7 @@ const CASES: readonly (readonly [what: string, call: Call, hints: Record<string,
   [
     'run of a queue',
     (client, options) => client.queue(member).run(handler, options),
-    { concurrency: 'relevo.queue()' },
+    { concurrency: 'run({ handler' },
   ],
   [
     'createTopic',

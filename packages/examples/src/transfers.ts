@@ -4,7 +4,7 @@
  *
  *     npx tsx transfers.ts
  */
-import { Relevo, serializers } from '@relevo/client';
+import { Relevo, UnrecoverableError, serializers } from '@relevo/client';
 
 interface Transfer {
   readonly from: string;
@@ -20,20 +20,21 @@ const processor = relevo.processor({
   topics: ['transfers'],
   value: serializers.json<Transfer>(),
   output: { value: serializers.json<{ readonly cents: number }>() },
-  deadLetterTopic: 'transfers.failed',
-  handler: ({ value }, { send }) => {
-    if (!value?.from || !value.to || !Number.isSafeInteger(value.cents)) {
-      throw new Error('a transfer needs from, to and cents');
-    }
-    send({ topic: 'ledger', key: value.from, value: { cents: -value.cents } });
-    send({ topic: 'ledger', key: value.to, value: { cents: value.cents } });
-  },
 });
 
 for (const signal of ['SIGINT', 'SIGTERM'])
   process.once(signal, () => void relevo.close({ timeoutMs: 20_000 }));
 try {
-  await processor.run();
+  await processor.run({
+    deadLetterTopic: 'transfers.failed',
+    handler: ({ value }, { send }) => {
+      if (!value?.from || !value.to || !Number.isSafeInteger(value.cents)) {
+        throw new UnrecoverableError('a transfer needs from, to and cents');
+      }
+      send({ topic: 'ledger', key: value.from, value: { cents: -value.cents } });
+      send({ topic: 'ledger', key: value.to, value: { cents: value.cents } });
+    },
+  });
 } finally {
   await relevo.close();
 }

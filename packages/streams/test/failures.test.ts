@@ -1,4 +1,5 @@
 /** Time limits, retries, and a function as the policy for errors. */
+import { UnrecoverableError } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { drive, numbers, values } from './drive.ts';
 
@@ -25,6 +26,21 @@ test('a call that never ends is aborted and tried again, and then follows onErro
   ]);
   expect(signals.map(({ reason }) => reason.name)).toEqual(['TimeoutError', 'TimeoutError']);
   expect(driver.read('dead')[0].headers['dead-letter.error']).toMatch(/timeout of 5ms/);
+});
+
+test('an UnrecoverableError skips the retries', async () => {
+  const call = (_, { attempt }) => Promise.reject(new UnrecoverableError(`attempt ${attempt}`));
+  const driver = drive(
+    (app) =>
+      app
+        .stream('in')
+        .mapAsync(call, { retry: { attempts: 3, initialMs: 1 } })
+        .to('out'),
+    { onError: { deadLetterTopic: 'dead' } },
+    {},
+  );
+  await driver.send('in', numbers(1));
+  expect(driver.read('dead')[0].headers['dead-letter.error']).toMatch(/attempt 1/);
 });
 
 test('calls are aborted when the application stops', async () => {

@@ -87,6 +87,15 @@ export async function mistakes(relevo: Relevo): Promise<void> {
       send({ topic: notes, value: record.value });
     },
   });
+  // @ts-expect-error A job has no such field.
+  await relevo.queue({ group: 'mail', topics: [orders] }).run({ handler: (job) => job.value.n });
+  await relevo.processor({ group: 'copies', topics: [orders] }).run({
+    handler: (record, { send }) => {
+      send({ topic: orders, value: record.value });
+      // @ts-expect-error The value belongs to another topic.
+      send({ topic: notes, value: record.value });
+    },
+  });
 
   const app = streams({ id: 'shop' });
   const stream = app.stream(orders, { timestamp: ({ cents }) => cents });

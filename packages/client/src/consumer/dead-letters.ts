@@ -20,11 +20,12 @@ export interface DeadLetter extends TopicPartition {
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
   readonly error: string;
   /** The group, and how often its handler was called for the record. */
-  readonly handling?: { readonly group: string; readonly attempts: number };
+  readonly handling?: { readonly group: string; readonly attempts: number } | undefined;
 }
 
 /** Dead letters wait for the cluster as long as the consumer does: a day, the longest delivery timeout. */
 const DELIVERY_TIMEOUT_MS = 86_400_000;
+const LOOKUP_TIMEOUT_MS = 10_000;
 const SETTINGS = {
   ...producerSettings({
     deliveryTimeoutMs: DELIVERY_TIMEOUT_MS,
@@ -65,6 +66,22 @@ export class DeadLetters {
     void this.#accumulator?.close(0);
     this.#accumulator = undefined;
   }
+}
+
+/** Warns of a wrong name now, and not when the first record fails. It is no error, because the topic may still be created. */
+export function lookForDeadLetterTopic(
+  deadLetterTopic: string,
+  { metadata, ports }: AccumulatorDeps,
+): void {
+  metadata
+    .waitForTopic(deadLetterTopic, { timeoutMs: LOOKUP_TIMEOUT_MS })
+    .catch((error: unknown) => {
+      const { code, message: why } = callError('looking for it', error);
+      if (code === 'CLOSED') return;
+      const event =
+        'cannot find the dead-letter topic: without it, a record that fails stops this reader';
+      ports.logger.warn(event, { deadLetterTopic, why });
+    });
 }
 
 /** The timestamp is new, so that the retention does not remove an old record at once. */

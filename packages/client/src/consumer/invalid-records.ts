@@ -4,7 +4,8 @@ import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '../errors.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import type { TopicPartition } from '../topic-partition.ts';
-import { DeadLetters } from './dead-letters.ts';
+import { DeadLetters, lookForDeadLetterTopic } from './dead-letters.ts';
+import type { DeadLetter } from './dead-letters.ts';
 
 /** A record that could not be deserialized, as it is in the log. */
 export interface InvalidRecord extends TopicPartition {
@@ -23,12 +24,19 @@ export type InvalidRecordPolicy =
   'error' | ((record: InvalidRecord) => unknown) | { readonly deadLetterTopic: string };
 
 export class InvalidRecords {
-  readonly #policy: InvalidRecordPolicy;
+  #policy: InvalidRecordPolicy;
+  #handling: DeadLetter['handling'];
   readonly #letters: DeadLetters;
 
   constructor(policy: InvalidRecordPolicy, deps: AccumulatorDeps) {
     this.#policy = policy;
     this.#letters = new DeadLetters(deps);
+    if (typeof policy === 'object') lookForDeadLetterTopic(policy.deadLetterTopic, deps);
+  }
+
+  buryIn(deadLetterTopic: string, group: string): void {
+    this.#policy = { deadLetterTopic };
+    this.#handling = { group, attempts: 0 };
   }
 
   /**
@@ -39,8 +47,8 @@ export class InvalidRecords {
     const policy = this.#policy;
     if (policy === 'error') throw record.error;
     if (typeof policy === 'object') {
-      const { message } = record.error;
-      return this.#letters.write({ ...record, error: message }, policy.deadLetterTopic);
+      const letter = { ...record, error: record.error.message, handling: this.#handling };
+      return this.#letters.write(letter, policy.deadLetterTopic);
     }
     try {
       const result = policy(record);

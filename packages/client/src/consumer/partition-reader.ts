@@ -143,6 +143,10 @@ export class PartitionReader {
     return `${this.blocked} records wait behind an open transaction that begins at offset ${this.endOffset}; "relevo transaction producers ${this.topic}" names its producer`;
   }
 
+  get isDecompressing(): boolean {
+    return this.#decompressing;
+  }
+
   get hasData(): boolean {
     return this.bufferedBytes > 0 && !this.#decompressing;
   }

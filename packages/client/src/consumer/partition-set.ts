@@ -153,6 +153,11 @@ export class PartitionSet<Key, Value> {
     return Math.max(0, endOffset - position);
   }
 
+  /** Makes dead letters of invalid records, unless the application has set `onInvalidRecord`. */
+  buryInvalidRecords(deadLetterTopic: string, group: string): void {
+    if (this.#options.onInvalidRecord === undefined) this.#invalid.buryIn(deadLetterTopic, group);
+  }
+
   hasFailedAt(reader: PartitionReader): boolean {
     return this.#failure?.reader === reader;
   }

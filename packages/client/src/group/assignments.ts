@@ -27,8 +27,8 @@ import { SlowRecords, busyText } from './slow-records.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 export interface AssignmentEvents {
-  /** Records can be handed out again, after `mayRead` was false. */
-  onRenewed(): void;
+  /** Records can be handed out again, after `mayRead` was false. `slow`: the ids of `busy` that take long. */
+  onRenewed(slow: ReadonlySet<object>): void;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
   /** What handlers and loops work on at the moment. */
@@ -49,6 +49,7 @@ const RECORDS_LOGGED_MAX = 20;
 export class Assignments<Key, Value> {
   readonly membership: Membership;
   readonly offsets: GroupOffsets;
+  readonly slowRecords: SlowRecords;
   readonly callbacks: Callbacks = new Callbacks();
   /** Records whose handlers wait for the SDK itself, so that the log must not blame them. */
   readonly heldBack: Set<object> = new Set();
@@ -91,7 +92,7 @@ export class Assignments<Key, Value> {
     const { rack } = settings.reading;
     const { topics, topicPattern } = settings;
     const subscription = { topics, topicPattern };
-    const slowRecords = new SlowRecords(group, deps.ports);
+    this.slowRecords = new SlowRecords(group, deps.ports);
     this.membership = new Membership(
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
       deps,
@@ -99,10 +100,7 @@ export class Assignments<Key, Value> {
         onTaken: (taken, reason) => this.#claimPartitions(taken, reason),
         onGivenUp: (wanted, reason) => this.#giveUp(wanted, reason),
         onLost: (loss) => this.#lose(loss),
-        onRenewed: () => {
-          slowRecords.check(this.#busy());
-          events.onRenewed();
-        },
+        onRenewed: () => events.onRenewed(this.slowRecords.check(this.busy())),
         onFailed: (error) => events.onFailed(error),
       },
     );
@@ -444,7 +442,7 @@ export class Assignments<Key, Value> {
     const idle = Promise.all(ownerships.map((ownership) => ownership.idle()));
     if (!(await this.#isDone(idle, endMs, this.#deps.deadline?.near))) {
       const partitions = ownerships.filter(({ isIdle }) => !isIdle).map(({ name }) => name);
-      const busy = this.#busy().filter(({ ownership }) => ownerships.includes(ownership));
+      const busy = this.busy().filter(({ ownership }) => ownerships.includes(ownership));
       logger.warn('processing takes too long: giving up the partitions', {
         partitions,
         records: busy.slice(0, RECORDS_LOGGED_MAX).map(busyText),
@@ -504,7 +502,8 @@ export class Assignments<Key, Value> {
 
   // --------------------------------------------------------------------------------------------- tools
 
-  #busy(): BusyRecords[] {
+  /** What the application works on at the moment. */
+  busy(): BusyRecords[] {
     return this.#events.busy?.().filter(({ id }) => !this.heldBack.has(id)) ?? [];
   }
 

@@ -13,6 +13,7 @@ import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/co
 import { PartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import { RelevoError, abortedError, closedError } from '../errors.ts';
+import type { HandlerState } from '../handlers/handler-state.ts';
 import { invalid } from '../options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred, onAbort } from '../waiting.ts';
@@ -86,9 +87,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       deps,
       this.#partitions,
       {
-        onRenewed: () => {
+        onRenewed: (slow) => {
           this.#partitions.serve();
-          this.#runner?.pump();
+          this.#runner?.review(slow);
         },
         busy: () => [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []),
         onFailed: (error) => this.#fail(error),
@@ -157,8 +158,10 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       return Promise.reject(this.#partitions.failure() ?? new RelevoError('CLOSED', CLOSED_BEFORE));
     }
     this.#running = deferred();
+    this.#assignments.slowRecords.hasTimeout ||= settings.timeoutMs !== undefined;
     this.#runner = new Runner(settings, this.#deps, {
       group: this.group,
+      closed: this.closed,
       partitions: this.#partitions,
       ownershipOf: (reader) => this.#assignments.ownershipOf(reader),
       mayRead: () => this.#assignments.membership.mayRead(),
@@ -290,6 +293,12 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   /** For the processor. Applications only get the type of this class, so they cannot call it. */
   static assignmentsOf<Key, Value>(consumer: GroupConsumer<Key, Value>): Assignments<Key, Value> {
     return consumer.#assignments;
+  }
+
+  static handlersOf<Key, Value>(consumer: GroupConsumer<Key, Value>): HandlerState {
+    const busy = consumer.#assignments.busy();
+    const hanging = consumer.#assignments.slowRecords.troubles(busy);
+    return { running: busy.length, troubles: hanging.concat(consumer.#runner?.troubles() ?? []) };
   }
 
   /** The committed offsets of the partitions of this consumer. Partitions without one are missing. */

@@ -6,6 +6,8 @@ import { Fifo } from '@relevo/base/fifo';
 
 interface Lane<Item> {
   readonly name: string;
+  /** False: the next items need not wait for the current work. */
+  readonly isOrdered: boolean;
   readonly items: Fifo<Item>;
 }
 
@@ -26,19 +28,24 @@ export class Lanes<Item> {
     return this.#ready.size > 0;
   }
 
-  add(name: string, item: Item): void {
+  /** The items from which `next` will take. */
+  get upcoming(): Pick<Fifo<Item>, 'size' | 'last'> | undefined {
+    return this.#ready.peek()?.items;
+  }
+
+  add(name: string, item: Item, isOrdered = true): void {
     const known = this.#lanes.get(name);
     if (known !== undefined) {
       known.items.push(item);
       return;
     }
-    const lane: Lane<Item> = { name, items: new Fifo() };
+    const lane: Lane<Item> = { name, isOrdered, items: new Fifo() };
     lane.items.push(item);
     this.#lanes.set(name, lane);
     this.#ready.push(lane);
   }
 
-  /** The next items of a lane, at most `max`. Nothing else of the lane is returned until `done`. */
+  /** The next items of a lane, at most `max`. Nothing else of an ordered lane is returned until `done`. */
   next(max: number): Work<Item> | undefined {
     const lane = this.#ready.shift();
     if (lane === undefined) return undefined;
@@ -48,10 +55,15 @@ export class Lanes<Item> {
       lane.items.shift();
       item = lane.items.peek();
     }
+    if (!lane.isOrdered) this.#free(lane);
     return { lane, items };
   }
 
   done({ lane }: Work<Item>): void {
+    if (lane.isOrdered) this.#free(lane);
+  }
+
+  #free(lane: Lane<Item>): void {
     if (lane.items.size > 0) this.#ready.push(lane);
     else this.#lanes.delete(lane.name);
   }

@@ -33,14 +33,22 @@ export class OffsetSnapshot {
   readonly #source: Source;
   readonly #dropped: string | undefined;
 
-  /** `dropped`: a partition whose records the transaction may have used, but whose offset it cannot commit. */
-  constructor(group: string, source: Source, dropped?: string) {
+  /**
+   * `dropped`: a partition whose records the transaction may have used, but whose offset it cannot commit. `reachedIn`: for a
+   * transaction that takes less than what is processed.
+   */
+  constructor(
+    group: string,
+    source: Source,
+    dropped?: string,
+    reachedIn: (ownership: Ownership) => Reached | undefined = (ownership) => ownership.reached(),
+  ) {
     this.group = group;
     this.#source = source;
     this.#dropped = dropped;
     this.earlierEnded = source.transactionsEnded;
     this.entries = source.ownerships.flatMap((ownership) => {
-      const reached = ownership.isLost ? undefined : ownership.reached();
+      const reached = ownership.isLost ? undefined : reachedIn(ownership);
       if (reached === undefined) return [];
       const isNews =
         reached.offset !== ownership.committed?.offset ||

@@ -1,4 +1,5 @@
 /** A partition that belongs to this consumer, from the time it is taken until it is given up or lost. */
+import { setMaxListeners } from 'node:events';
 import { isMutated } from '@relevo/base/mutations';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { TopicPartition } from '../topic-partition.ts';
@@ -39,7 +40,7 @@ export class Ownership implements AssignedPartition {
   rewinds = 0;
   /** Records were returned whose offsets no transaction or commit has taken yet. */
   hasNewRecords = false;
-  #progress: Progress | undefined;
+  readonly progress: Progress = new Progress();
   #firstReturned = Infinity;
   /** The highest position before a seek. */
   #highest = 0;
@@ -59,6 +60,8 @@ export class Ownership implements AssignedPartition {
     this.sinceMs = sinceMs;
     this.reason = reason;
     this.reader = reader;
+    // All running handlers of the partition share the signal, which Node.js would take for a leak.
+    setMaxListeners(Infinity, this.signal);
   }
 
   /** Whether records may be handed to the application. */
@@ -72,7 +75,7 @@ export class Ownership implements AssignedPartition {
   }
 
   get openCount(): number {
-    return this.#progress?.openCount ?? 0;
+    return this.progress.openCount;
   }
 
   /** All records that the application got are in this range. Undefined: it got none. */
@@ -85,22 +88,20 @@ export class Ownership implements AssignedPartition {
   open(offset: number): OpenRecords {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
     this.hasNewRecords = true;
-    this.#progress ??= new Progress();
     // Not the epoch of the last record: markers of later epochs may lie between that one and this.
     const at = isMutated('commit-has-old-epoch') ? this.#firstReturned + 1 : offset;
-    return this.#progress.open(offset, this.reader.epochBefore(at) ?? -1);
+    return this.progress.open(offset, this.reader.epochBefore(at) ?? -1);
   }
 
   finish(records: OpenRecords): void {
-    this.#progress?.finish(records);
+    this.progress.finish(records);
   }
 
   /** Reading continues elsewhere. Records that were returned before do not count any more. */
   restart(): void {
     this.#highest = Math.max(this.#highest, this.reader.position ?? 0);
     this.committedByHand = 0;
-    this.#progress?.drop();
-    this.#progress = undefined;
+    this.progress.drop();
     // Nothing is left that could release it.
     this.reader.isHeld = false;
   }
@@ -110,7 +111,7 @@ export class Ownership implements AssignedPartition {
     const { position, positionEpoch = -1 } = this.reader;
     if (position === undefined) return undefined;
     const end = { offset: position, leaderEpoch: positionEpoch };
-    return this.#progress?.reached(end) ?? end;
+    return this.progress.reached(end);
   }
 
   /** The application works on a record. */

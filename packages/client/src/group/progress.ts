@@ -12,6 +12,10 @@ export interface OpenRecords {
   /** Leader epoch of the offset before it; -1: unknown. */
   readonly epochBefore: number;
   isFinished: boolean;
+  /** The handler has failed, or hangs. */
+  isStuck: boolean;
+  /** The memory that is free when these records and all before them are finished. */
+  bytes: number;
   /** Reading continues elsewhere, so these records must not be processed any more. */
   isDropped: boolean;
 }
@@ -26,25 +30,57 @@ export interface Reached {
 export class Progress {
   /** In the order of their offsets. */
   readonly #open = new Fifo<OpenRecords>();
+  /** The memory of the open records, as far as `addBytes` was told. */
+  bytes = 0;
+  stuckCount = 0;
+
+  /** The records that the committed offset cannot pass. */
+  get first(): OpenRecords | undefined {
+    return this.#open.peek();
+  }
 
   get openCount(): number {
     return this.#open.size;
   }
 
   open(offset: number, epochBefore: number): OpenRecords {
-    const records = { offset, epochBefore, isFinished: false, isDropped: false };
+    const records = {
+      offset,
+      epochBefore,
+      isFinished: false,
+      isStuck: false,
+      bytes: 0,
+      isDropped: false,
+    };
     this.#open.push(records);
     return records;
   }
 
+  /** Counts memory until all records that are open now are finished. */
+  addBytes(bytes: number): void {
+    const last = this.#open.last();
+    if (last === undefined) return;
+    last.bytes += bytes;
+    this.bytes += bytes;
+  }
+
+  markStuck(records: OpenRecords): void {
+    if (records.isStuck || records.isDropped) return;
+    records.isStuck = true;
+    this.stuckCount++;
+  }
+
   finish(records: OpenRecords): void {
+    if (records.isStuck && !records.isDropped) this.stuckCount--;
     records.isFinished = true;
-    while (this.#open.peek()?.isFinished === true) this.#open.shift();
+    while (this.#open.peek()?.isFinished === true) this.bytes -= this.#open.shift()?.bytes ?? 0;
   }
 
   /** What is open will not be processed. */
   drop(): void {
     for (const records of this.#open.clear()) records.isDropped = true;
+    this.bytes = 0;
+    this.stuckCount = 0;
   }
 
   /** The offset to commit. `position`: where reading will continue. */

@@ -2,58 +2,37 @@
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
 import { RelevoError } from '../errors.ts';
+import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
+import type {
+  HandlerContext,
+  HandlingOptions,
+  Ordering,
+  RetryOptions,
+} from '../handlers/handling-options.ts';
 import { checkNames, invalid, oneOf, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 
-/** What a handler knows besides the records. */
-export interface HandlerContext {
+/** What groups and processors take besides their handler. */
+export interface GroupHandlingOptions extends HandlingOptions {
   /**
-   * Aborted when the records may belong to another consumer, or must be given up because the handler takes too long. What it
-   * returns does not count then.
+   * About how much memory records may take, in all partitions together, to fill batches or to let other keys overtake a record
+   * that fails or hangs. A record counts with its bytes, its outputs and 512 more. Up to 4 GiB. Default: 64 MiB.
    */
-  readonly signal: AbortSignal;
-  /** 1 for the first call with these records, 2 for the second, … */
-  readonly attempt: number;
+  readonly aheadBytes?: number;
 }
 
-export interface RetryOptions {
-  /** How often a handler is called for a record before the record counts as failed, 1 to 1,000,000. Default: 5. */
-  readonly attempts?: number;
-  /** Wait before the second attempt, in ms. Each further wait is twice as long. Default: 100. */
-  readonly initialMs?: number;
-  /** Longest wait between two attempts, in ms. Default: 10,000. */
-  readonly maxMs?: number;
-}
-
-interface CommonRunOptions {
-  /** How many handlers run at the same time, 1 to 10,000. Default: 1. */
-  readonly concurrency?: number;
-  /**
-   * What is processed in order: all records of a partition, or only those with the same key. With `key`, records without a key
-   * have no order. Default: partition.
-   */
-  readonly by?: 'partition' | 'key';
-  /** What happens when a handler throws or rejects. Other partitions or keys continue meanwhile. */
-  readonly retry?: RetryOptions;
-  /**
-   * Where records go that failed in all attempts. They then count as processed. Without it, the consumer is closed and `run`
-   * rejects with HANDLER_FAILED; the record is not committed.
-   */
-  readonly deadLetterTopic?: string;
-}
-
-export interface RecordRunOptions<Key, Value> extends CommonRunOptions {
+export interface RecordRunOptions<Key, Value> extends GroupHandlingOptions {
   /** Called for each record. The record is processed when this has finished, also if it is async. */
   readonly handler: (record: ConsumedRecord<Key, Value>, context: HandlerContext) => unknown;
 }
 
-export interface BatchRunOptions<Key, Value> extends CommonRunOptions {
+export interface BatchRunOptions<Key, Value> extends GroupHandlingOptions {
   /** Called with several records of one partition, or with the same key. They are retried, and dead-lettered, together. */
   readonly batchHandler: (
     records: readonly ConsumedRecord<Key, Value>[],
     context: HandlerContext,
   ) => unknown;
-  /** At most this many records per call, 1 to 10,000. Default: 100. */
+  /** At most this many records per call, 1 to 10,000. A call gets those that are fetched, and does not wait for more. Default: 100. */
   readonly batchRecords?: number;
 }
 
@@ -61,7 +40,9 @@ export type RunOptions<Key, Value> = RecordRunOptions<Key, Value> | BatchRunOpti
 
 export interface RunSettings<Key, Value> {
   readonly concurrency: number;
-  readonly by: 'partition' | 'key';
+  readonly by: Ordering;
+  readonly timeoutMs: number | undefined;
+  readonly aheadBytes: number;
   readonly attempts: number;
   readonly backoff: { readonly initialMs: number; readonly maxMs: number };
   readonly deadLetterTopic: string | undefined;
@@ -73,25 +54,23 @@ export interface RunSettings<Key, Value> {
 }
 
 const HOUR_MS = 3_600_000;
-const COMMON_NAMES: NamesOf<CommonRunOptions> = {
-  concurrency: true,
-  by: true,
-  retry: true,
-  deadLetterTopic: true,
+const MIB = 1024 * 1024;
+export const GROUP_HANDLING_NAMES: NamesOf<GroupHandlingOptions> = {
+  ...HANDLING_NAMES,
+  aheadBytes: true,
 };
 const NAMES: NamesOf<RecordRunOptions<never, never> & BatchRunOptions<never, never>> = {
   handler: true,
   batchHandler: true,
   batchRecords: true,
-  ...COMMON_NAMES,
+  ...GROUP_HANDLING_NAMES,
 };
-const RETRY_NAMES: NamesOf<RetryOptions> = { attempts: true, initialMs: true, maxMs: true };
 
 /** Throws INVALID_ARGUMENT. */
 export function retrySettings(
   retry: RetryOptions,
 ): Pick<RunSettings<never, never>, 'attempts' | 'backoff'> {
-  checkNames('retry policy', retry, RETRY_NAMES);
+  checkHandling({ retry });
   const { attempts = 5, initialMs = 100, maxMs = 10_000 } = retry;
   return {
     attempts: wholeWithin('retry.attempts', attempts, 1, 1_000_000),
@@ -108,11 +87,14 @@ export function runSettings<Key, Value>(
   reads: (topic: string) => boolean,
 ): RunSettings<Key, Value> {
   checkNames('run', options, NAMES);
+  checkHandling(options);
   const { concurrency = 1, by = 'partition', retry = {}, deadLetterTopic } = options;
   if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
   return {
-    concurrency: wholeWithin('concurrency', concurrency, 1, 10_000),
-    by: oneOf('by', by, ['partition', 'key']),
+    concurrency,
+    timeoutMs: options.timeoutMs,
+    aheadBytes: wholeWithin('aheadBytes', options.aheadBytes ?? 64 * MIB, 1, 4096 * MIB),
+    by: oneOf('by', by, ['partition', 'key', 'none']),
     ...retrySettings(retry),
     deadLetterTopic,
     ...handlingOf(options),

@@ -15,19 +15,24 @@ import { backoffMs } from '@relevo/base/retry';
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
-import { DeadLetters } from '../consumer/dead-letters.ts';
+import { DeadLetters, lookForDeadLetterTopic } from '../consumer/dead-letters.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { RelevoError, callError } from '../errors.ts';
+import type { HandlerTrouble } from '../handlers/handler-state.ts';
+import { withTimeout } from '../handlers/timeout.ts';
+import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import type { Ownership } from './ownership.ts';
 import { Lanes } from './lanes.ts';
 import type { Work } from './lanes.ts';
 import type { OpenRecords } from './progress.ts';
+import { ReadAhead, memoryOf } from './read-ahead.ts';
 import type { RunSettings } from './run-options.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 export interface RunnerHost<Key, Value> {
   readonly group: string;
+  readonly closed: Promise<void>;
   readonly partitions: PartitionSet<Key, Value>;
   ownershipOf(reader: PartitionReader): Ownership;
   /** False: call `pump` when that has changed. */
@@ -52,9 +57,16 @@ interface Job<Key, Value> {
   attempts: number;
 }
 
-/** Records of one partition that are taken ahead of their handlers: this many, or more with a high concurrency. */
-const AHEAD_MIN = 256;
-const AHEAD_PER_HANDLER = 4;
+interface Failure<Key, Value> {
+  readonly task: Task<Key, Value>;
+  /** The time of the first failure, monotonic. */
+  readonly sinceMs: number;
+  readonly failures: number;
+  readonly error: string;
+}
+
+/** A record that is still tried after this many failures is logged. By default it has failed for good by then. */
+const FAILURES_BEFORE_WARNING = 5;
 
 export class Runner<Key, Value> {
   readonly #settings: RunSettings<Key, Value>;
@@ -68,7 +80,8 @@ export class Runner<Key, Value> {
   /** Jobs that wait until their partition is resumed. Their lanes wait too. */
   readonly #paused = new Map<Ownership, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
-  readonly #ahead: number;
+  readonly #ahead: ReadAhead;
+  readonly #failing = new Map<Job<Key, Value>, Failure<Key, Value>>();
   /** The tasks of each running handler. Slots are reused, which is cheaper for each record than a Set. */
   readonly #slots: (readonly Task<Key, Value>[] | undefined)[] = [];
   readonly #freeSlots: number[] = [];
@@ -81,17 +94,22 @@ export class Runner<Key, Value> {
     deps: PartitionSetDeps,
     host: RunnerHost<Key, Value>,
   ) {
-    const { tracing } = deps;
+    const { tracing, ports } = deps;
     this.#settings = settings;
+    const limit = { timeoutMs: settings.timeoutMs, timers: ports.timers, closed: host.closed };
+    const handle = withTimeout(settings.handle, limit);
     this.#handle =
       tracing === undefined
-        ? settings.handle
-        : (records, context) =>
-            tracing.handle(host.group, records, () => settings.handle(records, context));
+        ? handle
+        : (records, context) => tracing.handle(host.group, records, () => handle(records, context));
     this.#deps = deps;
     this.#host = host;
     this.#letters = new DeadLetters(deps);
-    this.#ahead = Math.max(AHEAD_MIN, AHEAD_PER_HANDLER * settings.concurrency);
+    const ownerships = (): Ownership[] => this.#ownerships();
+    this.#ahead = new ReadAhead(settings, { ...ports, group: host.group, ownerships });
+    if (settings.deadLetterTopic === undefined) return;
+    host.partitions.buryInvalidRecords(settings.deadLetterTopic, host.group);
+    lookForDeadLetterTopic(settings.deadLetterTopic, deps);
   }
 
   /** Starts as many handlers as possible. Call it whenever this may have changed. */
@@ -104,6 +122,27 @@ export class Runner<Key, Value> {
       }
       void this.#run(job);
     }
+  }
+
+  /** Call it after each heartbeat. `slow`: the ids of `busy` that take long. */
+  review(slow: ReadonlySet<object>): void {
+    for (const tasks of this.#slots) {
+      if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
+    }
+    for (const ownership of this.#ownerships()) this.#release(ownership);
+    this.pump();
+  }
+
+  /** The records that hold their partitions, and those that are being retried. */
+  troubles(): HandlerTrouble[] {
+    const troubles = this.#ahead.troubles();
+    for (const { task, sinceMs, ...failure } of this.#failing.values()) {
+      if (!task.ownership.isOpen || task.open.isDropped) continue;
+      const { topic, partition, offset } = task.record;
+      const forMs = Math.round(this.#deps.ports.clock.monotonicMs() - sinceMs);
+      troubles.push({ kind: 'failing', topic, partition, offset, forMs, ...failure });
+    }
+    return troubles;
   }
 
   /** Goes on with partitions that are not paused any more, and frees the lanes of those that are gone. */
@@ -142,6 +181,7 @@ export class Runner<Key, Value> {
   #next(): Job<Key, Value> | undefined {
     const retried = this.#again.shift();
     if (retried !== undefined) return retried;
+    if (this.#settings.batchRecords > 1 && !this.#fillBatch()) return undefined;
     const work = this.#lanes.next(this.#settings.batchRecords);
     return work === undefined ? undefined : { work, attempts: 0 };
   }
@@ -152,7 +192,8 @@ export class Runner<Key, Value> {
     if (this.#isPulling) return;
     this.#isPulling = true;
     this.#host.partitions
-      .next(() => this.#pullBatch())
+      // A batch that has waited for a decompression must also start if that brings no records.
+      .next(() => this.#pullBatch() ?? (this.#fillBatch() ? 0 : undefined))
       .then(
         ({ done }) => {
           this.#isPulling = false;
@@ -176,21 +217,43 @@ export class Runner<Key, Value> {
         const { headers } = this.#deps.decoderOf === undefined ? record : view;
         return { ownership, open, record, key, value, headers };
       },
-      (reader) => Math.max(1, this.#ahead - this.#host.ownershipOf(reader).openCount),
+      (reader) => this.#ahead.roomIn(this.#host.ownershipOf(reader)),
     );
     const [first] = tasks ?? [];
     if (tasks === undefined || first === undefined) return undefined;
-    for (const task of tasks) this.#lanes.add(this.#laneOf(task), task);
-    const { ownership } = first;
-    if (ownership.openCount >= this.#ahead) ownership.reader.isHeld = true;
+    let bytes = 0;
+    for (const task of tasks) {
+      this.#addToLane(task);
+      bytes += memoryOf(task);
+    }
+    this.#ahead.taken(first.ownership, bytes);
     return tasks.length;
   }
 
-  #laneOf({ ownership, record: { offset }, key }: Task<Key, Value>): string {
-    if (this.#settings.by === 'partition') return ownership.name;
-    return key === null
-      ? `${ownership.name}#${offset}`
-      : `${ownership.name}:${key.toString('latin1')}`;
+  #addToLane(task: Task<Key, Value>): void {
+    const { by } = this.#settings;
+    const { ownership, key } = task;
+    if (by === 'key' && key !== null)
+      this.#lanes.add(`${ownership.name}:${key.toString('latin1')}`, task);
+    else this.#lanes.add(ownership.name, task, by === 'partition');
+  }
+
+  /** Takes fetched records until the next batch is full. False: there is no batch, or more of it is being decompressed. */
+  #fillBatch(): boolean {
+    const tasks = this.#lanes.upcoming;
+    if (tasks === undefined) return false;
+    const reader = tasks.last()?.ownership.reader;
+    while (
+      tasks.size < this.#settings.batchRecords &&
+      reader?.isOpen === true &&
+      this.#ahead.hasMemory
+    ) {
+      if (reader.hasData && this.#pullBatch() !== undefined) continue;
+      if (reader.isDecompressing) return false;
+      break;
+    }
+    // A deserializer may have failed the consumer, or taken longer than its lease.
+    return !this.#isOver && this.#host.mayRead();
   }
 
   // ---------------------------------------------------------------------------------------------- run
@@ -201,7 +264,7 @@ export class Runner<Key, Value> {
     );
     const [first] = tasks;
     if (first === undefined) {
-      this.#lanes.done(job.work);
+      this.#done(job);
       return;
     }
     const { ownership } = first;
@@ -218,14 +281,14 @@ export class Runner<Key, Value> {
       const { signal } = ownership;
       const failure = await this.#call(tasks, { signal, attempt: job.attempts });
       // A handler that was told to stop may return without having done its work.
-      if (signal.aborted) this.#lanes.done(job.work);
+      if (signal.aborted) this.#done(job);
       else if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
         for (const task of tasks) ownership.finish(task.open);
-        this.#lanes.done(job.work);
+        this.#done(job);
         this.#release(ownership);
       }
     } catch (error) {
-      this.#lanes.done(job.work);
+      this.#done(job);
       if (!ownership.isLost) this.#host.onFailed(callError(ownership.name, error));
     } finally {
       this.#running--;
@@ -264,13 +327,16 @@ export class Runner<Key, Value> {
     if (first === undefined) return true;
     const { ownership, record } = first;
     if (!ownership.isOpen) {
-      this.#lanes.done(job.work);
+      this.#done(job);
       return false;
     }
     const facts = { partition: ownership.name, offset: record.offset, attempt: job.attempts };
     const why = messageOf(error);
-    if (job.attempts < attempts) {
-      ports.logger.debug('a handler failed, trying again', { ...facts, why });
+    if (job.attempts < attempts && !isUnrecoverable(error)) {
+      const level = job.attempts === FAILURES_BEFORE_WARNING ? 'warn' : 'debug';
+      ports.logger[level]('a handler failed, trying again', { ...facts, why });
+      const sinceMs = this.#failing.get(job)?.sinceMs ?? ports.clock.monotonicMs();
+      this.#failing.set(job, { task: first, sinceMs, failures: job.attempts, error: why });
       const waitMs = backoffMs(backoff, job.attempts - 1, ports.random);
       const timer = ports.timers.after(waitMs, () => {
         this.#timers.delete(timer);
@@ -278,6 +344,8 @@ export class Runner<Key, Value> {
         this.pump();
       });
       this.#timers.add(timer);
+      this.#markStuck(tasks);
+      this.#release(ownership);
       return false;
     }
     if (deadLetterTopic === undefined) throw handlerFailed(facts, error);
@@ -290,11 +358,22 @@ export class Runner<Key, Value> {
     return true;
   }
 
-  /** The partition can be read on when half of the records that were taken are finished. */
-  #release({ reader, openCount }: Ownership): void {
-    if (!reader.isHeld || openCount > this.#ahead / 2) return;
-    reader.isHeld = false;
-    this.#host.partitions.release([reader]);
+  #done(job: Job<Key, Value>): void {
+    this.#lanes.done(job.work);
+    if (this.#failing.size > 0) this.#failing.delete(job);
+  }
+
+  #markStuck(tasks: readonly Task<Key, Value>[]): void {
+    for (const { ownership, open } of tasks) ownership.progress.markStuck(open);
+  }
+
+  #release(ownership: Ownership): void {
+    if (this.#ahead.review(ownership)) this.#host.partitions.release([ownership.reader]);
+  }
+
+  #ownerships(): Ownership[] {
+    if (this.#isOver) return [];
+    return this.#host.partitions.readers.map((reader) => this.#host.ownershipOf(reader));
   }
 }
 

@@ -1,15 +1,17 @@
 /**
  * Warns of records that the application does not finish. Brokers see only commits, so they cannot tell such a record from
- * those that wait for it in other partitions. The check runs after each heartbeat, so records need no timer or timestamp.
+ * those that wait for it in other partitions. The check runs every few seconds, so records need no timer or timestamp.
  */
 import type { Ports } from '@relevo/base/ports';
+import type { HandlerTrouble } from '../handlers/handler-state.ts';
+import type { TopicPartition } from '../topic-partition.ts';
 import type { Ownership } from './ownership.ts';
 
 /** A record or a batch that a handler or a loop works on. */
-export interface BusyRecords {
+export interface BusyRecords<Partition = Ownership> {
   /** An object that stays the same while the work lasts. For a handler, it is the first record. */
   readonly id: object;
-  readonly ownership: Ownership;
+  readonly ownership: Partition;
   readonly offset: number;
   readonly lastOffset: number;
 }
@@ -18,32 +20,50 @@ export interface BusyRecords {
 const SLOW_MS = 30_000;
 
 export class SlowRecords {
+  /** The application has said with `timeoutMs` how long its handlers may take, so none counts as hanging. */
+  hasTimeout = false;
   readonly #group: string;
   readonly #ports: Pick<Ports, 'clock' | 'logger'>;
-  /** When each piece of work was first seen, or Infinity once it was logged. */
+  /** When each piece of work was first seen. */
   readonly #sinceMs = new WeakMap<object, number>();
+  readonly #logged = new WeakSet<object>();
 
   constructor(group: string, ports: Pick<Ports, 'clock' | 'logger'>) {
     this.#group = group;
     this.#ports = ports;
   }
 
-  check(busy: readonly BusyRecords[]): void {
-    for (const { id, ownership, offset, lastOffset } of busy) {
-      const nowMs = this.#ports.clock.monotonicMs();
-      const sinceMs = this.#sinceMs.get(id) ?? nowMs;
-      const isSlow = nowMs - sinceMs >= SLOW_MS;
-      this.#sinceMs.set(id, isSlow ? Infinity : sinceMs);
-      if (!isSlow) continue;
+  /** Returns the ids of the work that is slow. */
+  check(busy: readonly BusyRecords<TopicPartition>[]): ReadonlySet<object> {
+    const slow = busy.filter(({ id }) => this.#busyMs(id) >= SLOW_MS);
+    for (const { id, ownership, offset, lastOffset } of slow) {
+      if (this.hasTimeout || this.#logged.has(id)) continue;
+      this.#logged.add(id);
       this.#ports.logger.warn('processing a record takes long: check whether your code hangs', {
         group: this.#group,
         topic: ownership.topic,
         partition: ownership.partition,
         offset,
         ...(lastOffset === offset ? {} : { lastOffset }),
-        busyMs: Math.round(nowMs - sinceMs),
+        busyMs: this.#busyMs(id),
       });
     }
+    return new Set(slow.map(({ id }) => id));
+  }
+
+  troubles(busy: readonly BusyRecords<TopicPartition>[]): HandlerTrouble[] {
+    if (this.hasTimeout) return [];
+    return busy.flatMap(({ id, ownership: { topic, partition }, offset }) => {
+      const forMs = this.#busyMs(id);
+      return forMs < SLOW_MS ? [] : { kind: 'hanging', topic, partition, offset, forMs };
+    });
+  }
+
+  #busyMs(id: object): number {
+    const nowMs = this.#ports.clock.monotonicMs();
+    const sinceMs = this.#sinceMs.get(id) ?? nowMs;
+    this.#sinceMs.set(id, sinceMs);
+    return Math.round(nowMs - sinceMs);
   }
 }
 

@@ -2,29 +2,58 @@
 import type { RelevoError } from '../errors.ts';
 import type { Outputs } from './transform.ts';
 
+interface Waiting {
+  readonly outputs: Outputs;
+  readonly bytes: number;
+  readonly rewinds: number;
+}
+
+/** What a transaction can still take: inputs, and bytes of their outputs. */
+interface Room {
+  records: number;
+  bytes: number;
+}
+
 export class Outbox {
   /** Inputs with an output that a broker has refused, by offset. They become dead letters when they are read again. */
   readonly refused: Map<number, RelevoError> = new Map();
   readonly #partition: { readonly rewinds: number };
-  #waiting: { readonly outputs: Outputs; readonly rewinds: number }[] = [];
+  #waiting: Waiting[] = [];
 
   constructor(partition: { readonly rewinds: number }) {
     this.#partition = partition;
   }
 
   /** `rewinds`: of the partition, when the input was read. After another rewind it is read again, so these do not count. */
-  add(outputs: Outputs, rewinds: number): void {
-    if (outputs.records.length > 0) this.#waiting.push({ outputs, rewinds });
+  add(waiting: Waiting): void {
+    if (waiting.outputs.records.length > 0) this.#waiting.push(waiting);
+  }
+
+  /** Uses up `room` for the outputs below the offset. Returns the first input for which none is left; undefined: all fit. */
+  firstBeyond(room: Room, offset: number): number | undefined {
+    for (const { outputs, bytes } of this.#below(offset)) {
+      if (room.records <= 0 || room.bytes <= 0) return outputs.offset;
+      room.records--;
+      room.bytes -= bytes;
+    }
+    return undefined;
   }
 
   /** Removes and returns the outputs of the inputs below the offset, in the order of the inputs. */
   takeBelow(offset: number): Outputs[] {
-    const valid = this.#waiting.filter(({ rewinds }) => rewinds === this.#partition.rewinds);
-    this.#waiting = valid.filter(({ outputs }) => outputs.offset >= offset);
-    return valid
-      .map(({ outputs }) => outputs)
-      .filter((outputs) => outputs.offset < offset)
-      .sort((a, b) => a.offset - b.offset);
+    const taken = this.#below(offset).map(({ outputs }) => outputs);
+    this.#waiting = this.#waiting.filter(
+      ({ outputs, rewinds }) => outputs.offset >= offset && rewinds === this.#partition.rewinds,
+    );
+    return taken;
+  }
+
+  #below(offset: number): Waiting[] {
+    return this.#waiting
+      .filter(
+        ({ outputs, rewinds }) => outputs.offset < offset && rewinds === this.#partition.rewinds,
+      )
+      .sort((a, b) => a.outputs.offset - b.outputs.offset);
   }
 
   /** The inputs below the offset are not read again. */

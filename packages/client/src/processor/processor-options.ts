@@ -4,8 +4,10 @@ import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { groupSettings } from '../group/group-options.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
-import { runSettings } from '../group/run-options.ts';
-import type { HandlerContext, RetryOptions } from '../group/run-options.ts';
+import { GROUP_HANDLING_NAMES, runSettings } from '../group/run-options.ts';
+import type { GroupHandlingOptions } from '../group/run-options.ts';
+import { checkHandling } from '../handlers/handling-options.ts';
+import type { HandlerContext } from '../handlers/handling-options.ts';
 import { checkFunction, checkNames, invalid, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
@@ -43,36 +45,35 @@ export type InputOptions = Pick<
   | 'signal'
 >;
 
-/** `key`, `value` and `serializers` are for the input. `from` is `earliest` by default. */
-export interface ProcessorOptions<Key, Value, OutKey, OutValue>
-  extends InputOptions, Pick<GroupConsumerOptions<Key, Value>, 'key' | 'value' | 'serializers'> {
+export interface ProcessorRunOptions<Handler> extends GroupHandlingOptions {
   /**
-   * Called for each record, and may be async. After a failure it can be called again for the same record; only the outputs of
-   * one call are committed. Its other effects, for example on a database, are not part of the transaction.
+   * Called with each record and `{ send, signal, attempt }`, and may be async. After a failure it can be called again for the same
+   * record; only the outputs of one call are committed. Its other effects, for example on a database, are not part of the transaction.
    */
-  readonly handler: (
-    record: ConsumedRecord<Key, Value>,
-    context: ProcessorContext<OutKey, OutValue>,
-  ) => unknown;
+  readonly handler: Handler;
+}
+
+export type ProcessorHandler<
+  Key = unknown,
+  Value = unknown,
+  OutKey = unknown,
+  OutValue = unknown,
+> = (record: ConsumedRecord<Key, Value>, context: ProcessorContext<OutKey, OutValue>) => unknown;
+
+/** The older form, in which a processor is created with the options of `run`. */
+export interface ProcessorOptions<Key, Value, OutKey, OutValue>
+  extends
+    ProcessorSetup<Key, Value, OutKey, OutValue>,
+    ProcessorRunOptions<ProcessorHandler<Key, Value, OutKey, OutValue>> {}
+
+/** `key`, `value` and `serializers` are for the input. `from` is `earliest` by default. */
+export interface ProcessorSetup<Key, Value, OutKey, OutValue>
+  extends InputOptions, Pick<GroupConsumerOptions<Key, Value>, 'key' | 'value' | 'serializers'> {
   /** How to write the outputs, as for a producer. */
   readonly output?: Pick<
     ProducerOptions<OutKey, OutValue>,
     'key' | 'value' | 'partitioner' | 'maxRecordBytes'
   >;
-  /** How many handlers run at the same time, 1 to 10,000. Default: 64. */
-  readonly concurrency?: number;
-  /**
-   * What is handled one after the other: all records of a partition, or those with the same key. In both cases the outputs
-   * are written in the order of their inputs. Default: partition.
-   */
-  readonly by?: 'partition' | 'key';
-  /** What happens when a handler throws or rejects. Other partitions continue meanwhile. */
-  readonly retry?: RetryOptions;
-  /**
-   * Where a record goes, inside the transaction, if it cannot be deserialized, its handler fails in all attempts, or a broker
-   * refuses one of its outputs. Without it, such a record stops the processor.
-   */
-  readonly deadLetterTopic?: string;
   /** How often the handled records are committed, 1 to 60,000 ms. Default: 100. */
   readonly commitIntervalMs?: number;
   /** They are committed earlier when there are this many, 1 to 100,000. Default: 1,000. */
@@ -94,11 +95,9 @@ export interface ProcessorOptions<Key, Value, OutKey, OutValue>
 export interface ProcessorSettings {
   readonly input: InputOptions;
   readonly owner: Owner;
-  readonly run: {
-    readonly concurrency: number;
-    readonly by: 'partition' | 'key';
-    readonly retry: RetryOptions;
-  };
+  /** What the processor leaves to `run` of its consumer. */
+  readonly run: GroupHandlingOptions;
+  readonly timeoutMs: number | undefined;
   readonly attempts: number;
   readonly deadLetterTopic: string | undefined;
   readonly maxRecordBytes: number;
@@ -133,10 +132,7 @@ const NAMES: NamesOf<ProcessorOptions<never, never, never, never>> = {
   serializers: true,
   handler: true,
   output: true,
-  concurrency: true,
-  by: true,
-  retry: true,
-  deadLetterTopic: true,
+  ...GROUP_HANDLING_NAMES,
   commitIntervalMs: true,
   commitRecords: true,
   commitBytes: true,
@@ -144,15 +140,28 @@ const NAMES: NamesOf<ProcessorOptions<never, never, never, never>> = {
   transactionalIdPrefix: true,
 };
 
+/** The options of `relevo.processor`, in either form. */
+export type GivenOptions = ProcessorSetup<unknown, unknown, unknown, unknown> &
+  Partial<ProcessorRunOptions<ProcessorHandler>>;
+
+/** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
+export function withRunOptions(
+  given: GivenOptions,
+  run: object = {},
+): ProcessorOptions<unknown, unknown, unknown, unknown> {
+  checkNames("processor's run", run, { handler: true, ...GROUP_HANDLING_NAMES });
+  const { handler = given.handler, ...others } = { ...given, ...run };
+  if (handler === undefined) throw invalid('handler', 'a function', handler);
+  return { ...others, handler };
+}
+
 /** Throws INVALID_ARGUMENT. */
-export function processorSettings<Key, Value, OutKey, OutValue>(
-  options: ProcessorOptions<Key, Value, OutKey, OutValue>,
-): ProcessorSettings {
+export function processorSettings(options: GivenOptions): ProcessorSettings {
   checkNames('processor', options, NAMES);
   const { group, topics, from = 'earliest', handler, output = {}, deadLetterTopic } = options;
   const { concurrency = 64, by = 'partition', retry = {}, transactionTimeoutMs = 5_000 } = options;
   const { commitIntervalMs = 100, commitRecords = 1_000, commitBytes = MIB } = options;
-  if (typeof handler !== 'function') throw invalid('handler', 'a function', handler);
+  checkFunction('handler', handler);
   checkNames("processor's output", output, {
     key: true,
     value: true,
@@ -169,11 +178,14 @@ export function processorSettings<Key, Value, OutKey, OutValue>(
   const room = PROCESSOR_GROUP_LENGTH_MAX - group.length;
   if (typeof prefix !== 'string' || prefix.length > room)
     throw invalid('transactionalIdPrefix', `a string of at most ${room} characters`, prefix);
+  checkHandling(options);
   if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
-  const run = { concurrency, by, retry };
+  const { timeoutMs, aheadBytes } = options;
+  const run = { concurrency, by, retry, ...(aheadBytes === undefined ? {} : { aheadBytes }) };
   return {
     input,
     run,
+    timeoutMs,
     owner: { prefix, group },
     attempts: runSettings({ ...run, handler: () => undefined }, reads).attempts,
     deadLetterTopic,

@@ -14,12 +14,16 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
+import { lookForDeadLetterTopic } from '../consumer/dead-letters.ts';
+import { deserializersOf } from '../consumer/deserializers.ts';
 import { RelevoError, callError } from '../errors.ts';
 import type { AssignedPartition, Ownership } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
-import type { HandlerContext } from '../group/run-options.ts';
+import type { HandlerContext } from '../handlers/handling-options.ts';
+import { withTimeout } from '../handlers/timeout.ts';
+import { serializersOf } from '../options.ts';
 import { roughSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
@@ -30,7 +34,9 @@ import { deferred, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { abortOrphans } from './orphans.ts';
 import { Outbox } from './outbox.ts';
 import { processorId } from './processor-id.ts';
-import type { ProcessorSettings } from './processor-options.ts';
+import { processorSettings, withRunOptions } from './processor-options.ts';
+import type { GivenOptions, ProcessorRunOptions, ProcessorSettings } from './processor-options.ts';
+import { HandlerTransform } from './transform.ts';
 import type { Outputs, RawRecord, Transform } from './transform.ts';
 
 interface ProcessorDeps extends ConsumerDeps {
@@ -50,10 +56,14 @@ class Round {
   readonly ended = deferred<void>();
 }
 
-export class Processor {
+/** A record that was stuck frees the outputs of many rounds. A transaction takes this many, so that it does not time out. */
+const ROUNDS_PER_TRANSACTION_MAX = 2;
+
+export class Processor<Handler = never> {
   readonly group: string;
-  readonly #settings: ProcessorSettings;
-  readonly #transform: Transform;
+  readonly #options: GivenOptions;
+  /** `run` adds its options. */
+  #settings: ProcessorSettings;
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
   readonly #outboxes = new WeakMap<Ownership, Outbox>();
@@ -69,11 +79,15 @@ export class Processor {
   #isOver = false;
 
   /** Created by `Relevo.processor`. */
-  constructor(settings: ProcessorSettings, transform: Transform, deps: ProcessorDeps) {
+  constructor(options: GivenOptions, deps: ProcessorDeps) {
+    const settings = processorSettings(options);
+    // Wrong serializers must fail now, although only `run` uses them.
+    deserializersOf(options);
+    serializersOf(options.output ?? {}, 'serialize');
     const { input } = settings;
     this.group = input.group;
     this.#settings = settings;
-    this.#transform = transform;
+    this.#options = options;
     this.#deps = deps;
     this.#roundRecordsMax = settings.commitRecords;
     this.#turns = new Turns(deps.ports.timers, () => {
@@ -96,7 +110,7 @@ export class Processor {
         },
         onRevoked: async (change) => {
           this.#round.due.resolve();
-          await this.#round.ended.promise;
+          if (this.#running !== undefined) await this.#round.ended.promise;
           await input.onRevoked?.(change);
         },
       },
@@ -110,11 +124,23 @@ export class Processor {
    * and rebalances. It rejects if that cannot help: with HANDLER_FAILED if a record fails and there is no dead-letter topic, or
    * with the error of an output that cannot be written, for example because its topic does not exist.
    */
-  run(): Promise<void> {
+  async run(options?: ProcessorRunOptions<Handler>): Promise<void> {
     if (this.#running !== undefined)
-      return Promise.reject(new RelevoError('INVALID_ARGUMENT', 'run was already called'));
-    this.#running = this.#run();
-    return this.#running;
+      throw new RelevoError('INVALID_ARGUMENT', 'run was already called');
+    const all = withRunOptions(this.#options, options);
+    this.#settings = processorSettings(all);
+    const { timers } = this.#deps.ports;
+    const limit = { timeoutMs: all.timeoutMs, timers, closed: this.#consumer.closed };
+    const handler = withTimeout(all.handler, limit);
+    this.#running = this.#run(
+      new HandlerTransform({ ...all, handler }, this.#settings, this.#deps),
+    );
+    await this.#running;
+  }
+
+  /** Joins the group, before or after `run` is called. The group processes all records that are sent after this has resolved. */
+  start(): Promise<void> {
+    return this.#consumer.start();
   }
 
   /** This instance as the group sees it, for logs. */
@@ -143,7 +169,10 @@ export class Processor {
     await this.close();
   }
 
-  async #run(): Promise<void> {
+  async #run(transform: Transform): Promise<void> {
+    const { deadLetterTopic, timeoutMs } = this.#settings;
+    if (deadLetterTopic !== undefined) lookForDeadLetterTopic(deadLetterTopic, this.#deps);
+    GroupConsumer.assignmentsOf(this.#consumer).slowRecords.hasTimeout = timeoutMs !== undefined;
     const settings = {
       transactionalId: processorId(this.#settings.owner, this.member.id),
       isRandomId: true,
@@ -151,7 +180,7 @@ export class Processor {
       producer: {
         // The size of outputs is checked in the handler. Dead letters may be larger.
         ...producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX }),
-        compressesOversized: (topic: string) => topic === this.#settings.deadLetterTopic,
+        compressesOversized: (topic: string) => topic === deadLetterTopic,
       },
     };
     const transactor = new Transactor(settings, this.#deps);
@@ -159,7 +188,7 @@ export class Processor {
     try {
       await this.#consumer.run({
         ...this.#settings.run,
-        handler: (record, context) => this.#handle(record, context),
+        handler: (record, context) => this.#handle(transform, record, context),
       });
     } finally {
       this.#isOver = true;
@@ -170,7 +199,7 @@ export class Processor {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  async #handle(record: RawRecord, context: HandlerContext): Promise<void> {
+  async #handle(transform: Transform, record: RawRecord, context: HandlerContext): Promise<void> {
     const assignments = GroupConsumer.assignmentsOf(this.#consumer);
     const ownership = assignments.find(record);
     assert(ownership !== undefined, 'a handler starts only for an assigned partition');
@@ -186,12 +215,15 @@ export class Processor {
     const refusal = outbox.refused.get(record.offset);
     const outputs =
       refusal === undefined
-        ? await this.#transform.apply(record, context)
-        : this.#transform.deadLetter(record, refusal, context.attempt);
-    outbox.add(outputs, rewinds);
+        ? await transform.apply(record, context)
+        : transform.deadLetter(record, refusal, context.attempt);
+    let bytes = 0;
+    for (const each of outputs.records) bytes += roughSize(each);
+    outbox.add({ outputs, bytes, rewinds });
+    ownership.progress.addBytes(bytes);
     const round = this.#round;
     round.records++;
-    for (const each of outputs.records) round.bytes += roughSize(each);
+    round.bytes += bytes;
     // By then, the consumer counts this record as processed.
     if (this.#isFull()) this.#deps.ports.timers.soon(() => round.due.resolve());
   }
@@ -239,7 +271,7 @@ export class Processor {
   }
 
   async #commit(transactor: Transactor, round: Round): Promise<void> {
-    const offsets = new OffsetSnapshot(this.group, GroupConsumer.assignmentsOf(this.#consumer));
+    const { offsets, isPartial } = this.#nextOffsets();
     // After a failure, even an empty transaction is useful: it settles the last one, which blocks the committed offsets.
     if (offsets.isEmpty && !transactor.isUnsettled) return;
     const taken = offsets.entries.map(({ ownership, reached }) => ({
@@ -256,11 +288,29 @@ export class Processor {
         this.#outboxOf(ownership).committed(reached.offset);
       this.#failedInARow = 0;
       this.#roundRecordsMax = Math.min(2 * this.#roundRecordsMax, this.#settings.commitRecords);
+      if (isPartial) await this.#commit(transactor, round);
     } catch (thrown) {
       const error = callError('committing', thrown);
       if (isRecordRefused(error.code)) this.#shrinkRounds(round);
       else await this.#onFailed(error);
     }
+  }
+
+  #nextOffsets(): { readonly offsets: OffsetSnapshot; readonly isPartial: boolean } {
+    const room = {
+      records: ROUNDS_PER_TRANSACTION_MAX * this.#settings.commitRecords,
+      bytes: ROUNDS_PER_TRANSACTION_MAX * this.#settings.commitBytes,
+    };
+    let isPartial = false;
+    const assignments = GroupConsumer.assignmentsOf(this.#consumer);
+    const offsets = new OffsetSnapshot(this.group, assignments, undefined, (ownership) => {
+      const reached = ownership.reached();
+      const offset = reached && this.#outboxOf(ownership).firstBeyond(room, reached.offset);
+      if (offset === undefined) return reached;
+      isPartial = true;
+      return { offset, leaderEpoch: ownership.reader.epochBefore(offset) ?? -1 };
+    });
+    return { offsets, isPartial };
   }
 
   #add(

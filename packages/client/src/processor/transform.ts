@@ -4,7 +4,8 @@ import { partitionName } from '@relevo/base/ids';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import { deadLetterRecord } from '../consumer/dead-letters.ts';
 import { RelevoError } from '../errors.ts';
-import type { HandlerContext } from '../group/run-options.ts';
+import type { HandlerContext } from '../handlers/handling-options.ts';
+import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
@@ -101,7 +102,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       await this.#handler(record, { send, signal, attempt });
       return { offset: raw.offset, records, isDeadLetter: false };
     } catch (error) {
-      if (attempt < this.#settings.attempts || signal.aborted) throw error;
+      const mayRetry = attempt < this.#settings.attempts && !isUnrecoverable(error);
+      if (mayRetry || signal.aborted) throw error;
       return this.deadLetter(raw, error, attempt);
     } finally {
       isOver = true;

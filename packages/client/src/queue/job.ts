@@ -34,7 +34,7 @@ export interface ReleaseOptions {
 export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRecord<Key, Value> {
   /** 1 for the first delivery. */
   readonly attempt: number;
-  /** Aborted when the lock is lost. Stop working then: another worker may get the job. */
+  /** Aborted when the lock is lost, or `timeoutMs` has passed. Stop working then: another worker may get the job. */
   readonly signal: AbortSignal;
   /** The job is done. Others can read `result` with the job's receipt. */
   accept(result?: JobData): Promise<void>;
@@ -90,15 +90,17 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     if (context.decoderOf !== undefined) Object.assign(this, context.decoderOf(this as Job)());
     held.onLost = ({ code, message }) => {
       context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
-      this.#controller ??= new AbortController();
-      this.#controller.abort(new RelevoError(code, `${jobName(held)}: ${message}`));
+      DeliveredJob.controllerOf(this).abort(new RelevoError(code, `${jobName(held)}: ${message}`));
       context.onEnded(held);
     };
   }
 
   get signal(): AbortSignal {
-    this.#controller ??= new AbortController();
-    return this.#controller.signal;
+    return DeliveredJob.controllerOf(this).signal;
+  }
+
+  static controllerOf<Key, Value>(job: DeliveredJob<Key, Value>): AbortController {
+    return (job.#controller ??= new AbortController());
   }
 
   async accept(result?: JobData): Promise<void> {

@@ -3,6 +3,8 @@ import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { ReadingOptions } from '../consumer/consumer-options.ts';
 import type { RelevoError } from '../errors.ts';
+import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
+import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
 import type { Isolation } from '../isolation.ts';
 import {
   checkFunction,
@@ -19,18 +21,16 @@ import type { NamesOf } from '../options.ts';
 import type { Job } from './job.ts';
 
 /** These are stored in the cluster when the worker joins, and apply to all workers of the group. Omitted ones stay as they are. */
-export interface QueueSettings {
+export interface QueueSettings extends Pick<HandlingOptions, 'by' | 'retry' | 'deadLetterTopic'> {
   /** Where the queue starts in a partition that it has not read before. Default: earliest. */
   readonly from?: 'earliest' | 'latest';
-  /** How often a job is delivered before it has failed, 1 to 1,000. Default: 5. */
+  /** The older name of `retry.attempts`. */
   readonly attempts?: number;
-  /** The delay after the first failed attempt, ms. It doubles with each further one. Default: 0. */
+  /** The older name of `retry.initialMs`. */
   readonly backoffMs?: number;
-  /** The limit of that delay, ms. Default: 1 hour. */
+  /** The older name of `retry.maxMs`. */
   readonly backoffMaxMs?: number;
-  /** Gets the jobs that are rejected or out of attempts (KIP-1191). It must exist. Default: none, so they are skipped. */
-  readonly deadLetterTopic?: string;
-  /** With `key`, jobs with the same key and partition are delivered one at a time, in order. Default: none. */
+  /** The older name of `by`. */
   readonly ordering?: 'none' | 'key';
   /** How long a worker holds a job without renewing it, 100 ms to 12 hours. Default: 30,000. */
   readonly lockMs?: number;
@@ -48,7 +48,7 @@ export interface QueueOptions<Key, Value>
   readonly topics: readonly string[];
   /** True: a topic is served only while the topics before it have no jobs. Default: false, so they take turns. */
   readonly prioritized?: boolean;
-  /** How many jobs this worker works on at a time, 1 to 10,000. Default: 1. */
+  /** How many jobs a loop may have open, 1 to 10,000. Default: 1. */
   readonly concurrency?: number;
   /**
    * The limit of jobs that are fetched ahead, 0 to 10,000. The worker only fetches what it expects to start within 80 ms. If
@@ -70,6 +70,11 @@ export interface QueueRunOptions<Key, Value> {
   readonly onAccepted?: (job: Job<Key, Value>, error: RelevoError | undefined) => void;
   /** Called when the handler has thrown. Default: the error is logged. */
   readonly onError?: (job: Job<Key, Value>, error: unknown) => void;
+}
+
+export interface JobRunOptions<Key, Value> extends HandlingOptions, QueueRunOptions<Key, Value> {
+  /** Called for each job. The job is accepted when this has finished, unless the handler has acknowledged it. */
+  readonly handler: (job: Job<Key, Value>, context: HandlerContext) => unknown;
 }
 
 /** The checked options with defaults. */
@@ -94,6 +99,8 @@ const NAMES: NamesOf<QueueOptions<never, never>> = {
   key: true,
   value: true,
   from: true,
+  by: true,
+  retry: true,
   attempts: true,
   backoffMs: true,
   backoffMaxMs: true,
@@ -103,6 +110,7 @@ const NAMES: NamesOf<QueueOptions<never, never>> = {
   isolation: true,
   resultRetentionMs: true,
 };
+const CALLBACK_NAMES: NamesOf<QueueRunOptions<never, never>> = { onAccepted: true, onError: true };
 const LOCK_MAX_MS = 12 * 3_600_000;
 
 /** Throws INVALID_ARGUMENT. */
@@ -125,13 +133,23 @@ export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): W
 
 function clusterSettings(options: QueueSettings): ReadonlyMap<string, string> {
   const settings = new Map<string, string>();
-  const add = <Name extends keyof QueueSettings>(
-    name: Name,
+  checkHandling(options);
+  const { attempts, initialMs, maxMs } = options.retry ?? {};
+  const values = {
+    ...options,
+    'retry.attempts': attempts,
+    'retry.initialMs': initialMs,
+    'retry.maxMs': maxMs,
+  };
+  const add = <Name extends keyof typeof values>(
+    names: readonly Name[],
     setting: string,
-    check: (name: string, value: NonNullable<QueueSettings[Name]>) => string | number,
+    check: (name: string, value: NonNullable<(typeof values)[Name]>) => string | number,
   ): void => {
-    const value = options[name];
-    if (value !== undefined) settings.set(setting, String(check(name, value)));
+    for (const name of names) {
+      const value = values[name];
+      if (value !== undefined) settings.set(setting, String(check(name, value)));
+    }
   };
   const between = (min: number, max: number) => (name: string, value: number) =>
     wholeWithin(name, value, min, max);
@@ -139,24 +157,38 @@ function clusterSettings(options: QueueSettings): ReadonlyMap<string, string> {
     (...allowed: string[]) =>
     (name: string, value: string) =>
       oneOf(name, value, allowed);
-  add('from', 'share.auto.offset.reset', among('earliest', 'latest'));
-  add('attempts', 'share.delivery.count.limit', between(1, 1000));
-  add('backoffMs', 'share.retry.backoff.ms', between(0, DELAY_MAX_MS));
-  add('backoffMaxMs', 'share.retry.backoff.max.ms', between(0, DELAY_MAX_MS));
-  add('deadLetterTopic', 'errors.deadletterqueue.topic.name', text);
-  add('ordering', 'share.ordering', among('none', 'key'));
-  add('lockMs', 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
-  add('isolation', 'share.isolation.level', among('read_uncommitted', 'read_committed'));
-  add('resultRetentionMs', 'share.result.retention.ms', between(0, DELAY_MAX_MS));
+  add(['from'], 'share.auto.offset.reset', among('earliest', 'latest'));
+  add(['attempts', 'retry.attempts'], 'share.delivery.count.limit', between(1, 1000));
+  add(['backoffMs', 'retry.initialMs'], 'share.retry.backoff.ms', between(0, DELAY_MAX_MS));
+  add(['backoffMaxMs', 'retry.maxMs'], 'share.retry.backoff.max.ms', between(0, DELAY_MAX_MS));
+  add(['deadLetterTopic'], 'errors.deadletterqueue.topic.name', text);
+  add(['ordering', 'by'], 'share.ordering', among('none', 'key'));
+  add(['lockMs'], 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
+  add(['isolation'], 'share.isolation.level', among('read_uncommitted', 'read_committed'));
+  add(['resultRetentionMs'], 'share.result.retention.ms', between(0, DELAY_MAX_MS));
   return settings;
 }
 
-export function checkRun<Key, Value>(
-  handler: JobHandler<Key, Value>,
-  options: QueueRunOptions<Key, Value>,
-): void {
-  if (typeof handler !== 'function') throw invalid('the handler', 'a function', handler);
-  checkNames('call of run', options, { onAccepted: true, onError: true });
+/** Checks the arguments of `run`, and turns the older form into the usual one. Throws INVALID_ARGUMENT. */
+export function jobRunOptions<Key, Value>(
+  first: JobRunOptions<Key, Value> | JobHandler<Key, Value>,
+  more: QueueRunOptions<Key, Value>,
+): JobRunOptions<Key, Value> {
+  checkNames('call of run', more, CALLBACK_NAMES);
+  const options: JobRunOptions<Key, Value> =
+    typeof first === 'function' ? { ...more, handler: (job) => first(job) } : first;
+  if (typeof options === 'object')
+    checkNames("worker's run", options, { handler: true, ...HANDLING_NAMES, ...CALLBACK_NAMES });
+  if (typeof options?.handler !== 'function')
+    throw invalid('the handler', 'a function', options?.handler ?? first);
   checkFunction('onAccepted', options.onAccepted);
   checkFunction('onError', options.onError);
+  return options;
 }
+
+/** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
+export const withHandling = (worker: WorkerSettings, run: HandlingOptions): WorkerSettings => ({
+  ...worker,
+  concurrency: run.concurrency ?? worker.concurrency,
+  settings: new Map([...worker.settings, ...clusterSettings(run)]),
+});

@@ -1,4 +1,4 @@
-/** One worker of a queue. It joins its group when its loop or `run` starts. */
+/** One worker of a queue. It joins its group with `start`, its loop or `run`. */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
@@ -8,6 +8,10 @@ import { deserializersOf } from '../consumer/deserializers.ts';
 import { RelevoError, abortedError, callError, callbackError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { HandlerState } from '../handlers/handler-state.ts';
+import type { HandlerContext, Ordering } from '../handlers/handling-options.ts';
+import { withTimeout } from '../handlers/timeout.ts';
+import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { checkNames, within } from '../options.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
@@ -15,11 +19,19 @@ import type { Tracing } from '../tracing/tracing.ts';
 import { deferred, isDoneBefore, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
+import { JobWatch } from './job-watch.ts';
 import { ACCEPT, DeliveredJob, acknowledgementError, errorText } from './job.ts';
 import type { Job, JobContext } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
-import { checkRun, workerSettings } from './queue-options.ts';
-import type { JobHandler, QueueOptions, QueueRunOptions } from './queue-options.ts';
+import { jobRunOptions, withHandling, workerSettings } from './queue-options.ts';
+import type {
+  JobHandler,
+  JobRunOptions,
+  QueueOptions,
+  QueueRunOptions,
+  WorkerSettings,
+} from './queue-options.ts';
+import { untilStartOffsets } from './start-offsets.ts';
 
 export interface QueueDeps extends LinkDeps {
   readonly clientId: string;
@@ -29,6 +41,8 @@ export interface QueueDeps extends LinkDeps {
   readonly onClosed: () => void;
 }
 
+type Handle<Key, Value> = (job: DeliveredJob<Key, Value>, context: HandlerContext) => unknown;
+
 const CLOSE_TIMEOUT_MS = 30_000;
 const DAY_MS = 86_400_000;
 
@@ -36,10 +50,12 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly group: string;
   /** Names this worker in `admin.queues.describe`. */
   readonly memberId: string;
-  readonly #concurrency: number;
+  /** `run` adds its options. */
+  #settings: WorkerSettings;
   readonly #deps: QueueDeps;
-  readonly #feed: JobFeed;
-  readonly #membership: QueueMembership;
+  #feed: JobFeed;
+  #membership: QueueMembership | undefined;
+  readonly #watch: JobWatch;
   readonly #context: JobContext<Key, Value>;
   readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
@@ -48,6 +64,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #closed = deferred<void>();
   /** Each function ends the wait of a job for its schema. */
   readonly #schemaWaits = new Set<() => void>();
+  /** Also resolves if the worker closes first. */
+  readonly #joined = deferred<void>();
+  readonly #stopStarting = new AbortController();
+  #starting: Promise<void> | undefined;
+  #leftToRejoin: Promise<void> | undefined;
   #isUsed = false;
   #isClosing = false;
   #failure: RelevoError | undefined;
@@ -56,16 +77,13 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   constructor(options: QueueOptions<Key, Value>, deps: QueueDeps) {
     const settings = workerSettings(options);
     const { clientId, ports } = deps;
-    if (options.ordering === 'key' && settings.topics.length > 1)
-      ports.logger.warn(
-        'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other',
-        { group: settings.group, topics: [...settings.topics] },
-      );
     const memberId = `${clientId}-${uuidFromBytes(ports.random.bytes(16))}`;
     this.group = settings.group;
     this.memberId = memberId;
-    this.#concurrency = settings.concurrency;
+    this.#settings = settings;
+    this.#watch = new JobWatch(settings.group, ports);
     this.#deps = deps;
+    this.#warnOfOrder(options.by ?? options.ordering);
     this.#feed = new JobFeed(settings, deps);
     this.#context = {
       ...deserializersOf(options),
@@ -73,11 +91,6 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       decoderOf: deps.decoderOf,
       onEnded: (job) => this.#feed.ended(job),
     };
-    const onFailed = (error: RelevoError): void => this.#fail(error);
-    this.#membership = new QueueMembership(memberId, { ...settings, clientId }, deps, {
-      onJoined: (metadataIndex) => this.#feed.start({ memberId, metadataIndex }, onFailed),
-      onFailed,
-    });
     const { signal } = options;
     const abort = (): void => this.#fail(abortedError(this.#name, { cause: signal?.reason }));
     this.#ignoreFailure = deps.metadata.onFailure((error) => this.#fail(error));
@@ -91,6 +104,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    */
   async *[Symbol.asyncIterator](): AsyncGenerator<Job<Key, Value>, void, undefined> {
     this.#begin();
+    this.#join();
     try {
       let started: StartedJob | undefined;
       while ((started = await this.#feed.next(started)) !== undefined) {
@@ -99,7 +113,9 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
           await job;
           job = this.#jobOf(started);
         }
+        this.#watch.current[0] = started.held;
         if (job !== undefined) yield job;
+        this.#watch.current[0] = undefined;
       }
       await this.#closed.promise;
     } finally {
@@ -113,24 +129,51 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    * handler returns, and released with the error when it throws. To store a result, call `job.accept(result)` in the
    * handler. Resolves when the worker is closed. Rejects if it cannot join, for example with UNKNOWN_TOPIC_OR_PARTITION.
    */
+  run(options: JobRunOptions<Key, Value>): Promise<void>;
+  /** The older form, with the other options in `relevo.queue`. */
+  run(handler: JobHandler<Key, Value>, options?: QueueRunOptions<Key, Value>): Promise<void>;
   async run(
-    handler: JobHandler<Key, Value>,
-    options: QueueRunOptions<Key, Value> = {},
+    first: JobRunOptions<Key, Value> | JobHandler<Key, Value>,
+    more: QueueRunOptions<Key, Value> = {},
   ): Promise<void> {
-    checkRun(handler, options);
+    const options = jobRunOptions(first, more);
+    const settings = withHandling(this.#settings, options);
     this.#begin();
-    const { tracing } = this.#deps;
-    const handle: JobHandler<Key, Value> =
+    this.#settings = settings;
+    this.#warnOfOrder(options.by);
+    // Settings are stored by joining. After `start`, the worker joins again, so that no job is handed out under the old ones.
+    if (this.#membership !== undefined) await (this.#leftToRejoin = this.#disconnect());
+    this.#join();
+    const { tracing, ports } = this.#deps;
+    const handler: Handle<Key, Value> = withTimeout(
+      options.handler,
+      { timeoutMs: options.timeoutMs, timers: ports.timers, closed: this.#closed.promise },
+      (job: DeliveredJob<Key, Value>) => DeliveredJob.controllerOf(job),
+    );
+    const handle: Handle<Key, Value> =
       tracing === undefined
         ? handler
-        : (job) => tracing.handle(this.group, [job], () => handler(job));
-    for (let loop = 0; loop < this.#concurrency; loop++) {
-      this.#work(handle, options).catch((error: unknown) =>
+        : (job, context) => tracing.handle(this.group, [job], () => handler(job, context));
+    this.#watch.slowRecords.hasTimeout = options.timeoutMs !== undefined;
+    for (let loop = 0; loop < settings.concurrency; loop++) {
+      this.#work(loop, handle, options).catch((error: unknown) =>
         this.#fail(callbackError('onError', error)),
       );
     }
     await this.#closed.promise;
     if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /**
+   * Joins the queue, before or after `run` is called, and takes no job by itself. The queue delivers all jobs that are sent
+   * after this has resolved. Rejects like `run`, and with CLOSED if the worker is closed first.
+   */
+  start(): Promise<void> {
+    return (this.#starting ??= this.#start());
+  }
+
+  static handlersOf<Key, Value>(queue: Queue<Key, Value>): HandlerState {
+    return queue.#watch.state();
   }
 
   /**
@@ -161,7 +204,45 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
     this.#isUsed = true;
+    this.#watch.start();
+  }
+
+  async #start(): Promise<void> {
+    if (!this.#isUsed) this.#join();
+    await this.#joined.promise;
+    try {
+      if (!this.#isClosing)
+        await untilStartOffsets(this.#settings, this.#deps, this.#stopStarting.signal);
+    } catch (error) {
+      this.#starting = undefined;
+      if (!this.#isClosing) throw error;
+    }
+    if (this.#isClosing) throw this.#failure ?? closedError(this.#name);
+  }
+
+  #join(): void {
+    if (this.#isClosing || this.#membership !== undefined) return;
+    const { memberId } = this;
+    const { clientId } = this.#deps;
+    const onFailed = (error: RelevoError): void => this.#fail(error);
+    this.#feed = new JobFeed(this.#settings, this.#deps);
+    this.#membership = new QueueMembership(memberId, { ...this.#settings, clientId }, this.#deps, {
+      onJoined: (metadataIndex) => {
+        this.#feed.start({ memberId, metadataIndex }, onFailed);
+        this.#joined.resolve();
+      },
+      onFailed,
+    });
     this.#membership.join();
+  }
+
+  async #disconnect(): Promise<void> {
+    const finished = Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
+    await isDoneBefore(this.#deps.deadline?.near, finished);
+    await this.#feed.leave();
+    await this.#membership?.leave();
+    this.#membership = undefined;
+    this.#leftToRejoin = undefined;
   }
 
   async #leave(): Promise<void> {
@@ -169,10 +250,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     for (const end of this.#schemaWaits) end();
     this.#stopListening();
     this.#ignoreFailure();
-    const finished = Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
-    await isDoneBefore(this.#deps.deadline?.near, finished);
-    await this.#feed.leave();
-    await this.#membership.leave();
+    this.#joined.resolve();
+    this.#stopStarting.abort();
+    await (this.#leftToRejoin ?? this.#disconnect());
+    this.#watch.stop();
     this.#deps.onClosed();
     this.#closed.resolve();
   }
@@ -183,13 +264,13 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Undefined: the application does not get this job. A promise: its schema is missing, so ask again afterwards. */
-  #jobOf({ held, bytes }: StartedJob): Job<Key, Value> | Promise<void> | undefined {
+  #jobOf({ held, bytes }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
     if (this.#isClosing || held.ended !== undefined) {
       held.origin.acknowledge(held, GIVE_BACK);
       this.#feed.ended(held);
       return undefined;
     }
-    let job: Job<Key, Value> | undefined;
+    let job: DeliveredJob<Key, Value> | undefined;
     try {
       job = new DeliveredJob(held, this.#context);
     } catch (error) {
@@ -220,7 +301,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
 
   /** One loop of `run`. It does not wait for confirmations. Rejects only if `onError` throws. */
   async #work(
-    handler: JobHandler<Key, Value>,
+    loop: number,
+    handler: Handle<Key, Value>,
     options: QueueRunOptions<Key, Value>,
   ): Promise<void> {
     let started: StartedJob | undefined;
@@ -233,8 +315,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       }
       if (job === undefined) continue;
       held.renewal = 'automatic';
+      this.#watch.current[loop] = held;
       try {
-        await handler(job);
+        // The job is its own context, so that its signal is only created if the handler asks for it.
+        await handler(job, job);
+        this.#watch.succeeded();
         // The handler may have acknowledged the job itself. A lost lock is reported as a failed accept.
         if (held.ended !== undefined && !job.signal.aborted) continue;
         held.origin.acknowledge(
@@ -244,13 +329,17 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
           true,
         );
       } catch (error) {
-        held.origin.acknowledge(held, {
-          case: 'release',
-          value: { delayMs: undefined, error: errorText(error) },
-        });
+        held.origin.acknowledge(
+          held,
+          isUnrecoverable(error)
+            ? { case: 'reject', value: { reason: errorText(error) } }
+            : { case: 'release', value: { delayMs: undefined, error: errorText(error) } },
+        );
+        this.#watch.failed(held, error);
         if (options.onError === undefined) this.#warn('the handler of a job failed', held, error);
         else options.onError(job, error);
       } finally {
+        this.#watch.current[loop] = undefined;
         this.#feed.ended(held);
       }
     }
@@ -269,6 +358,15 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     } catch (thrown) {
       this.#fail(callbackError('onAccepted', thrown));
     }
+  }
+
+  #warnOfOrder(by: Ordering | undefined): void {
+    const { group, topics } = this.#settings;
+    if (by !== 'key' || topics.length === 1) return;
+    this.#deps.ports.logger.warn(
+      'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other',
+      { group, topics: [...topics] },
+    );
   }
 
   #warn(event: string, job: HeldJob, error: unknown): void {

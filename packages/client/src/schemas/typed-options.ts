@@ -9,7 +9,11 @@ import type {
 import { RelevoError } from '../errors.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
 import { invalid } from '../options.ts';
-import type { ProcessorContext, ProcessorOptions } from '../processor/processor-options.ts';
+import type {
+  ProcessorContext,
+  ProcessorOptions,
+  ProcessorSetup,
+} from '../processor/processor-options.ts';
 import type { QueueOptions } from '../queue/queue-options.ts';
 import { recordDecoder } from './decoding.ts';
 import type { DecoderOf } from './decoding.ts';
@@ -38,6 +42,10 @@ export type TypedGroupOptions<From extends Topic> = Reading<
 >;
 export type TypedQueueOptions<From extends Topic> = Reading<
   QueueOptions<never, never>,
+  Topics<From>
+>;
+export type TypedProcessorSetup<From extends Topic, OutKey, OutValue> = Reading<
+  ProcessorSetup<never, never, OutKey, OutValue>,
   Topics<From>
 >;
 

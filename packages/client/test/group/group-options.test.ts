@@ -44,7 +44,7 @@ describe('options of run', () => {
     [{ handler, batchHandler: handler }, 'either handler or batchHandler'],
     [{ handler, batchRecords: 5 }, 'needs a batchHandler'],
     [{ handler, concurrency: 0 }, 'concurrency must be a whole number from 1'],
-    [{ handler, by: 'topic' }, 'by must be "partition" or "key"'],
+    [{ handler, by: 'topic' }, 'by must be "partition", "key" or "none"'],
     [{ handler, retry: { attempts: 0 } }, 'retry.attempts'],
     [{ handler, retry: { retries: 3 } }, 'no option "retries"'],
     [{ handler, deadLetterTopic: 'orders' }, 'its own dead letters'],

@@ -4,7 +4,7 @@ import { messageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
-import { deferred, onAbort } from '@relevo/client/internal';
+import { deferred, isUnrecoverable, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
 import { durationText } from '../durations.ts';
 import { withValue } from './operator.ts';
@@ -61,7 +61,7 @@ async function callWithRetries(
       signal.throwIfAborted();
       return await callOnce(step, event, attempt, signal);
     } catch (error) {
-      if (attempt === step.attempts || signal.aborted) throw error;
+      if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
       context.warn('a call failed, trying again', messageOf(error));
     }
     await sleep(backoffMs(step.backoff, attempt - 1, RANDOM), undefined, { signal });

@@ -1,0 +1,114 @@
+/**
+ * Decides how many records of a partition `run` takes beyond the first unfinished one.
+ *
+ * The window is small, because what is finished in it is handled again if the partition moves. It grows to fill batches, and
+ * while a record is stuck, so that other keys go on. Both end at `aheadBytes`. Finished records count too, because those that wait
+ * between them keep their fetched bytes in memory.
+ */
+import type { Ports } from '@relevo/base/ports';
+import type { RecordView } from '@relevo/record/records';
+import type { HandlerTrouble } from '../handlers/handler-state.ts';
+import type { Ownership } from './ownership.ts';
+import type { OpenRecords } from './progress.ts';
+import type { RunSettings } from './run-options.ts';
+
+interface ReadAheadDeps extends Pick<Ports, 'clock' | 'logger'> {
+  readonly group: string;
+  readonly ownerships: () => readonly Ownership[];
+}
+
+/** Records that a partition always gets: this many, or more with a high concurrency. */
+const AHEAD_MIN = 256;
+const AHEAD_PER_HANDLER = 4;
+/** About what the objects of a record take. */
+const RECORD_OVERHEAD_BYTES = 512;
+
+export class ReadAhead {
+  readonly #deps: ReadAheadDeps;
+  readonly #recordsMin: number;
+  readonly #window: number;
+  readonly #bytesMax: number;
+  readonly #mayOvertake: boolean;
+  /** Since when each record holds its partition, monotonic. */
+  readonly #holdingMs = new WeakMap<OpenRecords, number>();
+  /** The memory of all partitions; undefined: it must be counted again. */
+  #bytes: number | undefined;
+
+  constructor(settings: Omit<RunSettings<never, never>, 'handle'>, deps: ReadAheadDeps) {
+    const { concurrency, batchRecords } = settings;
+    this.#deps = deps;
+    this.#mayOvertake = settings.by !== 'partition';
+    this.#recordsMin = Math.max(AHEAD_MIN, AHEAD_PER_HANDLER * concurrency);
+    const handlers = this.#mayOvertake ? concurrency : 1;
+    this.#window = Math.max(this.#recordsMin, 2 * batchRecords * handlers);
+    this.#bytesMax = settings.aheadBytes;
+  }
+
+  get hasMemory(): boolean {
+    this.#bytes ??= this.#deps.ownerships().reduce((sum, { progress }) => sum + progress.bytes, 0);
+    return this.#bytes < this.#bytesMax;
+  }
+
+  /** How many records to take at once from a partition that is not held. */
+  roomIn({ openCount }: Ownership): number {
+    return openCount < this.#window ? this.#window - openCount : this.#recordsMin;
+  }
+
+  /** Records were taken. This holds their reader if they fill its window. */
+  taken(ownership: Ownership, bytes: number): void {
+    ownership.progress.addBytes(bytes);
+    if (this.#bytes !== undefined) this.#bytes += bytes;
+    if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
+  }
+
+  /** Call it when records are finished or stuck. True: the reader was held, and can go on because half of its window is free. */
+  review(ownership: Ownership): boolean {
+    this.#bytes = undefined;
+    const { reader } = ownership;
+    if (!reader.isHeld) return false;
+    reader.isHeld = ownership.openCount > this.#limitOf(ownership) / 2;
+    this.#warnOfHolder(ownership);
+    return !reader.isHeld;
+  }
+
+  troubles(): HandlerTrouble[] {
+    return this.#deps.ownerships().flatMap(({ topic, partition, reader, progress: { first } }) => {
+      const sinceMs = first && this.#holdingMs.get(first);
+      if (first === undefined || sinceMs === undefined || !reader.isHeld) return [];
+      const forMs = Math.round(this.#deps.clock.monotonicMs() - sinceMs);
+      return { kind: 'holding', topic, partition, offset: first.offset, forMs };
+    });
+  }
+
+  #limitOf({ progress: { stuckCount } }: Ownership): number {
+    // If a whole window is stuck, the cause is not in the records, and further ones would only use up their attempts.
+    const isOvertaking = this.#mayOvertake && stuckCount > 0 && stuckCount < this.#window;
+    const wanted = isOvertaking ? Infinity : this.#window;
+    return wanted === this.#recordsMin || this.hasMemory ? wanted : this.#recordsMin;
+  }
+
+  #warnOfHolder({ topic, partition, reader, progress }: Ownership): void {
+    const { first } = progress;
+    if (!this.#mayOvertake || !reader.isHeld || first?.isStuck !== true) return;
+    if (this.#holdingMs.has(first)) return;
+    const { group, clock, logger } = this.#deps;
+    this.#holdingMs.set(first, clock.monotonicMs());
+    const why = this.hasMemory
+      ? `${progress.stuckCount} records fail or hang`
+      : `the records behind it fill aheadBytes (${this.#bytesMax})`;
+    logger.warn(
+      'a record that fails or hangs holds its partition: mend the cause, or limit it with timeoutMs, retry and deadLetterTopic',
+      { group, topic, partition, offset: first.offset, why },
+    );
+  }
+}
+
+export function memoryOf({
+  key,
+  value,
+  headers,
+}: Omit<RecordView, 'offset' | 'timestamp'>): number {
+  let bytes = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
+  for (const [name, content] of headers) bytes += name.length + (content?.length ?? 0);
+  return bytes;
+}

@@ -1,0 +1,64 @@
+/** The options of `run` that groups, queues and processors share, and their checks. */
+import { checkNames, wholeWithin } from '../options.ts';
+import type { NamesOf } from '../options.ts';
+
+/** What a handler knows besides the records. */
+export interface HandlerContext {
+  /**
+   * Aborted when the records may belong to another instance, or must be given up because the handler takes too long. What it
+   * returns does not count then.
+   */
+  readonly signal: AbortSignal;
+  /** 1 for the first call with these records, 2 for the second, … */
+  readonly attempt: number;
+}
+
+export interface RetryOptions {
+  /** How often a handler is called for a record before the record counts as failed, 1 to 1,000,000; in a queue, to 1,000. Default: 5. */
+  readonly attempts?: number;
+  /** Wait before the second attempt, in ms. Each further wait is twice as long. Default: 100; in a queue, 0. */
+  readonly initialMs?: number;
+  /** Longest wait between two attempts, in ms. Default: 10,000; in a queue, 1 hour. */
+  readonly maxMs?: number;
+}
+
+export type Ordering = 'partition' | 'key' | 'none';
+
+export interface HandlingOptions {
+  /** How many handlers run at the same time, 1 to 10,000. Default: 1; in a processor, 64. */
+  readonly concurrency?: number;
+  /**
+   * What is handled in order: all records of a partition, those with the same key, or none. With `key`, records without a key
+   * have no order. Default: partition; in a queue, which cannot order whole partitions, none.
+   */
+  readonly by?: Ordering;
+  /** What happens when a handler throws or rejects, except with an `UnrecoverableError`. Other partitions or keys continue meanwhile. */
+  readonly retry?: RetryOptions;
+  /**
+   * Where records go that have failed for good or cannot be deserialized. It must exist. Without it, a queue skips such a record;
+   * a group or a processor is closed without committing it, and `run` rejects.
+   */
+  readonly deadLetterTopic?: string;
+  /**
+   * An attempt that takes longer fails with TIMED_OUT, and its `signal` is aborted. A handler that ignores the signal runs on
+   * beside later ones. 1 ms to 1 day. Default: no limit, and a warning after 30 s.
+   */
+  readonly timeoutMs?: number;
+}
+
+export const HANDLING_NAMES: NamesOf<HandlingOptions> = {
+  concurrency: true,
+  by: true,
+  retry: true,
+  deadLetterTopic: true,
+  timeoutMs: true,
+};
+const RETRY_NAMES: NamesOf<RetryOptions> = { attempts: true, initialMs: true, maxMs: true };
+const DAY_MS = 86_400_000;
+
+/** Checks the options whose limits are the same for all kinds of readers. Throws INVALID_ARGUMENT. */
+export function checkHandling({ concurrency, retry = {}, timeoutMs }: HandlingOptions): void {
+  checkNames('retry policy', retry, RETRY_NAMES);
+  if (concurrency !== undefined) wholeWithin('concurrency', concurrency, 1, 10_000);
+  if (timeoutMs !== undefined) wholeWithin('timeoutMs', timeoutMs, 1, DAY_MS);
+}

@@ -1,0 +1,9 @@
+/** Throw it in a handler if another attempt cannot help. The record then fails at once, as after its last attempt. */
+export class UnrecoverableError extends Error {
+  override name: string = 'UnrecoverableError';
+  /** The SDK looks for this and not for the class, because a program can load both its ESM and its CommonJS build. */
+  readonly skipsRetries: true = true;
+}
+
+export const isUnrecoverable = (error: unknown): boolean =>
+  typeof error === 'object' && error !== null && Reflect.get(error, 'skipsRetries') === true;

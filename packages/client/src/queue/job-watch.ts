@@ -1,0 +1,76 @@
+/** Notices jobs that hang, and handlers that keep failing. */
+import { messageOf } from '@relevo/base/errors';
+import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { HeldJob } from '@relevo/client-core/work/held-job';
+import { SlowRecords } from '../group/slow-records.ts';
+import type { BusyRecords } from '../group/slow-records.ts';
+import type { HandlerState } from '../handlers/handler-state.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+
+type WatchPorts = Pick<Ports, 'clock' | 'timers' | 'logger'>;
+
+interface Failures extends TopicPartition {
+  readonly offset: number;
+  readonly failures: number;
+  readonly error: string;
+  readonly firstMs: number;
+  readonly lastMs: number;
+}
+
+const CHECK_EVERY_MS = 2_000;
+/** Failures are forgotten after this time, because an idle worker has no success that would end them. */
+const FAILURES_KEPT_MS = 60_000;
+
+export class JobWatch {
+  /** The job that each loop of the worker is busy with. */
+  readonly current: (HeldJob | undefined)[] = [];
+  readonly slowRecords: SlowRecords;
+  readonly #ports: WatchPorts;
+  #failures: Failures | undefined;
+  #timer: TimerHandle | undefined;
+
+  constructor(group: string, ports: WatchPorts) {
+    this.slowRecords = new SlowRecords(group, ports);
+    this.#ports = ports;
+  }
+
+  start(): void {
+    this.slowRecords.check(this.#busy());
+    const quietMs = this.#ports.clock.monotonicMs() - (this.#failures?.lastMs ?? 0);
+    if (quietMs > FAILURES_KEPT_MS) this.#failures = undefined;
+    this.#timer = this.#ports.timers.after(CHECK_EVERY_MS, () => this.start());
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  succeeded(): void {
+    this.#failures = undefined;
+  }
+
+  failed({ topic, record: { partition, offset } }: HeldJob, thrown: unknown): void {
+    const lastMs = this.#ports.clock.monotonicMs();
+    const { failures = 0, firstMs = lastMs } = this.#failures ?? {};
+    const error = messageOf(thrown);
+    this.#failures = { topic, partition, offset, failures: failures + 1, error, firstMs, lastMs };
+  }
+
+  state(): HandlerState {
+    const busy = this.#busy();
+    const troubles = this.slowRecords.troubles(busy);
+    if (this.#failures !== undefined) {
+      const { firstMs, lastMs, ...last } = this.#failures;
+      troubles.push({ kind: 'failing', ...last, forMs: Math.round(lastMs - firstMs) });
+    }
+    return { running: busy.length, troubles };
+  }
+
+  #busy(): BusyRecords<TopicPartition>[] {
+    return this.current.flatMap((job) => {
+      if (job === undefined) return [];
+      const { partition, offset } = job.record;
+      return { id: job, ownership: { topic: job.topic, partition }, offset, lastOffset: offset };
+    });
+  }
+}

@@ -1,0 +1,30 @@
+import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import { poll } from '../waiting.ts';
+import { TIMEOUT_MS } from './job-records.ts';
+import type { WorkerSettings } from './queue-options.ts';
+
+/**
+ * Resolves when the queue has a start offset in each partition of the topics, so that it cannot skip a later job. Leaders store
+ * these when a worker connects, but do not tell it.
+ */
+export function untilStartOffsets(
+  { group, topics }: WorkerSettings,
+  { ports, metadata }: LinkDeps,
+  signal: AbortSignal,
+): Promise<void> {
+  const call = { what: `starting queue "${group}"`, timeoutMs: TIMEOUT_MS, signal };
+  return poll(ports, { signal }, async () => {
+    const { partitions } = await metadata.anyBroker.call(
+      QueueAdminService.describeQueue,
+      { group },
+      call,
+    );
+    for (const name of topics) {
+      const { partitionCount } = await metadata.waitForTopic(name, call);
+      const started = partitions.filter(({ topic }) => topic === name);
+      if (started.length < partitionCount) return `without start offsets in "${name}"`;
+    }
+    return undefined;
+  });
+}
