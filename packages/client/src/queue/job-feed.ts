@@ -40,11 +40,13 @@ export class JobFeed {
     this.#prefetch = new Prefetch(settings.prefetch);
   }
 
+  /** Call it each time that the worker has joined a cluster. */
   start(
     member: { readonly memberId: string; readonly metadataIndex: number },
     onFailed: (error: RelevoError) => void,
   ): void {
     if (this.#isStopped) return;
+    this.#forgetCluster();
     const { ports, metadata, connections } = this.#deps;
     const { group, topics, prioritized: isPrioritized } = this.#settings;
     const session = new WorkSession(
@@ -64,7 +66,11 @@ export class JobFeed {
       },
     );
     this.#session = session;
-    this.#stopListening = metadata.onChange(() => session.leadersChanged());
+    const { clusterId } = metadata.view;
+    this.#stopListening = metadata.onChange(() => {
+      if (metadata.view.clusterId === clusterId) session.leadersChanged();
+      else this.#forgetCluster();
+    });
     session.leadersChanged();
   }
 
@@ -101,6 +107,13 @@ export class JobFeed {
     if (session && !(await isDoneBefore(this.#deps.deadline?.passed, session.leave())))
       session.abort('the client is closed');
     this.#stopListening?.();
+  }
+
+  /** A new cluster knows nothing of the held jobs, and must hand out none before it has the queue's settings. */
+  #forgetCluster(): void {
+    this.#stopListening?.();
+    this.#session?.abort('another cluster has replaced all brokers');
+    this.#session = undefined;
   }
 
   get #free(): number {

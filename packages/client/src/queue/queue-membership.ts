@@ -18,7 +18,7 @@ const LEAVE_MS = 2_000;
 const FAILURES_PER_WARNING = 10;
 
 export interface MembershipEvents {
-  /** Called once. */
+  /** Called once, and again for each cluster that replaces this one. */
   onJoined(metadataIndex: number): void;
   onFailed(error: RelevoError): void;
 }
@@ -27,10 +27,11 @@ export class QueueMembership {
   readonly #memberId: string;
   readonly #deps: LinkDeps;
   readonly #events: MembershipEvents;
-  #subscription: QueueSubscription;
+  readonly #subscription: QueueSubscription;
   #stream: MessageStream<JoinQueueRequest> | undefined;
   #timer: TimerHandle | undefined;
-  #hasJoined = false;
+  /** The cluster that has stored the settings; undefined until the first answer. */
+  #joinedClusterId: string | undefined;
   #failures = 0;
   #left: Deferred<void> | undefined;
 
@@ -48,10 +49,13 @@ export class QueueMembership {
 
   join(): void {
     const { metadata, connections } = this.#deps;
+    const { clusterId } = metadata.view;
     const channel = connections.channel(metadata.anyBroker.pick());
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
       onMessage: ({ metadataIndex }) => {
-        if (this.#stream === stream && this.#left === undefined) this.#onAnswer(metadataIndex);
+        // A stream that was opened for a replaced cluster lacks the settings, so it is left to time out.
+        const isCurrent = this.#stream === stream && clusterId === metadata.view.clusterId;
+        if (isCurrent && this.#left === undefined) this.#onAnswer(clusterId, metadataIndex);
       },
       onEnd: (error) => {
         if (this.#stream === stream)
@@ -59,7 +63,9 @@ export class QueueMembership {
       },
     });
     this.#stream = stream;
-    stream.send({ memberId: this.#memberId, subscription: this.#subscription });
+    // A later stream must not undo what an operator has changed meanwhile.
+    const settings = this.#joinedClusterId === clusterId ? new Map() : this.#subscription.settings;
+    stream.send({ memberId: this.#memberId, subscription: { ...this.#subscription, settings } });
     this.#expectAnswer(SILENCE_MS);
   }
 
@@ -82,13 +88,11 @@ export class QueueMembership {
     });
   }
 
-  #onAnswer(metadataIndex: number): void {
+  #onAnswer(clusterId: string, metadataIndex: number): void {
     this.#failures = 0;
     this.#expectAnswer(SILENCE_MS);
-    if (this.#hasJoined) return;
-    this.#hasJoined = true;
-    // A later stream must not undo what an operator has changed meanwhile.
-    this.#subscription = { ...this.#subscription, settings: new Map() };
+    if (this.#joinedClusterId === clusterId) return;
+    this.#joinedClusterId = clusterId;
     this.#events.onJoined(metadataIndex);
   }
 
@@ -100,10 +104,10 @@ export class QueueMembership {
       return;
     }
     const { group } = this.#subscription;
+    const hasJoined = this.#joinedClusterId !== undefined;
     const cannotStart =
-      !this.#hasJoined &&
-      (error.code === 'UNKNOWN_TOPIC_OR_PARTITION' || error.code === 'DISK_FULL');
-    const isTransient = isRetriable(error) || (this.#hasJoined && error.code === undefined);
+      !hasJoined && (error.code === 'UNKNOWN_TOPIC_OR_PARTITION' || error.code === 'DISK_FULL');
+    const isTransient = isRetriable(error) || (hasJoined && error.code === undefined);
     if (cannotStart || !isTransient) {
       this.#events.onFailed(callError(`joining queue "${group}"`, error));
       return;
