@@ -2,7 +2,10 @@
  * What the residents were told about LEDGER. They write at any site that lets them, so this model knows no times:
  * a booking is whole or absent, and an acknowledged one is in the topic or among the saved records.
  */
-import type { Row } from './site-model.ts';
+
+interface Row {
+  readonly key: string;
+}
 
 export interface Booking {
   /** The keys of its records. Several are one transaction. */
