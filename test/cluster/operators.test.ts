@@ -1,4 +1,5 @@
 /** What operators ask of a running cluster: traffic and sizes by topic, sizes of logs, forgetting a broker. */
+import { connect as connectHttp2 } from 'node:http2';
 import { execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
@@ -86,6 +87,9 @@ test('relevo config changes the log level and the limits of a running broker', a
     broker: 2,
     settings: [{ name: 'log.level', value: 'error', source: 'broker' }],
   });
+  const session = connectHttp2(`http://${address}`);
+  await until('the new limit', () => session.remoteSettings.maxConcurrentStreams === 10);
+  session.destroy();
   const channel = createPorts({ logger: { level: 'silent' } }).transport.dial(address);
   const calls = await Promise.allSettled(
     Array.from({ length: 100 }, () =>
@@ -93,7 +97,7 @@ test('relevo config changes the log level and the limits of a running broker', a
     ),
   );
   channel.close();
-  expect(String(calls.find((call) => call.status === 'rejected')?.reason)).toContain('has 10 open');
+  expect(calls.filter((call) => call.status === 'rejected')).toEqual([]);
 
   await config('unset log.level max.calls.per.connection --broker 2');
   const events = (): string[] =>

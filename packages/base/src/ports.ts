@@ -365,6 +365,14 @@ export interface Origin {
   readonly tls?: TlsPeer | undefined;
 }
 
+/** Lets a stream with a session or lock outlive missed pings, because its caller may only be busy. */
+export interface CallHold {
+  /** Keeps the stream and its connection through this much silence. The longest time that was given counts. */
+  readonly allowSilence: (ms: number) => void;
+  /** Whether the caller has missed a ping, and has not answered since. */
+  readonly isSilent: () => boolean;
+}
+
 /** What a handler knows about a call besides its message. */
 export interface CallContext {
   readonly origin: Origin;
@@ -386,6 +394,7 @@ export interface CallContext {
   readonly onProved?: () => void;
   /** Whether the caller has given up, or its connection has broken. */
   readonly isCancelled?: () => boolean;
+  readonly hold?: CallHold;
   /** For calls of clients: when their headers were read, on the monotonic clock. */
   readonly arrivedMs?: number;
 }

@@ -55,6 +55,14 @@ function callContract(on: On): void {
     expect(await channel.call(UNARY, '', { deadlineMs: 5_000 })).toBe('re: ');
   });
 
+  on('calls above the limit of a connection wait', async (bench, world) => {
+    const listener = await bench.listen([route(UNARY, async (request) => request)]);
+    const channel = world.client.dial(listener.address);
+    const numbers = Array.from({ length: 2000 }, (_, index) => String(index));
+    const calls = numbers.map((number) => channel.call(UNARY, number, { deadlineMs: 60_000 }));
+    expect(await Promise.all(calls)).toEqual(numbers);
+  });
+
   on('an error keeps status, message, code and detail', async (bench, world) => {
     const detail = detailOf(6);
     const listener = await bench.listen([

@@ -3,7 +3,7 @@ import { createSecureContext } from 'node:tls';
 import type { ConnectionOptions, SecureContext } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
 import { VERSION } from '@relevo/base/version';
-import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
+import { ClientTimers, CryptoRandom, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { cryptography } from '@relevo/runtime/cryptography';
@@ -35,12 +35,19 @@ export function createClientPorts(options: ClientPortsOptions): ClientPorts {
   const handshake = tls && tlsConnect({ secureContext: contextOf(tls), ...tls });
   return {
     ...ports,
-    timers: new NodeTimers(),
+    timers: new ClientTimers(),
     transport: new GrpcDialer({
       userAgent: `${clientId} relevo/${VERSION}`,
       clientId,
       connectMs: options.connectMs,
       tls: handshake,
+      onCallLimit: (broker, facts) =>
+        logger.warn('calls wait, because the connection has as many open as the broker allows', {
+          broker,
+          ...facts,
+          advice:
+            'close the consumers and producers that you no longer use, or raise max.calls.per.connection',
+        }),
       login: sasl && loginWith(sasl, ports),
     }),
     otherProtocolAt: (address) => otherProtocolAt(address, handshake),

@@ -62,6 +62,10 @@ export class ConnectionLimiter {
     return this.#connections.size;
   }
 
+  get callsPerConnection(): number {
+    return this.#limits.callsPerConnection;
+  }
+
   /** Open client calls. */
   get calls(): number {
     return this.#clientCalls;
@@ -143,15 +147,18 @@ export class ConnectionLimiter {
     return true;
   }
 
-  /** Counts a call, or says why it is refused. What was counted must be released. */
-  open(peer: string, audience: 'client' | 'cluster'): RpcError | undefined {
+  /**
+   * Counts a call, or says why it is refused. What was counted must be released. `isQueued`: HTTP/2 enforces the
+   * connection's limit. It lets the next call in a moment before the last one is released here.
+   */
+  open(peer: string, audience: 'client' | 'cluster', isQueued = false): RpcError | undefined {
     const from = this.#connections.get(peer);
     if (audience === 'client') {
       const { calls, callsPerConnection, connections } = this.#limits;
       if (from !== undefined && !this.#admit(from)) {
         return this.#refuse(peer, `clients have ${connections} connections open here`);
       }
-      if ((from?.clientCalls ?? 0) >= callsPerConnection) {
+      if (!isQueued && (from?.clientCalls ?? 0) >= callsPerConnection) {
         return this.#refuse(peer, `this connection has ${callsPerConnection} open calls`);
       }
       if (this.#clientCalls >= calls)

@@ -4,6 +4,8 @@ import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 
 /** Maximum delay of `setTimeout`, about 24 days. Longer delays are shortened to it. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
+/** Shorter timers pace work, and are not timeouts. */
+const TIMEOUT_MS_MIN = 100;
 
 export class SystemClock implements Clock {
   monotonicMs(): number {
@@ -54,6 +56,31 @@ export class NodeTimers implements Timers {
         this.#schedule();
       }
     }
+  }
+}
+
+/**
+ * Like `setTimeout`, but input is read before `run` is called. After a block of the event loop, Node.js fires the
+ * timers first, so a timeout would overtake an answer that has arrived long before.
+ */
+export function timeoutAfterInput(delayMs: number, run: () => void): TimerHandle {
+  let immediate: NodeJS.Immediate | undefined;
+  const timeout = setTimeout(
+    () => (immediate = setImmediate(run)),
+    Math.min(Math.ceil(delayMs), DELAY_MS_MAX),
+  );
+  return {
+    cancel: () => {
+      clearTimeout(timeout);
+      clearImmediate(immediate);
+    },
+  };
+}
+
+/** The timers of the SDK, which shares its event loop with handlers that may block it. */
+export class ClientTimers extends NodeTimers {
+  override after(delayMs: number, run: () => void): TimerHandle {
+    return delayMs < TIMEOUT_MS_MIN ? super.after(delayMs, run) : timeoutAfterInput(delayMs, run);
   }
 }
 

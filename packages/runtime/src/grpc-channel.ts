@@ -16,12 +16,14 @@ import type {
   MessageStream,
   Method,
   StreamEvents,
+  TimerHandle,
 } from '@relevo/base/ports';
+import { timeoutAfterInput } from './clock.ts';
 import { GrpcConnection } from './grpc-connection.ts';
 import type { ConnectionOptions } from './grpc-connection.ts';
 import { MESSAGE_BYTES_MAX } from './grpc-options.ts';
 import { Frame, HEADER_BYTES } from './grpc-frame.ts';
-import { directWriterOf } from './grpc-internals.ts';
+import { directWriterOf, http2StreamOf } from './grpc-internals.ts';
 import type { DirectWriter } from './grpc-internals.ts';
 import type { MessageReader } from './grpc-reader.ts';
 import { fromGrpcStatus, toRpcError } from './grpc-status.ts';
@@ -29,8 +31,8 @@ import { GrpcStream, tooLarge } from './grpc-stream.ts';
 
 type GrpcCall = ReturnType<ChannelInterface['createCall']>;
 
-/** Node.js fires a longer timer at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
+/** The header `grpc-timeout` has at most eight digits. */
+const TOLD_TIMEOUT_MS_MAX = 99_999_999;
 
 /** Codec for a direction without messages. */
 const NOTHING: Codec<never> = {
@@ -141,7 +143,7 @@ export class GrpcClientChannel implements Channel {
       usesCertificate: audience !== 'client' && this.#options.tls !== undefined,
       deadline,
       createCall: (channel) => {
-        const call = channel.createCall(path, deadline, null, null, null);
+        const call = channel.createCall(path, Infinity, null, null, null);
         if (this.#authorize !== undefined)
           call.setCredentials(authorization(this.#authorize, path, stream));
         return call;
@@ -198,8 +200,8 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   #call: GrpcCall | undefined;
   /** What waits for the connection: at most one read, one write and the half-close. */
   readonly #deferred: (() => void)[] = [];
-  /** Enforces the deadline until grpc-js has the call. */
-  #deadlineTimer: NodeJS.Timeout | undefined;
+  /** Enforces the deadline. The timer of grpc-js would overtake an answer that is still unread. */
+  #deadlineTimer: TimerHandle | undefined;
   #reader: MessageReader | undefined;
   /** Set when the first message has been written. */
   #writer: DirectWriter | undefined;
@@ -213,12 +215,9 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   start(connection: GrpcConnection, events: StreamEvents<In>, body: Frame | undefined): void {
     this.#connection = connection;
     connection.add(this);
-    const leftMs = Math.max(0, this.#options.deadline - Date.now());
-    if (this.#call === undefined && leftMs <= TIMER_MS_MAX) {
-      const late = `no connection to ${this.#options.address} before the deadline`;
-      this.#deadlineTimer = setTimeout(
-        () => this.finish(new RpcError('DEADLINE_EXCEEDED', late)),
-        leftMs,
+    if (this.#leftMs < Infinity) {
+      this.#deadlineTimer = timeoutAfterInput(this.#leftMs, () =>
+        this.cancel(new RpcError('DEADLINE_EXCEEDED', 'the deadline has passed')),
       );
     }
     this.attach(events);
@@ -228,16 +227,17 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   startOn(channel: ChannelInterface): void {
-    clearTimeout(this.#deadlineTimer);
     const call = this.#options.createCall(channel);
     this.#call = call;
     const { clientId, clusterId, seenStarts } = this.#options;
     const headers = header('client-id', clientId);
     if (clusterId) headers.set('relevo-cluster-id', encodeURIComponent(clusterId));
     if (seenStarts) headers.set('relevo-seen-starts', seenStarts);
+    if (this.#leftMs <= TOLD_TIMEOUT_MS_MAX) headers.set('grpc-timeout', `${this.#leftMs}m`);
     call.start(headers, {
       onReceiveMetadata: () => {
         this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
+        this.#connection?.runsOn(http2StreamOf(call).session);
         this.#connection?.heard();
       },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
@@ -271,6 +271,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     else {
       const callback = (): void => {
         this.#writer = directWriterOf(call);
+        this.#connection?.runsOn(http2StreamOf(call).session);
         done();
       };
       call.sendMessageWithContext({ callback }, messages.subarray(HEADER_BYTES));
@@ -304,10 +305,14 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   protected override released(): void {
-    clearTimeout(this.#deadlineTimer);
+    this.#deadlineTimer?.cancel();
     this.#deferred.length = 0;
     this.#connection?.remove(this);
     this.#options.released(this as ClientStream<unknown, unknown>);
+  }
+
+  get #leftMs(): number {
+    return Math.max(0, Math.ceil(this.#options.deadline - Date.now()));
   }
 
   #onStatus(status: StatusObject): void {

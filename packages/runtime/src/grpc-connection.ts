@@ -9,6 +9,7 @@
  * While dialling, the name is resolved again and again, because DNS may be stale. New addresses race
  * with the earlier ones and do not replace them, so that a slow link still connects.
  */
+import type { Http2Session } from 'node:http2';
 import { isIP, isIPv6 } from 'node:net';
 import { Channel as GrpcChannel, connectivityState, credentials } from '@grpc/grpc-js';
 import type { HostPort } from '@relevo/base/host-port';
@@ -21,6 +22,8 @@ import {
   REDIAL_MS,
   SILENCE_MS,
 } from './grpc-options.ts';
+import { Watchdog } from './grpc-watchdog.ts';
+import type { CallLimit } from './grpc-watchdog.ts';
 import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
@@ -35,6 +38,8 @@ export interface ConnectionOptions {
   readonly connectMs?: number | undefined;
   /** Default: plaintext. */
   readonly tls?: TlsConnect | undefined;
+  /** Called when calls have waited for a while, because the peer allows no more on one connection. */
+  readonly onCallLimit?: (address: string, facts: CallLimit) => void;
 }
 
 /** A call that waits for the connection, or runs on it. */
@@ -63,6 +68,7 @@ export class GrpcConnection {
   #isResolving = false;
   #attempts: Attempt[] = [];
   #connected: Attempt | undefined;
+  #watchdog: Watchdog | undefined;
   #probeMs: number = SILENCE_MS;
   /** When the last call began, if the peer has sent nothing since. */
   #unansweredSinceMs: number | undefined;
@@ -114,7 +120,14 @@ export class GrpcConnection {
 
   remove(call: Call): void {
     this.#calls.delete(call);
-    if (this.#calls.size === 0) this.#connectTimer.unref();
+    if (this.#calls.size > 0) return;
+    this.#connectTimer.unref();
+    if (this.#ended) this.#watchdog?.stop();
+  }
+
+  /** Notes the HTTP/2 session of this connection, which grpc-js shows only to calls. */
+  runsOn(session: Http2Session | undefined): void {
+    this.#watchdog?.use(session);
   }
 
   /** Notes that the peer has sent something. */
@@ -127,6 +140,7 @@ export class GrpcConnection {
     this.#ended = true;
     this.#stopDialling();
     clearTimeout(this.#silenceTimer);
+    if (this.#calls.size === 0) this.#watchdog?.stop();
     this.#connected?.channel.close();
     this.#connected = undefined;
   }
@@ -196,6 +210,7 @@ export class GrpcConnection {
     if (attempt === this.#connected) this.close();
     else if (state === READY) {
       this.#connected = attempt;
+      this.#watchdog = this.#watch(attempt.ip);
       this.#probeMs += 2 * (performance.now() - attempt.startMs);
       this.#startCalls(attempt);
     } else if (
@@ -208,6 +223,15 @@ export class GrpcConnection {
       this.#startCalls(attempt);
       closeSoon(channel);
     }
+  }
+
+  #watch(ip: string): Watchdog {
+    return new Watchdog({
+      calls: () => this.#calls.size,
+      isPeerAlive: () => connects(this.#openChannel(ip)),
+      onDead: (why) => this.#fail(`the connection to ${this.#address} broke: ${why}`),
+      onCallLimit: (facts) => this.#options.onCallLimit?.(this.#address, facts),
+    });
   }
 
   #startCalls(attempt: Attempt): void {
@@ -255,6 +279,18 @@ export class GrpcConnection {
  * connects all the same, and then stays connected or goes on dialling for ever.
  */
 const closeSoon = (channel: GrpcChannel): void => void setImmediate(() => channel.close());
+
+/** Finds out whether the peer's event loop answers a new channel, and closes that. */
+async function connects(channel: GrpcChannel): Promise<boolean> {
+  const deadline = Date.now() + CONNECT_TIMEOUT_MS;
+  let state = channel.getConnectivityState(true);
+  while (state !== READY && state !== TRANSIENT_FAILURE && Date.now() < deadline) {
+    await new Promise((resolve) => channel.watchConnectivityState(state, deadline, resolve));
+    state = channel.getConnectivityState(false);
+  }
+  closeSoon(channel);
+  return state === READY;
+}
 
 const hasFailed = ({ channel }: Attempt): boolean =>
   channel.getConnectivityState(false) === TRANSIENT_FAILURE;

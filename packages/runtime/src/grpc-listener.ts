@@ -29,6 +29,7 @@ import type {
 } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { CallQueue } from './delivery-turn.ts';
+import { AcceptedConnection } from './grpc-accepted.ts';
 import {
   http2StreamOf,
   watchConnections,
@@ -77,7 +78,9 @@ export class GrpcListener implements Listener {
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
   /** By HTTP/2 session. */
-  readonly #origins = new WeakMap<object, Origin>();
+  readonly #accepted = new WeakMap<object, AcceptedConnection>();
+  /** The limit of calls that each session begins with. */
+  readonly #announced: number;
   /** Set while a connection is handed to grpc-js, which makes its session at once. */
   #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
@@ -104,8 +107,10 @@ export class GrpcListener implements Listener {
     this.#address = address;
     this.#routes = new Map(routes.map((route) => [route.method.path, route]));
     this.#logger = logger;
+    this.#announced = clients.callsPerConnection;
     this.#server = new Server({
       ...SERVER_OPTIONS,
+      'grpc.max_concurrent_streams': this.#announced,
       interceptors: [(method, call) => this.#intercept(method.path, call)],
     });
     for (const path of this.#routes.keys()) {
@@ -163,7 +168,9 @@ export class GrpcListener implements Listener {
   }
 
   #onSession(session: ServerHttp2Session): void {
-    this.#origins.set(session, this.#injected ?? { host: hostOf(session.socket.remoteAddress) });
+    const origin = this.#injected ?? { host: hostOf(session.socket.remoteAddress) };
+    const options = { origin, clients: this.#clients, announced: this.#announced };
+    this.#accepted.set(session, new AcceptedConnection(session, options));
     session.setLocalWindowSize(WINDOW_BYTES);
     // Invalid data ends only its own connection.
     session.on('error', () => undefined);
@@ -185,16 +192,19 @@ export class GrpcListener implements Listener {
     if (route === undefined) return new ServerInterceptingCall(call);
     return new TakenCall(call, () => {
       const address = call.getPeer();
+      const connection = this.#accepted.get(http2StreamOf(call).session ?? call);
       const context: CallContext = {
         address,
-        origin: this.#origins.get(http2StreamOf(call).session ?? call) ?? { host: hostOf() },
+        origin: connection?.origin ?? { host: hostOf() },
         authority: call.getHost(),
         listener: this.#name,
         principal: ANONYMOUS,
         onProved: () => this.#clients.proved(address),
+        ...(connection && { hold: connection.holds.of(() => taken) }),
       };
       const { audience } = route.method;
-      const refusal = this.#clients.open(address, audience);
+      connection?.called(audience);
+      const refusal = this.#clients.open(address, audience, connection?.queuesCalls);
       if (refusal !== undefined) {
         refuse(call, refusal);
         return;
@@ -203,6 +213,7 @@ export class GrpcListener implements Listener {
         logger: this.#logger,
         onReleased: () => {
           this.#calls.delete(taken);
+          connection?.holds.release(taken);
           this.#clients.release(address, audience);
         },
         disconnect: () => {

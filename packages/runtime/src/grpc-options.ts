@@ -12,13 +12,13 @@ export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
 export const WINDOW_BYTES: number = 8 * 1024 * 1024;
 /** Bytes per stream that are passed to gRPC at a time; more wait in our own queue. */
 export const WRITE_AHEAD_BYTES: number = 1024 * 1024;
-/** Open calls and streams per connection; further ones wait at the client. */
+/** Open calls and streams per connection between nodes; further ones wait at the caller. */
 export const CONCURRENT_CALLS_MAX = 1000;
 /** Time limit for connecting: the host may be down, or the process may hang. */
 export const CONNECT_TIMEOUT_MS = 5000;
 /** While a peer is being dialled, its name is resolved and a further address is tried this often. */
 export const REDIAL_MS = 250;
-/** While a new call gets no reaction, the connection checks this often whether the peer has moved. */
+/** A connection checks this often whether its peer is silent, and whether a silent one has moved. */
 export const SILENCE_MS = 500;
 /** To find half-open connections. The protocols above have their own, much faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
@@ -30,8 +30,6 @@ export const CANCEL_FLUSH_MS = 250;
 
 const COMMON: ChannelOptions = {
   'grpc.max_send_message_length': -1,
-  'grpc.keepalive_time_ms': KEEPALIVE_INTERVAL_MS,
-  'grpc.keepalive_timeout_ms': KEEPALIVE_TIMEOUT_MS,
   'grpc.enable_channelz': 0,
   'grpc-node.max_session_memory': Number.MAX_SAFE_INTEGER,
 };
@@ -57,5 +55,4 @@ export const SERVER_OPTIONS: ChannelOptions = {
   ...COMMON,
   // For messages that gRPC itself compresses: their size is not known before. The listener allows others more.
   'grpc.max_receive_message_length': EARLIER_RPC_MESSAGE_BYTES_MAX,
-  'grpc.max_concurrent_streams': CONCURRENT_CALLS_MAX,
 };

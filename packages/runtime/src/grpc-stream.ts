@@ -132,7 +132,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
 
   // --------------------------------------------------------------------- used by client and server
 
-  protected get finished(): boolean {
+  get finished(): boolean {
     return this.#finished;
   }
 

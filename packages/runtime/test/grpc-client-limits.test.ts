@@ -2,6 +2,7 @@
 import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, StreamEvents } from '@relevo/base/ports';
 import { ConnectionLimiter } from '@relevo/runtime/client-limits';
+import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { echo, echoStream } from './transport-peer.ts';
@@ -64,8 +65,28 @@ const open = (
 
 const EXHAUSTED = { status: 'RESOURCE_EXHAUSTED', code: 'THROTTLED' };
 
-test('streams above the limit are rejected at once; when one ends, there is room again', async () => {
+test('calls above the limit wait until a stream ends, and their caller is told', async () => {
+  const told: unknown[] = [];
+  const channel = new GrpcDialer({ onCallLimit: (...facts) => told.push(facts) }).dial(address);
+  channels.push(channel);
+  const [first] = await Promise.all(Array.from({ length: 5 }, () => open(channel)));
+  await expect(channel.call(echo, 'x', { deadlineMs: 50 })).rejects.toMatchObject({
+    status: 'DEADLINE_EXCEEDED',
+  });
+  const waiting = [channel.call(echo, 'late', { deadlineMs: 60_000 }), open(channel)];
+  await vi.waitFor(() => expect(told).toEqual([[address, { limit: 5, waiting: 2 }]]), 10_000);
+  expect(limiter.calls).toBe(5);
+
+  if (first === undefined || first instanceof RpcError) throw new Error('it was opened');
+  first.cancel(new RpcError('CANCELLED', 'enough'));
+  expect(await waiting[0]).toBe('late');
+  expect(await waiting[1]).not.toBeInstanceOf(RpcError);
+  expect(refusals).toEqual([]);
+});
+
+test('beside calls between nodes, which must not wait, those above the limit are rejected', async () => {
   const channel = dial();
+  await open(channel, internalStream);
   const opened = await Promise.all(Array.from({ length: 5 }, () => open(channel)));
   expect(opened.filter((one) => one instanceof RpcError)).toEqual([]);
   const refused = await open(channel);

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, RpcError } from '@relevo/base/ports';
+import { ClientTimers } from '@relevo/runtime/clock';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, expect, test } from 'vitest';
 import { echo, echoStream } from './transport-peer.ts';
@@ -113,4 +114,29 @@ test('if the server accepts connections but hangs, calls end at their deadline',
   expect(await transport.probe(address, 1000)).toBe('accepted');
   child.kill('SIGCONT');
   expect(await channel.call(echo, 'thawed', { deadlineMs: 5000 })).toBe('thawed');
+});
+
+const block = (ms: number): void =>
+  void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+test('a caller that was blocked reads the answer before its timeouts fire', async () => {
+  const { child, address } = await start('127.0.0.1:0');
+  const channel = dial(address);
+  await channel.call(echo, 'first', { deadlineMs: 60_000 });
+  child.kill('SIGSTOP');
+  const answer = channel.call(echo, 'in time', { deadlineMs: 1500 });
+  const timeout = new Promise((resolve) => new ClientTimers().after(1500, () => resolve('late')));
+  // The request leaves within these turns.
+  for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
+  child.kill('SIGCONT');
+  block(2000);
+  expect(await Promise.race([answer, timeout])).toBe('in time');
+});
+
+test('a caller that was blocked gives a slow server the whole time of a ping', async () => {
+  const { child, address } = await start('127.0.0.1:0');
+  const { ended } = await openStream(dial(address));
+  child.kill('SIGSTOP');
+  block(2100);
+  expect((await ended)?.message).toContain('no answer to a ping for 5000 ms');
 });

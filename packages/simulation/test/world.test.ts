@@ -270,6 +270,37 @@ describe('the network', () => {
     expect(seen).toEqual(['before', 'after']);
   });
 
+  test.each([
+    { holdsMs: [0], endsS: [15] },
+    { holdsMs: [0, 20_000, 30_000], endsS: [30, 20, 30] },
+    { holdsMs: [0, 45_000], endsS: [] },
+  ])('a paused client keeps streams with holds of $holdsMs ms', async ({ holdsMs, endsS }) => {
+    const world = new World({ seed: 1 });
+    const ended: number[] = [];
+    await world.run(async () => {
+      const chat = route<string, string, 'bidi'>(CHAT, (_, { hold }) => {
+        let holdMs = 0;
+        return {
+          onMessage: (message) => {
+            holdMs = Number(message);
+            if (holdMs > 0) hold?.allowSilence(holdMs);
+          },
+          onEnd: () => (ended[holdsMs.indexOf(holdMs)] = Math.floor(world.nowMs / 1000)),
+        };
+      });
+      await (await ports(world, 'server')).transport.listen('server:1', [chat]);
+      const channel = (await ports(world, 'client')).transport.dial('server:1');
+      const events = { onMessage: () => undefined, onEnd: () => undefined };
+      for (const holdMs of holdsMs) channel.open(CHAT, events).send(String(holdMs));
+      await world.sleep(50);
+      world.process('client').pause();
+      await world.sleep(40_000);
+      world.process('client').resume();
+      await world.sleep(60_000);
+    });
+    expect(ended).toEqual(endsS);
+  });
+
   test('a frozen host does not answer dials, and its connections time out', async () => {
     const seen = await chatThrough(async (world) => {
       world.process('server').freeze();

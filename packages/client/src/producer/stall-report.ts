@@ -37,9 +37,14 @@ export class StallReport {
 
   /** There is a new batch. */
   watch(): void {
-    this.#timer ??= this.#ports.timers.after(LOOK_MS, () => {
+    if (this.#timer !== undefined) return;
+    const { clock, timers } = this.#ports;
+    const sinceMs = clock.monotonicMs();
+    this.#timer = timers.after(LOOK_MS, () => {
       this.#timer = undefined;
-      this.#look();
+      // If this process was blocked, the brokers have had no chance to answer yet.
+      if (clock.monotonicMs() - sinceMs > WARN_AFTER_MS - LOOK_MS) this.watch();
+      else this.#look();
     });
   }
 

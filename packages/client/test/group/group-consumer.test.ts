@@ -121,6 +121,24 @@ describe('consumers of a group', () => {
   );
 
   test(
+    'one that misses pings within its session keeps its partitions',
+    groupScenario(
+      async (scene) => {
+        const a = await scene.instance('a');
+        void scene.readAll(a);
+        await scene.untilAssigned([a], 4);
+        a.process.pause();
+        await scene.write(0, 40);
+        await scene.world.sleep(30_000);
+        a.process.resume();
+        await scene.untilRead(40, 10_000);
+        expect(a.told.filter((line) => line.startsWith('lost'))).toEqual([]);
+      },
+      { settings: { 'group.consumer.session.timeout.ms': '45000' } },
+    ),
+  );
+
+  test(
     'one that was frozen for longer than its session returns nothing that others have',
     groupScenario(async (scene) => {
       const a = await scene.instance('a');

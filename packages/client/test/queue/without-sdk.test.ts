@@ -222,3 +222,23 @@ test(
     expect(ends).toEqual([]);
   }),
 );
+
+test(
+  'a caller that misses pings keeps its job, and gets no further one until it is back',
+  queueScenario(async (scene) => {
+    await scene.write(1);
+    const { say, process } = await call(scene, QueuesService.work);
+    const jobs = (await say(workRequest({ subscribe, credit: 5 }))).flatMap((each) => each.jobs);
+    process.pause();
+    await scene.world.sleep(18_000);
+    await scene.write(1);
+    await scene.world.sleep(2000);
+    const waiting = (await scene.queues.peek('crew')).filter(({ state }) => state === 'waiting');
+    expect(waiting).toHaveLength(1);
+    process.resume();
+    const acknowledgements = jobs.map(({ id }) => ({ id, action: ACCEPT }));
+    const answers = await say(workRequest({ acknowledgements }));
+    expect(answers.flatMap(({ outcomes }) => outcomes)).toMatchObject([{ error: 0 }]);
+    expect(answers.flatMap((each) => each.jobs)).toMatchObject([{ attempt: 1 }]);
+  }),
+);

@@ -256,6 +256,21 @@ describe('locks', () => {
   );
 
   test(
+    'a worker that is blocked for longer than pings and its session allow keeps its lock',
+    queueScenario(async (scene) => {
+      await scene.write(1);
+      const worker = await scene.worker('a', { lockMs: 300_000 });
+      const job = await worker.next();
+      scene.work(await scene.worker('b'));
+      worker.process.pause();
+      await scene.world.sleep(60_000);
+      worker.process.resume();
+      await job.accept();
+      expect(scene.started).toEqual([]);
+    }),
+  );
+
+  test(
     'an accept whose answer is lost says that its outcome is unknown',
     queueScenario(async (scene) => {
       await scene.write(1);

@@ -164,6 +164,24 @@ test(
   }),
 );
 
+test(
+  'a caller that misses pings stays a member for the session timeout, and no longer',
+  scenario(async (world, _, client) => {
+    const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+    const events = { onMessage: () => undefined, onEnd: () => undefined };
+    const stream = ports.transport.dial(addressOf(0)).open(GroupAdminService.consume, events);
+    const subscription = groupSubscription({ topics: ['orders'] });
+    const value = groupSubscribe({ group: 'audit', subscription, maxUnprocessed: 9 });
+    stream.send({ request: { case: 'subscribe', value } });
+    await world.sleep(2_000);
+    world.process('plain').pause();
+    await world.sleep(40_000);
+    expect((await client.admin.describeGroup('audit')).members).toHaveLength(1);
+    await world.sleep(10_000);
+    expect((await client.admin.describeGroup('audit')).members).toEqual([]);
+  }),
+);
+
 test.each([6, 7])(
   'at metadata.version %i the relaying broker authorizes, and its death is noticed at once',
   (level) => {

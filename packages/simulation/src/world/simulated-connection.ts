@@ -4,6 +4,7 @@
  * streams, like HTTP/2. Each direction has one lane, or several if streams may overtake each other.
  * A lane is strictly first in, first out.
  */
+import type { ConnectionHolds } from '@relevo/base/connection-holds';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
@@ -56,6 +57,8 @@ function hashOf(packet: Packet): number {
 
 /** The owner of a connection end: the client's channel or the server's session. */
 export interface PacketHandler {
+  /** Only a gRPC server has them. */
+  readonly holds?: ConnectionHolds;
   onPacket(packet: Packet): void;
   /** Called once when the connection is lost. */
   onBroken(reason: string): void;

@@ -1,4 +1,5 @@
 /** The server side: a listener, its connections, and their streams. */
+import { ConnectionHolds } from '@relevo/base/connection-holds';
 import { messageOf } from '@relevo/base/errors';
 import { ANONYMOUS, RpcError } from '@relevo/base/ports';
 import type { Listener, CallContext, Route } from '@relevo/base/ports';
@@ -88,6 +89,7 @@ export class SimulatedListener implements Listener, Acceptor {
 
 /** One connection, as the server sees it. */
 class ServerSession implements PacketHandler {
+  readonly holds: ConnectionHolds = new ConnectionHolds();
   readonly #listener: SimulatedListener;
   readonly #end: ConnectionEnd;
   readonly #peerAddress: string;
@@ -169,6 +171,7 @@ class ServerSession implements PacketHandler {
       listener: listener.name,
       principal: ANONYMOUS,
       isCancelled: () => !this.#calls.has(id) && !this.#streams.has(id),
+      hold: this.holds.of(() => this.#streams.get(id)),
     };
     try {
       const admitted = route.admit?.(context) ?? context;
@@ -241,7 +244,7 @@ class ServerSession implements PacketHandler {
 
   #makeStream(route: Route, packet: OpenPacket): SimulatedStream<unknown, unknown> {
     const id = packet.stream;
-    const stream = new SimulatedStream<unknown, unknown>({
+    const stream: SimulatedStream<unknown, unknown> = new SimulatedStream({
       network: this.#listener.network,
       owner: this.#listener.owner,
       id,
@@ -257,6 +260,7 @@ class ServerSession implements PacketHandler {
       }),
       released: () => {
         this.#streams.delete(id);
+        this.holds.release(stream);
         this.#closeIfIdle();
       },
       endFinishes: true,

@@ -13,6 +13,11 @@ import { SimulatedAddresses } from './simulated-addresses.ts';
 import { Connection, Lane, Link, NetworkHost } from './simulated-connection.ts';
 import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-connection.ts';
 
+/** The interval and the timeout of a ping together, in units of `keepaliveMs`. */
+const PAUSED_KEEPALIVES = 1.5;
+/** How often a server looks at a silent connection that its calls hold. */
+const HOLD_CHECK_MS = 500;
+
 export const DEFAULT_LINK: LinkProfile = {
   minMs: 0.05,
   meanMs: 0.1,
@@ -219,6 +224,14 @@ export class SimulatedNetwork {
     this.addresses.stopped(host.name);
   }
 
+  /** A paused process does not answer the pings of the gRPC servers that it has dialled. */
+  processPaused(owner: EventOwner, isStillPaused: () => boolean): void {
+    for (const { client, server } of this.#connections) {
+      if (client.owner === owner && server.handler?.holds !== undefined)
+        this.#closeIfSilent(server, PAUSED_KEEPALIVES * this.keepaliveMs, isStillPaused);
+    }
+  }
+
   #linksChanged(): void {
     for (const link of this.#links.values()) {
       if (!link.open || link.stalled.size === 0) continue;
@@ -236,14 +249,28 @@ export class SimulatedNetwork {
   #watch(end: ConnectionEnd): void {
     if (end.state !== 'open' || end.watched || this.#isWhole(end)) return;
     end.watched = true;
-    const facts = { kind: 'keepalive', target: end.label, owner: end.owner };
-    const delayUs = 1000 * this.keepaliveMs * this.prng.between(0.8, 1.2);
-    this.scheduler.after(delayUs, facts, () => {
-      end.watched = false;
-      if (end.state !== 'open' || this.#isWhole(end)) return;
-      end.abort('keepalive timed out', { dropInFlight: true });
-      end.handler?.onBroken('keepalive timed out');
+    this.#closeIfSilent(end, this.keepaliveMs * this.prng.between(0.8, 1.2), () => {
+      end.watched = !this.#isWhole(end);
+      return end.watched;
     });
+  }
+
+  /** Closes an end whose peer is still silent after the delay, and after all that its calls hold it for. */
+  #closeIfSilent(end: ConnectionEnd, delayMs: number, isSilent: () => boolean): void {
+    const facts = { kind: 'keepalive', target: end.label, owner: end.owner };
+    const sinceMs = this.scheduler.nowMs;
+    const check = (): void => {
+      if (end.state !== 'open') return;
+      const holds = end.handler?.holds;
+      if (!isSilent()) holds?.heard();
+      else if (holds?.outlast(this.scheduler.nowMs - sinceMs) === true)
+        this.scheduler.after(1000 * HOLD_CHECK_MS, facts, check);
+      else {
+        end.abort('keepalive timed out', { dropInFlight: !this.#isWhole(end) });
+        end.handler?.onBroken('keepalive timed out');
+      }
+    };
+    this.scheduler.after(1000 * delayMs, facts, check);
   }
 
   /** Whether a ping would be answered. A restarted host does not know its old connections. */

@@ -77,6 +77,7 @@ export class SimulatedProcess {
   readonly #deps: ProcessDeps;
   #owner: EventOwner | undefined;
   #incarnation = 0;
+  #resumes = 0;
 
   constructor(name: string, deps: ProcessDeps, disk: SimulatedDisk, clock: ClockSettings) {
     this.name = name;
@@ -155,6 +156,8 @@ export class SimulatedProcess {
   pause(): void {
     if (this.#owner === undefined || !this.#owner.alive) return;
     this.#owner.paused = true;
+    const resumes = this.#resumes;
+    this.#deps.network.processPaused(this.#owner, () => resumes === this.#resumes);
     this.#deps.note('pause', this.name, '');
   }
 
@@ -163,6 +166,7 @@ export class SimulatedProcess {
     const owner = this.#owner;
     if (owner === undefined || !owner.alive || !owner.paused) return;
     owner.paused = false;
+    this.#resumes++;
     this.#deps.note('resume', this.name, `${owner.held.length} held events`);
     this.#deps.scheduler.release(owner);
   }

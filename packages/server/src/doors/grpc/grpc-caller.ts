@@ -10,6 +10,7 @@ export const grpcCaller = ({
   clientId = '',
   arrivedMs,
   isCancelled,
+  hold,
 }: CallContext): Caller => ({
   principal,
   listener,
@@ -17,6 +18,7 @@ export const grpcCaller = ({
   host: canonicalHost(origin.host),
   clientId,
   protocol: 'grpc',
+  ...hold,
   ...(arrivedMs !== undefined && {
     arrival: () => ({ atMs: arrivedMs, isAbandoned: isCancelled?.() === true }),
   }),

@@ -1,5 +1,5 @@
 /** Types and schemas that the inter-broker calls of several services share. */
-import type { Principal } from '@relevo/base/ports';
+import type { CallHold, Principal } from '@relevo/base/ports';
 import type { Arrival } from '../../lifecycle/change-order.ts';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import {
@@ -20,7 +20,7 @@ import type { Fields, Schema } from './schema.ts';
  * stream, and passes it as the first argument of every service. Work that continues at another
  * broker carries it there.
  */
-export interface Caller {
+export interface Caller extends Partial<CallHold> {
   readonly principal: Principal;
   /**
    * The name of the client's listener, which selects the broker addresses that are advertised to

@@ -23,8 +23,8 @@ import type { GroupService } from './group-service.ts';
 /** Requests without an answer, per stream. At this limit the stream is paused. */
 const REQUESTS_MAX = 16;
 /**
- * If a stream ends after this much silence, the member may still be alive: the cause may be the
- * transport's idle timeout of 5 s, rather than a disconnect by the member.
+ * If a stream ends after this much silence, the member may still be alive: the cause may be a
+ * timeout of the transport or of a proxy, rather than a disconnect by the member.
  */
 export const SILENCE_MS = 4_000;
 /**
@@ -212,6 +212,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
       const request = { ...heartbeat, ...this.#memberOf(heartbeat), ...this.#client };
       const answer = await groupService.callHere(caller, 'consumerHeartbeat', request);
       this.#epoch = heartbeat.memberEpoch < 0 ? undefined : answer.memberEpoch;
+      caller.allowSilence?.(answer.sessionTimeoutMs);
       return { correlationId, heartbeat: answer };
     }
     if (renewal !== undefined) {

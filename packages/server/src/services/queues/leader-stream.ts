@@ -231,6 +231,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#outbox = undefined;
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
     const settings = this.#deps.queueSettings.of(this.#holder.group);
+    this.#call.caller.allowSilence?.(settings.recordLockDurationMs);
     // In a queue that is ordered by key, extend the worker's hold on its jobs only while this
     // broker is sure that it still leads. Otherwise the worker must stop before a new leader hands
     // out the same keys.

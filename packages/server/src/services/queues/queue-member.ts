@@ -132,6 +132,7 @@ export class QueueMember {
     const { heartbeatIntervalMs, sessionTimeoutMs } = this.#deps.queueSettings.of(
       this.#subscription.group,
     );
+    this.#call.caller.allowSilence?.(sessionTimeoutMs);
     this.#timer = this.#deps.timers.after(
       Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3),
       () => {

@@ -215,7 +215,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   }
 
   get #free(): number {
-    return this.#isBlocked || this.#lacksRoom
+    return this.#isBlocked || this.#lacksRoom || this.#call.caller.isSilent?.() === true
       ? 0
       : Math.min(this.#credit, WORKER_JOBS_MAX - this.#jobs.size);
   }
@@ -291,6 +291,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
         this.#flushSoon();
       };
       const lockMs = Math.max(0, Math.floor(job.lockEndMs - this.#deps.clock.monotonicMs()));
+      this.#call.caller.allowSilence?.(lockMs);
       jobs.push({ ...job.record, id, topic: job.topic, attempt: job.attempt, lockMs });
       job.record = { ...job.record, key: undefined, value: undefined, headers: [] };
     }

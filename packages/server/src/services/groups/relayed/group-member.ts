@@ -205,6 +205,7 @@ export class GroupMember {
     // must not extend the lease again.
     if (this.#coordinator === undefined) throw this.#unreachable();
     this.#state.answered(answer, sentMs);
+    this.#caller.allowSilence?.(answer.sessionTimeoutMs);
     this.#attempt = 0;
     this.#isBeating = false;
     const waitMs = Math.max(0, sentMs + answer.heartbeatIntervalMs - clock.monotonicMs());

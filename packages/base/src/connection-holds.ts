@@ -1,0 +1,52 @@
+/**
+ * Decides how long a server keeps the connection of a caller that answers no pings. A process with a
+ * blocked event loop looks like a lost machine, so a call that holds a session or a lock keeps the
+ * connection for as long as that lasts. The connection of a killed process is reset, and needs no timeout.
+ */
+import { RpcError } from './ports.ts';
+import type { CallHold } from './ports.ts';
+
+interface Call {
+  readonly finished: boolean;
+  cancel(error: RpcError): void;
+}
+
+export class ConnectionHolds {
+  readonly #holdsMs = new Map<Call, number>();
+  #isSilent = false;
+
+  /** The hold of a call. That is looked up at each use, because its context is made before it. */
+  of(find: () => Call | undefined): CallHold {
+    return {
+      allowSilence: (ms) => {
+        const call = find();
+        if (call === undefined || call.finished) return;
+        this.#holdsMs.set(call, Math.max(ms, this.#holdsMs.get(call) ?? 0));
+      },
+      isSilent: () => this.#isSilent,
+    };
+  }
+
+  /** Forgets a call that has ended. */
+  release(call: Call): void {
+    this.#holdsMs.delete(call);
+  }
+
+  /** The caller has answered a ping. */
+  heard(): void {
+    this.#isSilent = false;
+  }
+
+  /**
+   * Returns whether the connection stays after this much silence. If so, the calls whose own time is over
+   * are ended, because a long lock must not prolong the session of another call.
+   */
+  outlast(silentMs: number): boolean {
+    this.#isSilent = true;
+    const expired = [...this.#holdsMs].filter(([, holdMs]) => holdMs <= silentMs);
+    if (expired.length === this.#holdsMs.size) return false;
+    for (const [call, holdMs] of expired)
+      call.cancel(new RpcError('UNAVAILABLE', `the client has not answered for ${holdMs} ms`));
+    return true;
+  }
+}

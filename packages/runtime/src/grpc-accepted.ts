@@ -1,0 +1,62 @@
+/** A connection that a listener has accepted. It is pinged, and told how many calls it may have open. */
+import type { ServerHttp2Session } from 'node:http2';
+import { ConnectionHolds } from '@relevo/base/connection-holds';
+import type { Audience, Origin } from '@relevo/base/ports';
+import type { ConnectionLimiter } from './client-limits.ts';
+import { CONCURRENT_CALLS_MAX } from './grpc-options.ts';
+import { Pings } from './grpc-pings.ts';
+
+interface AcceptedOptions {
+  readonly origin: Origin;
+  readonly clients: ConnectionLimiter;
+  /** The limit of calls that the session has begun with. */
+  readonly announced: number;
+}
+
+export class AcceptedConnection {
+  readonly origin: Origin;
+  readonly holds: ConnectionHolds = new ConnectionHolds();
+  readonly #session: ServerHttp2Session;
+  readonly #clients: ConnectionLimiter;
+  #announced: number;
+  #hasClusterCalls = false;
+
+  constructor(session: ServerHttp2Session, { origin, clients, announced }: AcceptedOptions) {
+    this.origin = origin;
+    this.#session = session;
+    this.#clients = clients;
+    this.#announced = announced;
+    const pings = new Pings({
+      onAnswer: () => {
+        this.holds.heard();
+        this.#announce();
+      },
+      onSilence: (silentMs) => {
+        if (this.holds.outlast(silentMs)) return;
+        pings.stop();
+        session.destroy();
+      },
+    });
+    pings.use(session);
+    session.once('close', () => pings.stop());
+    this.#announce();
+  }
+
+  /** Whether calls above the limit for clients wait at the caller. */
+  get queuesCalls(): boolean {
+    return !this.#hasClusterCalls;
+  }
+
+  called(audience: Audience): void {
+    this.#hasClusterCalls ||= audience === 'cluster';
+    this.#announce();
+  }
+
+  /** The limit for clients can change at any time, and must not hold up other nodes. */
+  #announce(): void {
+    const limit = this.#hasClusterCalls ? CONCURRENT_CALLS_MAX : this.#clients.callsPerConnection;
+    if (limit === this.#announced || this.#session.destroyed) return;
+    this.#announced = limit;
+    this.#session.settings({ maxConcurrentStreams: limit });
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Watches a connection from the side that has dialled it: whether it still carries anything, and whether
+ * calls wait at the peer's limit.
+ *
+ * While a process is frozen, as serverless functions are, a NAT may forget its connections. So it pings when
+ * it wakes up. A short timeout would also break the connections to a slow peer, with the sessions and locks
+ * on them. Instead, a connection is given up early only if the peer answers on a new one first.
+ */
+import type { Http2Session } from 'node:http2';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { SILENCE_MS } from './grpc-options.ts';
+import { Pings } from './grpc-pings.ts';
+
+/** A longer gap between two checks means that the process was frozen or blocked. */
+const FROZEN_MS = 2000;
+/** The old connection gets this much time before a new one is tried, and again after that has answered. */
+const HEAD_START_MS = 300;
+/** The limit is reported after this many checks in a row, because short bursts are normal, and then ever more rarely. */
+const CHECKS_AT_LIMIT = 3;
+const REPORT_GROWTH = 10;
+
+export interface CallLimit {
+  readonly limit: number;
+  readonly waiting: number;
+}
+
+interface Watched {
+  calls(): number;
+  /** Whether the peer answers on a new connection. */
+  isPeerAlive(): Promise<boolean>;
+  onDead(why: string): void;
+  onCallLimit(facts: CallLimit): void;
+}
+
+export class Watchdog {
+  readonly #watched: Watched;
+  readonly #pings: Pings;
+  readonly #timer: NodeJS.Timeout;
+  #session: Http2Session | undefined;
+  /** On the wall clock, because the monotonic one may stand still in a frozen machine. */
+  #checkedMs: number = Date.now();
+  #wakeUps = 0;
+  #checksAtLimit = 0;
+  #reportAtChecks: number = CHECKS_AT_LIMIT;
+
+  constructor(watched: Watched) {
+    this.#watched = watched;
+    this.#pings = new Pings({
+      onSilence: (silentMs) => this.#giveUp(`no answer to a ping for ${silentMs} ms`),
+    });
+    this.#timer = setInterval(() => this.#check(), SILENCE_MS).unref();
+  }
+
+  use(session: Http2Session | undefined): void {
+    if (session === undefined || session === this.#session) return;
+    this.#session = session;
+    this.#pings.use(session);
+  }
+
+  stop(): void {
+    this.#session = undefined;
+    this.#pings.stop();
+    clearInterval(this.#timer);
+  }
+
+  #giveUp(why: string): void {
+    const session = this.#session;
+    this.#watched.onDead(why);
+    // An orderly close would wait for the peer.
+    session?.destroy();
+  }
+
+  #check(): void {
+    if (Date.now() - this.#checkedMs > FROZEN_MS) void this.#wakeUp();
+    this.#checkedMs = Date.now();
+    const limit = this.#session?.remoteSettings?.maxConcurrentStreams ?? Infinity;
+    const waiting = this.#watched.calls() - limit;
+    if (waiting <= 0) {
+      this.#checksAtLimit = 0;
+      this.#reportAtChecks = CHECKS_AT_LIMIT;
+    } else if (++this.#checksAtLimit === this.#reportAtChecks) {
+      this.#reportAtChecks *= REPORT_GROWTH;
+      this.#watched.onCallLimit({ limit, waiting });
+    }
+  }
+
+  async #wakeUp(): Promise<void> {
+    const wakeUp = ++this.#wakeUps;
+    let isAnswered = false;
+    this.#pings.send(() => (isAnswered = true));
+    const isInDoubt = (): boolean =>
+      !isAnswered && wakeUp === this.#wakeUps && this.#session?.destroyed === false;
+    await headStart();
+    if (!isInDoubt()) return;
+    // On a narrow link, the answer waits behind other bytes.
+    const bytesRead = this.#session?.socket.bytesRead;
+    if (!(await this.#watched.isPeerAlive())) return;
+    await headStart();
+    if (isInDoubt() && this.#session?.socket.bytesRead === bytesRead)
+      this.#giveUp('it was lost while this process stood still');
+  }
+}
+
+/** Waits, and then reads the input, because the process may have been blocked again. */
+async function headStart(): Promise<void> {
+  await sleep(HEAD_START_MS, undefined, { ref: false });
+  await new Promise(setImmediate);
+}
