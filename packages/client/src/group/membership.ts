@@ -141,6 +141,11 @@ export class Membership {
     return false;
   }
 
+  /** Whether the process was blocked, and the answer to a heartbeat must show if it still has its partitions. */
+  isUnsure(): boolean {
+    return !this.mayRead() && !this.#isOver && this.#state.isMember;
+  }
+
   /** Leaves the group, so that the others get its partitions at once. */
   async leave(): Promise<void> {
     if (this.#leaving !== undefined) return;

@@ -31,6 +31,7 @@ import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, isTransient, mayGoOnAfter } from '../transactions/transactor.ts';
 import { Turns } from '../turns.ts';
 import { deferred, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
+import { BackgroundCommits } from './background-commits.ts';
 import { abortOrphans } from './orphans.ts';
 import { Outbox } from './outbox.ts';
 import { processorId } from './processor-id.ts';
@@ -38,6 +39,9 @@ import { processorSettings, withRunOptions } from './processor-options.ts';
 import type { GivenOptions, ProcessorRunOptions, ProcessorSettings } from './processor-options.ts';
 import { HandlerTransform } from './transform.ts';
 import type { Outputs, RawRecord, Transform } from './transform.ts';
+
+/** A handler that waits for the answer to a heartbeat looks for it this often. */
+const HEARTBEAT_WAIT_MS = 10;
 
 interface ProcessorDeps extends ConsumerDeps {
   readonly clientId: string;
@@ -69,6 +73,7 @@ export class Processor<Handler = never> {
   readonly #outboxes = new WeakMap<Ownership, Outbox>();
   /** The open transaction needs the event loop, or it times out. */
   readonly #turns: Turns;
+  readonly #commits: BackgroundCommits;
   #nextTurn = deferred<void>();
   #round = new Round();
   /** `commitRecords`, or less while brokers refuse outputs. */
@@ -90,6 +95,7 @@ export class Processor<Handler = never> {
     this.#options = options;
     this.#deps = deps;
     this.#roundRecordsMax = settings.commitRecords;
+    this.#commits = new BackgroundCommits(settings.transactionTimeoutMs, deps.ports);
     this.#turns = new Turns(deps.ports.timers, () => {
       this.#nextTurn.resolve();
       this.#nextTurn = deferred();
@@ -233,6 +239,11 @@ export class Processor<Handler = never> {
     if (this.#isFull()) return this.#round.taken.promise;
     const nowMs = this.#deps.ports.clock.monotonicMs();
     if (this.#turns.isOver(nowMs)) return this.#nextTurn.promise;
+    const urgent = this.#commits.urgent();
+    if (urgent !== undefined) return urgent;
+    // Handlers that block one after the other would leave no time for a heartbeat.
+    if (GroupConsumer.assignmentsOf(this.#consumer).membership.isUnsure())
+      return sleepUnlessAborted(this.#deps.ports.timers, HEARTBEAT_WAIT_MS);
     this.#turns.started(nowMs);
     return undefined;
   }
@@ -283,7 +294,7 @@ export class Processor<Handler = never> {
         for (const outputs of all) this.#add(open, ownership, outputs);
     };
     try {
-      await transactor.run({ work, offsets });
+      await this.#commits.run(transactor, { work, offsets });
       for (const { ownership, reached } of offsets.entries)
         this.#outboxOf(ownership).committed(reached.offset);
       this.#failedInARow = 0;

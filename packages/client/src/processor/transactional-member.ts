@@ -23,6 +23,7 @@ import type { Registry } from '../schemas/registry.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, mayGoOnAfter } from '../transactions/transactor.ts';
+import { BackgroundCommits } from './background-commits.ts';
 import { abortOrphans } from './orphans.ts';
 import { ProcessorPartition } from './owned-partition.ts';
 import type { OwnedPartition, Progress } from './owned-partition.ts';
@@ -71,6 +72,7 @@ export class TransactionalMember {
   readonly #partitions: PartitionSet<unknown, unknown>;
   readonly #assignments: Assignments<unknown, unknown>;
   readonly #transactor: Transactor;
+  readonly #commits: BackgroundCommits;
   #closing: Promise<void> | undefined;
 
   /** Created through `memberFactoryOf`. */
@@ -122,6 +124,7 @@ export class TransactionalMember {
       { onRenewed: onData, onFailed },
     );
     const producer = producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX });
+    this.#commits = new BackgroundCommits(options.transactionTimeoutMs, deps.ports);
     this.#transactor = new Transactor(
       {
         transactionalId: processorId(owner, this.id),
@@ -160,6 +163,11 @@ export class TransactionalMember {
   /** Whether the member's lease holds, so that nobody else has its partitions. */
   mayRead(): boolean {
     return this.#assignments.membership.mayRead();
+  }
+
+  /** Whether the running `commit` needs the event loop, so that no record should be processed until it has ended. */
+  get isCommitUrgent(): boolean {
+    return this.#commits.urgent() !== undefined;
   }
 
   /** Reads these partitions again from their committed offsets. */
@@ -222,7 +230,7 @@ export class TransactionalMember {
       );
     };
     try {
-      await this.#transactor.run({
+      await this.#commits.run(this.#transactor, {
         work,
         offsets: { group, isEmpty: progress.length === 0, isPermanent: true, check, requests },
       });

@@ -24,6 +24,8 @@ export interface TransactionRequest<Result> {
   readonly offsets?: TransactionOffsets | undefined;
   /** Default: 1. */
   readonly attempts?: number | undefined;
+  /** Asked before each further attempt. Default: it may. */
+  readonly mayRepeat?: () => boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -150,7 +152,7 @@ export class Transactor {
         return result;
       } catch (error) {
         const wasAborted = error instanceof RelevoError && error.code === 'TRANSACTION_ABORTED';
-        if (wasAborted && attempt < attempts) continue;
+        if (wasAborted && attempt < attempts && request.mayRepeat?.() !== false) continue;
         offsets?.failed?.();
         throw error;
       }

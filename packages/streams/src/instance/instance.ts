@@ -259,7 +259,7 @@ export class Instance implements TaskHost, StoreHost {
 
   #work(): void {
     this.#isAwake = false;
-    if (!this.#member.mayRead()) return;
+    if (!this.#member.mayRead() || this.#member.isCommitUrgent) return;
     const endMs = performance.now() + TURN_MS;
     const mayGoOn = (): boolean => performance.now() < endMs;
     try {
@@ -295,6 +295,7 @@ export class Instance implements TaskHost, StoreHost {
         taken.flatMap(({ checkpoint }) => checkpoint.lists),
         taken.flatMap(({ progress }) => progress),
       );
+      this.wake();
       if (lastOffsets === undefined) {
         this.#counters.commitsFailed++;
         this.#end(taken.map(({ assigned }) => assigned));

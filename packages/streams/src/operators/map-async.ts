@@ -82,7 +82,11 @@ async function callOnce(
     controller.abort(reason);
   };
   const stopListening = onAbort(taskEnded, () => abort(taskEnded.reason));
-  const timer = timeoutMs && setTimeout(() => abort(timeoutError(timeoutMs)), timeoutMs);
+  // If another step has blocked the event loop, the answer may be unread. Input is read before an immediate.
+  let expiry: NodeJS.Immediate | undefined;
+  const timer =
+    timeoutMs &&
+    setTimeout(() => (expiry = setImmediate(abort, timeoutError(timeoutMs))), timeoutMs);
   try {
     const result = handler(event.value, new CallInfo(event, attempt, controller));
     Promise.resolve(result).then(
@@ -92,6 +96,7 @@ async function callOnce(
     return await outcome.promise;
   } finally {
     clearTimeout(timer);
+    clearImmediate(expiry);
     stopListening();
   }
 }

@@ -1,0 +1,79 @@
+/**
+ * Runs the transactions of a processor or stream application beside its next handlers. Handlers that block
+ * the event loop starve such a transaction until it times out, and all its records would be handled again.
+ * So a starved transaction is written again from its finished outputs, and handlers wait for it.
+ */
+import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { TransactionRequest, Transactor } from '../transactions/transactor.ts';
+import { deferred } from '../waiting.ts';
+import type { Deferred } from '../waiting.ts';
+
+/** A transaction is starved when the event loop was blocked for this part of its timeout. */
+const STARVED_PART = 1 / 4;
+const CHECKS_PER_TIMEOUT = 50;
+/** After a starved transaction, handlers also wait for this many further ones. */
+const PROTECTED_COMMITS = 100;
+/** Each handler that was already running can starve another attempt. */
+const ATTEMPTS_MAX = 100;
+
+export class BackgroundCommits {
+  readonly #timeoutMs: number;
+  readonly #ports: Pick<Ports, 'clock' | 'timers'>;
+  #running: Deferred<void> | undefined;
+  #timer: TimerHandle | undefined;
+  #checkDueMs = 0;
+  /** How late the checks of the current attempt were, together. */
+  #blockedMs = 0;
+  #protectedLeft = 0;
+
+  constructor(timeoutMs: number, ports: Pick<Ports, 'clock' | 'timers'>) {
+    this.#timeoutMs = timeoutMs;
+    this.#ports = ports;
+  }
+
+  /** Returns the end of the transaction that handlers must wait for, if there is one. */
+  urgent(): Promise<void> | undefined {
+    if (this.#running === undefined) return undefined;
+    return this.#protectedLeft > 0 || this.#isStarved ? this.#running.promise : undefined;
+  }
+
+  /** Runs one transaction at a time. Its `work` must add the same records in each attempt. */
+  async run(transactor: Transactor, request: TransactionRequest<void>): Promise<void> {
+    const running = deferred<void>();
+    this.#running = running;
+    this.#watch(0);
+    const mayRepeat = (): boolean => {
+      // Only its offsets fence a member that has lost its partitions meanwhile.
+      if (!this.#isStarved || request.offsets?.isEmpty !== false) return false;
+      this.#protectedLeft = PROTECTED_COMMITS;
+      this.#watch(0);
+      return true;
+    };
+    try {
+      await transactor.run({ ...request, attempts: ATTEMPTS_MAX, mayRepeat });
+    } finally {
+      this.#timer?.cancel();
+      this.#protectedLeft = this.#isStarved
+        ? PROTECTED_COMMITS
+        : Math.max(0, this.#protectedLeft - 1);
+      this.#running = undefined;
+      running.resolve();
+    }
+  }
+
+  get #isStarved(): boolean {
+    return this.#blockedUntilNowMs > STARVED_PART * this.#timeoutMs;
+  }
+
+  get #blockedUntilNowMs(): number {
+    return this.#blockedMs + Math.max(0, this.#ports.clock.monotonicMs() - this.#checkDueMs);
+  }
+
+  #watch(blockedMs: number): void {
+    const intervalMs = this.#timeoutMs / CHECKS_PER_TIMEOUT;
+    this.#blockedMs = blockedMs;
+    this.#checkDueMs = this.#ports.clock.monotonicMs() + intervalMs;
+    this.#timer?.cancel();
+    this.#timer = this.#ports.timers.after(intervalMs, () => this.#watch(this.#blockedUntilNowMs));
+  }
+}
