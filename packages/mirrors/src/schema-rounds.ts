@@ -4,6 +4,7 @@
  * index, which has all schema texts, so slow rounds are followed by longer pauses. While
  * rounds fail or are late, records that name no schema go ahead.
  */
+import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -40,6 +41,8 @@ export class SchemaRounds {
   readonly #link: Link;
   readonly #deps: SchemaRoundsDeps;
   readonly #turns = new Semaphore(1);
+  readonly #requests = new Semaphore(1);
+  #nextRequest: Promise<readonly string[]> | undefined;
   #next: Promise<readonly string[]> | undefined;
   #last: Promise<readonly string[]> | undefined;
   #lastTookMs = 0;
@@ -57,19 +60,38 @@ export class SchemaRounds {
    * Waits until all schemas that the source had before this call are copied. Returns any warnings.
    */
   next(): Promise<readonly string[]> {
-    const { timers, image, nodeId, brokerCalls, schemaCopy } = this.#deps;
-    const { name, registry } = this.#link;
-    if (registry === undefined) return schemaCopy.copy(this.#link);
+    if (this.#link.registry === undefined) return this.#deps.schemaCopy.copy(this.#link);
+    return this.#coordinator === this.#deps.nodeId ? this.#nextHere() : this.#nextAtCoordinator();
+  }
+
+  get #coordinator(): BrokerId {
+    return coordinatorOf(this.#deps.image()) ?? this.#deps.nodeId;
+  }
+
+  /** This broker's own rounds never wait for another broker, which might be waiting for them. */
+  #nextHere(): Promise<readonly string[]> {
+    const { timers, nodeId } = this.#deps;
     this.#next ??= this.#turns.run(async () => {
       // Sleep in short steps, because promoting a topic shortens the pause between schema syncs.
       while (this.#waitMs > 0) await sleep(timers, Math.min(this.#waitMs, PAUSE.minMs));
       this.#next = undefined;
-      const coordinator = coordinatorOf(image()) ?? nodeId;
-      if (coordinator === nodeId) return (this.#last = this.#round());
-      await brokerCalls.call(coordinator, methods.copySchemas, { name }, DEADLINE_MS);
-      return [];
+      if (this.#coordinator === nodeId) return (this.#last = this.#round());
+      throw new ApiError(
+        'NOT_COORDINATOR',
+        `another broker now copies the schemas of mirror "${this.#link.name}"`,
+      );
     });
     return this.#next;
+  }
+
+  #nextAtCoordinator(): Promise<readonly string[]> {
+    const [{ brokerCalls }, { name }] = [this.#deps, this.#link];
+    this.#nextRequest ??= this.#requests.run(async () => {
+      this.#nextRequest = undefined;
+      await brokerCalls.call(this.#coordinator, methods.copySchemas, { name }, DEADLINE_MS);
+      return [];
+    });
+    return this.#nextRequest;
   }
 
   /**
