@@ -63,9 +63,12 @@ export class LoginDoor {
       return this.#deps.logins.withHeader(this.#applicant(context), authorization);
     const ticket = this.#tickets.get(authorization);
     if (ticket?.origin === origin) return ticket.login;
+    // The error can be retried, because a client that has just reconnected looks like one behind a proxy.
     throw new ApiError(
       'LOGIN_UNAVAILABLE',
-      'the login has ended, or was made on another connection: log in again',
+      'the login has ended, or was made on another connection: log in again. ' +
+        "SCRAM cannot pass a proxy that forwards single calls, such as nginx's grpc_pass: " +
+        'let the proxy forward TCP, or log in with PLAIN or OAUTHBEARER over TLS',
     );
   }
 
