@@ -1,4 +1,6 @@
 /** What all bundles of the project have in common, as options of esbuild. */
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 
 /** Replaces the simulator's mutation switches by a constant false. */
 const WITHOUT_MUTATIONS = {
@@ -28,6 +30,41 @@ const AZURE_APART = {
   },
 };
 
+/** The modules of libraries that read WebAssembly from their own directory: the file, and the code that reads it. */
+const WASM_READERS = [
+  {
+    filter: /zstd-wasm[\\/]dist[\\/]common[\\/]index\.node\.js$/,
+    file: 'zstd.wasm',
+    reading: "readFile(resolve(__dirname, './zstd.wasm'))",
+  },
+  {
+    filter: /lz4_wasm_nodejs\.js$/,
+    file: 'lz4_wasm_nodejs_bg.wasm',
+    reading: /require\('path'\)\.join\(__dirname.*\s+const bytes = .*;/,
+    prefix: 'undefined, bytes = ',
+  },
+];
+
+/** Puts WebAssembly into the code, because users' bundlers copy no other files. */
+export const WASM_INSIDE = {
+  name: 'wasm-inside',
+  setup({ onLoad }) {
+    for (const { filter, file, reading, prefix = '' } of WASM_READERS) {
+      onLoad({ filter }, ({ path }) => {
+        const base64 = readFileSync(join(dirname(path), file), 'base64');
+        const code = readFileSync(path, 'utf8');
+        const contents = code.replace(reading, `${prefix}Buffer.from('${base64}', 'base64')`);
+        if (contents === code) throw new Error(`${path} has changed: update WASM_READERS`);
+        return { contents: unmapped(contents) };
+      });
+    }
+  },
+};
+
+/** esbuild leaves a module out of the source map if the module's own map is empty. */
+export const unmapped = (code) =>
+  `${code}\n//# sourceMappingURL=data:application/json;base64,${btoa('{"version":3,"sources":[""],"sourcesContent":[""],"mappings":"AAAA"}')}`;
+
 export const BUNDLE_OPTIONS = {
   bundle: true,
   platform: 'node',
@@ -43,12 +80,17 @@ export const BUNDLE_OPTIONS = {
     'process.env.WS_NO_BUFFER_UTIL': 'true',
     'process.env.WS_NO_UTF_8_VALIDATE': 'true',
   },
-  banner: { js: "const packUrl = require('node:url').pathToFileURL(__filename).href;" },
+  // If a user bundles this into an ES module, there is neither `require` nor `__filename`.
+  banner: {
+    js:
+      "const packUrl = (process.getBuiltinModule?.('node:url') ?? require('node:url'))" +
+      ".pathToFileURL(typeof __filename === 'string' ? __filename : (process.argv[1] ?? '_')).href;",
+  },
   // V8 keeps the text in memory, with two bytes per character if one comment has a character beyond
   // Latin-1. Names are kept for stack traces.
   minifyWhitespace: true,
   lineLimit: 200,
-  plugins: [WITHOUT_MUTATIONS, AZURE_APART],
+  plugins: [WITHOUT_MUTATIONS, AZURE_APART, WASM_INSIDE],
   metafile: true,
   logLevel: 'warning',
 };

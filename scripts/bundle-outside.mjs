@@ -1,6 +1,6 @@
 /** Packages that the bundle of scripts/bundle.mjs needs next to it. */
 
-/** Packages with native code. They cannot be bundled. */
+/** Packages with native code. They cannot be bundled, and are loaded by name if they are there. */
 export const NATIVE = ['@mongodb-js/zstd', '@node-rs/crc32', 'lz4-napi', 'snappy'];
 
 /** Packages that read .proto files from their own directory. */

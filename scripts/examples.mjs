@@ -7,6 +7,7 @@ import { rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
+import { WASM_INSIDE } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, NATIVE, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { copyPackages } from './copy-packages.mjs';
 
@@ -30,6 +31,7 @@ await build({
   target: 'node20',
   conditions: ['@relevo/source'],
   external: [...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED],
+  plugins: [WASM_INSIDE],
   // Bundled CommonJS modules load Node.js' built-in modules with this function.
   banner: {
     js: "import { createRequire as requireFrom } from 'node:module'; const require = requireFrom(import.meta.url);",

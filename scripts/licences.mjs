@@ -14,6 +14,9 @@ export const LICENCE_FILE = /^(licen[cs]e|notice)/i;
 /** Libraries whose notice is the comment at the top of a source file. */
 const NOTICES_IN_CODE = { '@bufbuild/protobuf': 'dist/esm/wire/varint.js' };
 
+/** Libraries that contain compiled code of another project without its notice, which is in this folder. */
+const NOTICES_HERE = { '@bokuweb/zstd-wasm': 'zstd-licence.txt' };
+
 /** The licences of all libraries in a bundle, which require that their text comes with it. */
 export function licencesOf(inputs) {
   const folders = inputs.flatMap(
@@ -42,6 +45,7 @@ function noticesOf(home, { name, author, license }) {
     license?.includes('Apache-2.0') && 'The text of Apache-2.0 is in the file LICENSE.',
     name in NOTICES_IN_CODE && /^(?:\/\/.*\n)+/.exec(read(NOTICES_IN_CODE[name]))[0].trim(),
     readme && /^#+ Licen[cs]e[^]*/im.exec(read(readme))?.[0],
+    name in NOTICES_HERE && readFileSync(join(import.meta.dirname, NOTICES_HERE[name]), 'utf8'),
   ].filter(Boolean);
 }
 

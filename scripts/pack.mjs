@@ -20,7 +20,13 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { buildConsole, npm, prepareAll } from './bootstrap.mjs';
-import { AZURE_BUNDLE, BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
+import {
+  AZURE_BUNDLE,
+  BUNDLE_OPTIONS,
+  COMMAND_BUNDLES,
+  unmapped,
+  without,
+} from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, LOADER, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
 import { licencesOf } from './licences.mjs';
@@ -30,6 +36,8 @@ const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 const WORKSPACE = join(ROOT, 'packages');
 const TARGET = join(ROOT, 'dist');
 const WITH_TARBALLS = !process.argv.includes('--folders');
+/** The other .proto files are for calls between nodes. */
+const PROTO_FOLDERS = ['proto/relevo/client', 'proto/relevo/common'];
 
 /**
  * name, description, folder: of the package, in packages/
@@ -39,7 +47,9 @@ const WITH_TARBALLS = !process.argv.includes('--folders');
  * internal:      the modules behind its entry point NAME/internal, which is for the libraries that use it
  * entries:       further entry points NAME/ENTRY. Each is a bundle of its own, and shares only plain data with the others
  * shared:        libraries that the users of an entry point install. They are peers of any version, so npm refuses no project
- * native:        libraries with native code that only this package needs
+ * optional:      libraries that it runs without, so that `npm install --omit=optional` may leave them out
+ * slim:          whether its source maps leave out libraries, generated code and schema formats
+ * proto:         whether it has the .proto files for clients
  * leftOut:       libraries that its code mentions but never loads
  * loadedByName:  libraries that it loads in a way that the bundler does not see
  * console:       whether it has a broker, which serves the web console and may use Azure
@@ -57,6 +67,9 @@ const PACKAGES = [
     internal: ['@relevo/client/internal', '@relevo/base/assert'],
     entries: ['avro', 'json-schema', 'protobuf'],
     shared: ['@bufbuild/protobuf'],
+    optional: [...NATIVE, '@types/node'],
+    slim: true,
+    proto: true,
   },
   {
     name: '@relevo/streams',
@@ -64,7 +77,7 @@ const PACKAGES = [
     description: 'Stream processing for Relevo: windows, joins and tables, exactly once',
     readme: 'README.md',
     uses: ['@relevo/client'],
-    native: ['classic-level'],
+    loadedByName: ['classic-level'],
   },
   {
     name: '@relevo/connect',
@@ -78,7 +91,7 @@ const PACKAGES = [
     folder: 'testing',
     description: 'Relevo clusters inside the process of a test, ready in a fraction of a second',
     readme: 'README.md',
-    loadedByName: LOADED_WHEN_WANTED,
+    loadedByName: [...NATIVE, ...LOADED_WHEN_WANTED],
     console: true,
     examples: true,
   },
@@ -89,7 +102,8 @@ const PACKAGES = [
     readme: 'README.npm.md',
     program: true,
     console: true,
-    loadedByName: LOADED_WHEN_WANTED,
+    proto: true,
+    loadedByName: [...NATIVE, ...LOADED_WHEN_WANTED],
   },
 ];
 
@@ -133,19 +147,21 @@ async function create(one) {
       ...exports,
       ...Object.fromEntries((one.entries ?? []).map((entry) => [`./${entry}`, exportOf(entry)])),
       ...(one.internal && { './internal': './dist/internal.cjs' }),
+      ...(one.proto && { './proto/*': './proto/*' }),
       './package.json': './package.json',
     },
-    files: one.examples ? [...files, 'examples'] : files,
-    dependencies: Object.fromEntries(
-      unique(needed)
-        .filter((name) => !one.shared?.includes(name))
-        .map((name) => [name, rangeOf(name)]),
+    files: [...files, ...['examples', 'proto'].filter((folder) => one[folder])],
+    dependencies: withRanges(
+      needed.filter((name) => !one.shared?.includes(name) && !one.optional?.includes(name)),
     ),
+    ...(one.optional && { optionalDependencies: withRanges(one.optional) }),
     ...((one.uses || one.shared) && peerFields(one, home)),
   };
   writeFileSync(join(target, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, 'README.md'), readmeOf(join(home, one.readme)));
   if (one.examples) cpSync(join(home, 'examples'), join(target, 'examples'), { recursive: true });
+  for (const folder of one.proto ? PROTO_FOLDERS : [])
+    cpSync(join(ROOT, folder), join(target, folder), { recursive: true });
   if (one.console) {
     copyConsole(join(target, 'dist'));
     bundled.push(...CONSOLE_LIBRARIES, ...(await bundleAzure(target)));
@@ -258,7 +274,7 @@ async function createProgram(one, home, target) {
 
 /** Bundles from the sources, so that the source map has their text. */
 async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.includes(path)) {
-  const { name, uses = [], native = [], shared = [], loadedByName = [] } = one;
+  const { name, uses = [], shared = [], loadedByName = [] } = one;
   const checks = WITH_TARBALLS ? uses.map((library) => versionCheck(name, library)) : [];
   const { metafile } = await build({
     ...BUNDLE_OPTIONS,
@@ -271,9 +287,11 @@ async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.in
       ...BUNDLE_OPTIONS.plugins,
       ...usedBy(one).map((library) => loading(library, dirname(outfile))),
       without(isLeftOut),
+      ...(one.program ? [] : [BUILTINS_IN_ANY_FORMAT]),
+      ...(one.slim ? [MAP_OF_OWN_CODE] : []),
       fromLibraries(dirname(outfile)),
     ],
-    external: [...NATIVE, ...native, ...shared, LOADER],
+    external: [...shared, LOADER],
     sourcemap: 'linked',
   });
   const map = JSON.parse(readFileSync(`${outfile}.map`, 'utf8'));
@@ -333,6 +351,43 @@ const versionCheck = (user, library) =>
   `if (require('${library}/package.json').version !== '${root.version}') ` +
   `throw new Error('${user} does not fit the installed ${library}: install both from the same build');`;
 
+/** If a user makes an ES module of a bundle with esbuild, `require` throws even for Node.js' own modules. */
+const BUILTINS_IN_ANY_FORMAT = {
+  name: 'builtins',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^[^./@]/ }, ({ path, namespace }) =>
+      isBuiltin(path) && namespace !== 'builtin' ? { path, namespace: 'builtin' } : undefined,
+    );
+    onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => ({
+      contents: `try { module.exports = require('${path}'); } catch { module.exports = process.getBuiltinModule('${path}'); }`,
+    }));
+  },
+};
+
+/**
+ * The code of a library, with `?.` where TypeScript has spelled it out for old engines. The minifier of
+ * webpack 5.114 drops the assignment in `(_a = x) === null || _a === void 0 ? void 0 : _a.y`, which breaks grpc-js.
+ */
+const codeOf = (path) =>
+  readFileSync(path, 'utf8').replaceAll(
+    /\) === null \|\| (_\w+) === void 0 \? void 0 : \1(?:\.|(?=[[(]))/g,
+    ')?.',
+  );
+
+/** The maps of libraries, generated code and schema formats would be larger than the whole bundle. */
+const MAP_OF_OWN_CODE = {
+  name: 'map-of-own-code',
+  setup({ onLoad }) {
+    onLoad(
+      { filter: /[\\/]node_modules[\\/].*\.[cm]?js$|[\\/](src[\\/]gen|schema[\\/]src)[\\/]/ },
+      ({ path }) => ({
+        contents: unmapped(codeOf(path)),
+        loader: 'default',
+      }),
+    );
+  },
+};
+
 /**
  * Changes the code of libraries. Their source maps lead to sources that they do not publish, so the
  * map of the bundle shows their published code. Some read .proto files from their own directory:
@@ -342,7 +397,7 @@ const fromLibraries = (target) => ({
   name: 'from-libraries',
   setup({ onLoad }) {
     onLoad({ filter: /[\\/]node_modules[\\/].*\.[cm]?js$/ }, ({ path }) => {
-      const contents = readFileSync(path, 'utf8').replaceAll(/^\/\/# sourceMappingURL=.*$/gm, '');
+      const contents = codeOf(path).replaceAll(/^\/\/# sourceMappingURL=.*$/gm, '');
       const { home, name } = libraryWithProtoFiles(path) ?? {};
       if (home === undefined) return { contents };
       cpSync(home, join(target, name), {
@@ -365,6 +420,9 @@ function rangeOf(name) {
   const range = root.dependencies[name] ?? root.optionalDependencies[name];
   return range ?? fail(`add ${name} to the dependencies in package.json`);
 }
+
+const withRanges = (names) =>
+  Object.fromEntries(unique(names).map((name) => [name, rangeOf(name)]));
 
 /**
  * Libraries of Relevo, and drivers. All are optional, or npm would look for a missing one in the registry. The command and

@@ -193,7 +193,7 @@ const FULL: readonly Job[] = [
   withFreshSeeds(tests('long-kafka-chart', [240, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),
   tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
   tests('long-azure', [60, 1], 'long test/cluster/archive/azure'),
-  tests('long-security', [280, 0.8], 'long test/cluster/{cli-security,security/}', { needs: ['java'] }),
+  tests('long-security', [280, 0.8], 'long test/cluster/{cli-security,security/}', { needs: ['java', 'micromamba'] }),
   tests('long-registry', [75, 'all'], 'long test/cluster/registry'),
   tests('long-schemas', [80, 0.5], 'long test/cluster/schemas/'),
   withFreshSeeds(tests('long-http', [280, 0.6], 'long test/cluster/http/', { needs: ['python'] })),
@@ -206,6 +206,7 @@ const FULL: readonly Job[] = [
   tests('long-clients', [255, 0.6], 'long test/interop/{kafkajs,restarts,undo}', { needs: CLIENTS }),
   tests('long-first-start', [30, 1], 'long test/interop/first-start', { needs: ['go', 'loghub'] }),
   tests('long-logins', [215, 0.7], 'long test/interop/{logins,passing-states,security-tools}', { needs: CLIENTS }),
+  tests('long-go-stubs', [60, 1], 'long test/interop/go-stubs', { needs: ['go', 'python'] }),
   tests('long-rights', [200, 1], 'long test/interop/differential/'),
   tests('long-moves-from-kafka', [230, 0.8], 'long test/interop/{mirror,migration,recipes}', { needs: CLIENTS }),
   withFreshSeeds(tests('long-avro', [95, 0.7], 'long test/interop/avro/', { needs: ['java'] })),
@@ -273,6 +274,8 @@ const FULL: readonly Job[] = [
   program('observability', [230, 0.6], 'npm run observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
   tests('release', [240, 1.2], 'long test/cluster/release', { needs: ['engine', 'micromamba'], covers: ALL, occupies: IN_CONTAINERS.occupies }),
   job('packages', [245, 0.9], 'npm run test:packages -- --no-git', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
+  job('bundlers', [200, 1.2], 'npm run test:bundlers', { covers: ALL, occupies: 'the tarballs' }),
+  job('bundlers-git', [290, 1.2], 'npm run test:bundlers -- --git', { needs: ['node-24'], covers: ALL }),
   job('packages-node-24', [540, 0.9], 'npm run test:packages', { needs: ['micromamba', 'node-24'], covers: ALL, occupies: 'the tarballs', whyLong: 'To install from git, npm installs all tools and builds the workspace.' }),
 ];
 

@@ -78,10 +78,13 @@ test.each(TARBALLS)(
     const list = readFileSync(join(release, 'dependencies.csv'), 'utf8');
     const read = (file: string) => sh(`tar -xzOf ${tarball} package/${file}`, release);
     const bundled = [...read('THIRD-PARTY-LICENSES').matchAll(/^-{80}\n\n(\S+) (\S+) \((.*)\)$/gm)];
-    const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
+    const { dependencies, optionalDependencies } = JSON.parse(read('package.json')) as Record<
+      string,
+      object
+    >;
     const rows = [
       ...bundled.map((match) => match.slice(1).join()),
-      ...Object.keys(dependencies).map((name) => `${name},`),
+      ...Object.keys({ ...dependencies, ...optionalDependencies }).map((name) => `${name},`),
     ];
     expect(bundled).not.toEqual([]);
     expect(read('THIRD-PARTY-LICENSES'), 'a library without a notice').not.toMatch(

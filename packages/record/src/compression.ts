@@ -159,7 +159,7 @@ function* xerialBlocks(
 }
 
 /** A plain block starts with its decompressed length: an unsigned varint of up to 32 bits. */
-function snappyLength(block: Uint8Array): number {
+export function snappyLength(block: Uint8Array): number {
   let length = 0;
   for (let index = 0; index < 5 && index < block.length; index++) {
     const byte = uint8At(block, index);

@@ -1,8 +1,8 @@
 /**
- * Kafka's four codecs, using native libraries. Each library is loaded on first use. Only gzip's can
+ * Kafka's four codecs. Each library is loaded on first use. Only gzip's can
  * stop at a limit; for the others the size is found out before.
  *
- * gzip and zstd run off the event loop. LZ4 and snappy, at about 1 ms per MiB, are decompressed on
+ * gzip and native zstd run off the event loop. LZ4 and snappy, at about 1 ms per MiB, are decompressed on
  * it: their libraries keep the memory of old results in each thread, 64 MiB times 16 at worst.
  */
 import { setImmediate } from 'node:timers/promises';
@@ -18,37 +18,86 @@ import type {
   SnappyBlocks,
 } from '@relevo/record/compression';
 import { asBuffer } from './as-buffer.ts';
+import { loadLz4, loadSnappy, loadZstd } from './codec-libraries.ts';
+import type { CodecLibrary, FindNative } from './codec-libraries.ts';
 import { gzipMembersSize } from './gzip-members.ts';
-import { decodeLz4Frame, readLz4Frame } from './lz4-frame.ts';
+import { readLz4Frame } from './lz4-frame.ts';
+import { nativeLibrary } from './native-library.ts';
 import { zstdFits } from './zstd-frame.ts';
 
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
 const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 
-/** A fast level, as in Kafka's clients. */
-const ZSTD_LEVEL = 3;
 /** The output of gzip is collected in pieces of up to this size. */
 const GZIP_PIECE_BYTES = 1 << 20;
 /** Snappy's blocks give so much per event-loop turn. A call counts like so many more bytes. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
-/**
- * The LZ4 library frees large results too late. From this size on it is not used to decompress, and
- * compresses on the event loop.
- */
-const LZ4_LARGE_BYTES = 2 << 20;
 
-const lz4 = onFirstUse('lz4', 'lz4-napi', () => import('lz4-napi'));
-const snappy = onFirstUse('snappy', 'snappy', () => import('snappy'));
-const zstd = onFirstUse('zstd', '@mongodb-js/zstd', async () => {
-  const library = await import('@mongodb-js/zstd');
-  return library.default;
-});
+export const codecs: CompressionCodecs = createCodecs(nativeLibrary);
 
-/** A missing library is the fault of the installation, not of the records. */
+export function createCodecs(findNative: FindNative): CompressionCodecs {
+  const lz4 = onFirstUse('lz4', 'lz4-napi', () => loadLz4(findNative));
+  const snappy = snappyInTurns(onFirstUse('snappy', 'snappy', () => loadSnappy(findNative)));
+  const zstd = onFirstUse('zstd', '@mongodb-js/zstd', () => loadZstd(findNative));
+
+  async function unpack(
+    type: Exclude<CompressionType, 'none'>,
+    bytes: Buffer,
+    maxBytes: number,
+    options: DecompressOptions,
+  ): Promise<Uint8Array> {
+    switch (type) {
+      case 'gzip':
+        return gzipDecompress(bytes, maxBytes, options);
+      case 'snappy':
+        return snappyDecompress(bytes, snappy, maxBytes, options);
+      case 'lz4': {
+        const frame = readLz4Frame(bytes, options.onProblem);
+        if (frame.size > maxBytes) throw tooLarge(type, maxBytes);
+        return (await lz4()).decompress(frame, maxBytes);
+      }
+      case 'zstd':
+        if (!(await zstdFits(bytes, maxBytes, options.onProblem))) throw tooLarge(type, maxBytes);
+        return (await zstd()).decompress(bytes, maxBytes);
+    }
+  }
+
+  return {
+    async compress(type, bytes) {
+      switch (type) {
+        case 'none':
+          return bytes;
+        case 'gzip':
+          return gzip(bytes, {});
+        case 'snappy':
+          return snappyCompress(bytes, snappy);
+        case 'lz4':
+          return (await lz4()).compress(asBuffer(bytes));
+        case 'zstd':
+          return (await zstd()).compress(asBuffer(bytes));
+      }
+    },
+
+    async decompress(type, bytes, maxBytes, options = {}) {
+      if (type === 'none') return bytes;
+      let plain: Uint8Array;
+      try {
+        plain = await unpack(type, asBuffer(bytes), maxBytes, options);
+      } catch (error) {
+        throw asBatchError(type, maxBytes, error);
+      }
+      if (plain.length > maxBytes) throw tooLarge(type, maxBytes);
+      // Makes sure that all codecs return a Buffer.
+      return asBuffer(plain);
+    },
+  };
+}
+
+/** A library that cannot be loaded is the fault of the installation, not of the records. */
 function onFirstUse<Library>(
   type: CompressionType,
-  name: string,
+  nativeName: string,
   load: () => Promise<Library>,
 ): () => Promise<Library> {
   let library: Promise<Library> | undefined;
@@ -57,81 +106,29 @@ function onFirstUse<Library>(
       return await load();
     } catch (error) {
       const why = messageOf(error).split('\n', 1)[0];
-      const what = `${type} needs the package ${name}, which cannot be loaded (${why})`;
-      const change = `install it with: npm install ${name}`;
+      const what = `${type} needs WebAssembly or the package ${nativeName}, and neither can be loaded (${why})`;
+      const change = `install the package with: npm install ${nativeName}`;
       throw new BatchError('BAD_COMPRESSION', `${what}; ${change}`, { cause: error });
     }
   };
   return () => (library ??= loadOrExplain());
 }
 
-let snappyBytes = 0;
-const snappyBlocks: SnappyBlocks = {
-  compress: async (block) => (await snappy()).compress(block),
-  decompress: async (block) => {
-    const plain = (await snappy()).uncompressSync(asBuffer(block), { asBuffer: true });
-    snappyBytes += plain.length + SNAPPY_CALL_BYTES;
-    if (snappyBytes >= TURN_BYTES) {
-      snappyBytes = 0;
-      await setImmediate();
-    }
-    return typeof plain === 'string' ? Buffer.from(plain) : plain;
-  },
-};
-
-export const codecs: CompressionCodecs = {
-  async compress(type, bytes) {
-    switch (type) {
-      case 'none':
-        return bytes;
-      case 'gzip':
-        return gzip(bytes, {});
-      case 'snappy':
-        return snappyCompress(bytes, snappyBlocks);
-      case 'lz4':
-        return bytes.length < LZ4_LARGE_BYTES
-          ? (await lz4()).compressFrame(bytes)
-          : (await lz4()).compressFrameSync(asBuffer(bytes));
-      case 'zstd':
-        return (await zstd()).compress(asBuffer(bytes), ZSTD_LEVEL);
-    }
-  },
-
-  async decompress(type, bytes, maxBytes, options = {}) {
-    if (type === 'none') return bytes;
-    let plain: Uint8Array;
-    try {
-      plain = await decompressNative(type, asBuffer(bytes), maxBytes, options);
-    } catch (error) {
-      throw asBatchError(type, maxBytes, error);
-    }
-    if (plain.length > maxBytes) throw tooLarge(type, maxBytes);
-    // Makes sure that all codecs return a Buffer.
-    return asBuffer(plain);
-  },
-};
-
-async function decompressNative(
-  type: Exclude<CompressionType, 'none'>,
-  bytes: Buffer,
-  maxBytes: number,
-  options: DecompressOptions,
-): Promise<Uint8Array> {
-  switch (type) {
-    case 'gzip':
-      return gzipDecompress(bytes, maxBytes, options);
-    case 'snappy':
-      return snappyDecompress(bytes, snappyBlocks, maxBytes, options);
-    case 'lz4': {
-      const { frame, size } = readLz4Frame(bytes, options.onProblem);
-      if (size > maxBytes) throw tooLarge(type, maxBytes);
-      if (size >= LZ4_LARGE_BYTES) return decodeLz4Frame({ frame, size });
-      return (await lz4()).decompressFrameSync(frame);
-    }
-    case 'zstd':
-      if (!(await zstdFits(bytes, maxBytes, options.onProblem))) throw tooLarge(type, maxBytes);
-      return (await zstd()).decompress(bytes);
-  }
+/** Lets the event loop run between the blocks of much data. */
+function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlocks {
+  let turnBytes = 0;
+  return {
+    compress: async (block) => (await library()).compress(asBuffer(block)),
+    decompress: async (block) => {
+      const plain = await (await library()).decompress(asBuffer(block), Infinity);
+      turnBytes += plain.length + SNAPPY_CALL_BYTES;
+      if (turnBytes >= TURN_BYTES) {
+        turnBytes = 0;
+        await setImmediate();
+      }
+      return plain;
+    },
+  };
 }
 
 /** Like Java, it ignores bytes that follow the last member. */

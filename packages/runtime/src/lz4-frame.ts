@@ -19,6 +19,9 @@ const LAST_LITERALS = 5;
 const TURN_BYTES = 1 << 20;
 /** Up to this length a loop is faster than a native call. */
 const SHORT_COPY = 32;
+/** The header that Java writes: independent blocks of 64 KiB, and no checksums but its own. */
+const WRITTEN_HEADER = Buffer.from('04224d18604082', 'hex');
+const WRITTEN_BLOCK_BYTES = 64 * 1024;
 
 export interface Lz4Frame {
   /** The first frame without its empty blocks, at which the library would stop. */
@@ -62,6 +65,25 @@ export function readLz4Frame(
   }
   if (frame !== bytes || at < bytes.length) onProblem?.('irregular');
   return { frame: frame.subarray(0, kept), size };
+}
+
+/** Writes a frame with a library that knows only blocks. */
+export async function encodeLz4Frame(
+  plain: Uint8Array,
+  compress: (block: Uint8Array) => Uint8Array,
+): Promise<Buffer> {
+  const parts: Uint8Array[] = [WRITTEN_HEADER];
+  for (let at = 0; at < plain.length; at += WRITTEN_BLOCK_BYTES) {
+    if (at > 0 && at % TURN_BYTES === 0) await setImmediate();
+    const block = plain.subarray(at, at + WRITTEN_BLOCK_BYTES);
+    const packed = compress(block);
+    const isShorter = packed.length < block.length;
+    const word = Buffer.alloc(4);
+    word.writeUInt32LE(isShorter ? packed.length : UNCOMPRESSED_BIT + block.length);
+    parts.push(word, isShorter ? packed : block);
+  }
+  const endMark = Buffer.alloc(4);
+  return Buffer.concat([...parts, endMark]);
 }
 
 /** Decompresses into one buffer of the right size, with the checks that the library makes. */

@@ -10,6 +10,11 @@ import { ZstdBlocks } from './zstd-block.ts';
 const MAGIC = 0xfd2fb528;
 const SKIPPABLE_MAGIC = 0x184d2a50;
 const BLOCK_BYTES_MAX = 128 * 1024;
+/** The code for 128 MiB. Streaming decoders refuse larger windows, but the WebAssembly library would not. */
+const WINDOW_CODE_MAX = 17 << 3;
+const WINDOW_EXPONENT_2_GIB = 21;
+const SINGLE_SEGMENT = 0x20;
+const EMPTY_FRAME_WITHOUT_SIZE = Buffer.from('28b52ffd0000010000', 'hex');
 const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
 const REPEATED_BLOCK = 1;
@@ -26,14 +31,41 @@ export async function zstdFits(
   maxBytes: number,
   onProblem?: (problem: StreamProblem) => void,
 ): Promise<boolean> {
+  const fits = async (limit: number, exact?: ZstdBlocks): Promise<boolean> =>
+    (await sizeBound(bytes, limit, { exact })) <= limit;
   // Usually it is enough that the largest possible blocks would fit.
-  if (await fits(bytes, maxBytes)) return true;
-  if (!(await fits(bytes, maxBytes, new ZstdBlocks()))) return false;
-  if (!(await fits(bytes, EARLIER_BOUND_BYTES_MAX))) onProblem?.('irregular');
+  if (await fits(maxBytes)) return true;
+  if (!(await fits(maxBytes, new ZstdBlocks()))) return false;
+  if (!(await fits(EARLIER_BOUND_BYTES_MAX))) onProblem?.('irregular');
   return true;
 }
 
-async function fits(bytes: Uint8Array, maxBytes: number, exact?: ZstdBlocks): Promise<boolean> {
+/** Returns frames with the same content that the WebAssembly library can read, and the room that it needs. */
+export async function zstdForWasm(
+  bytes: Uint8Array,
+  maxBytes: number,
+): Promise<{ frames: Buffer; roomBytes: number }> {
+  // The library makes room only for the size that the first frame states, although more may follow.
+  const frames = Buffer.concat([EMPTY_FRAME_WITHOUT_SIZE, bytes]);
+  // It also refuses a window of 2 GiB, which 64-bit decoders accept and no batch can fill.
+  const onWindow = (at: number): void => {
+    if (frames.readUInt8(at) >> 3 === WINDOW_EXPONENT_2_GIB) frames[at] = WINDOW_CODE_MAX;
+  };
+  return { frames, roomBytes: Math.min(maxBytes, await sizeBound(frames, Infinity, { onWindow })) };
+}
+
+interface BoundOptions {
+  readonly exact?: ZstdBlocks | undefined;
+  /** Gets the position of each frame's window descriptor. */
+  readonly onWindow?: (at: number) => void;
+}
+
+/** The most that the frames can decompress to, or Infinity if that is above `maxBytes`. */
+async function sizeBound(
+  bytes: Uint8Array,
+  maxBytes: number,
+  { exact, onWindow }: BoundOptions,
+): Promise<number> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let total = 0;
   let work = 0;
@@ -47,6 +79,10 @@ async function fits(bytes: Uint8Array, maxBytes: number, exact?: ZstdBlocks): Pr
     }
     if (magic !== MAGIC) throw malformed('zstd', 'invalid frame header');
     const descriptor = view.getUint8(at + 4);
+    const statesSize = (descriptor & 0xe0) !== 0;
+    if (!statesSize && view.getUint8(at + 5) > WINDOW_CODE_MAX)
+      throw malformed('zstd', 'the window is larger than 128 MiB');
+    if ((descriptor & SINGLE_SEGMENT) === 0) onWindow?.(at + 5);
     at += 4 + frameHeaderBytes(descriptor);
     for (let last = false; !last;) {
       if (bytes.length - at < 3) throw cutOff();
@@ -61,7 +97,7 @@ async function fits(bytes: Uint8Array, maxBytes: number, exact?: ZstdBlocks): Pr
           ? (exact?.sizeOf(bytes.subarray(start, at)) ?? BLOCK_BYTES_MAX)
           : size;
       total += plain;
-      if (total > maxBytes) return false;
+      if (total > maxBytes) return Infinity;
       work += BLOCK_BYTES_MIN + (exact === undefined ? 0 : plain);
       if (work < TURN_BYTES) continue;
       work = 0;
@@ -70,14 +106,14 @@ async function fits(bytes: Uint8Array, maxBytes: number, exact?: ZstdBlocks): Pr
     const hasChecksum = (descriptor & 0x04) !== 0;
     if (hasChecksum) at += 4;
   } while (at < bytes.length);
-  return true;
+  return total;
 }
 
 const cutOff = (): Error => malformed('zstd', 'truncated frame');
 
 /** Size of the frame header: descriptor, window, dictionary id and content size. */
 function frameHeaderBytes(descriptor: number): number {
-  const isSingleSegment = (descriptor & 0x20) !== 0;
+  const isSingleSegment = (descriptor & SINGLE_SEGMENT) !== 0;
   const contentSizeFlag = descriptor >> 6;
   const contentSize =
     contentSizeFlag === 0 && isSingleSegment ? 1 : (CONTENT_SIZE_BYTES[contentSizeFlag] ?? 0);

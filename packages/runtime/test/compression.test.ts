@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BatchBuilder } from '@relevo/record/batch-builder';
@@ -6,9 +7,10 @@ import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
 import { crc32c as tableCrc32c } from '@relevo/record/crc32c';
 import { decompressRecords } from '@relevo/record/records';
-import { codecs } from '@relevo/runtime/compression';
+import { codecs, createCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { decodeLz4Frame, readLz4Frame } from '@relevo/runtime/lz4-frame';
+import { nativeLibrary } from '@relevo/runtime/native-library';
 import { zstdFits } from '@relevo/runtime/zstd-frame';
 import zstd from '@mongodb-js/zstd';
 import lz4 from 'lz4-napi';
@@ -17,6 +19,7 @@ import { CODEC_STREAMS } from './codec-streams.ts';
 
 const PACKED = COMPRESSION_TYPES.filter((type) => type !== 'none');
 const LIMIT = 1 << 20;
+const portable = createCodecs(() => undefined);
 
 async function codeOf(unpacking: Promise<unknown>): Promise<string> {
   try {
@@ -78,6 +81,60 @@ describe.each(PACKED)('%s', (type) => {
     expect(views.map((view) => Buffer.from(view.key ?? []).toString())).toEqual(
       Array.from({ length: 100 }, (_, index) => `key-${index}`),
     );
+  });
+});
+
+test.each(['@mongodb-js/zstd', '@node-rs/crc32', 'lz4-napi', 'snappy'] as const)(
+  'the native code of %s is used where it is installed',
+  (name) => expect(nativeLibrary(name)).toBeDefined(),
+);
+
+describe.each(['snappy', 'lz4', 'zstd'] as const)('%s without native code', (type) => {
+  const outcomes = (packed: Uint8Array): Promise<string[]> =>
+    Promise.all(
+      [portable, codecs].map((each) =>
+        each.decompress(type, packed, LIMIT).then(
+          (plain) => Buffer.from(plain).toString('latin1'),
+          (error: BatchError) => error.code,
+        ),
+      ),
+    );
+
+  test('exchanges data of any size with the native library', async () => {
+    const onProblem = (problem: string): never => expect.unreachable(problem);
+    for (const size of [0, 1, 12, 13, 32_768, 65_535, 65_536, 65_537, 20 << 20, 1000]) {
+      for (const bytes of [randomBytes(size), Buffer.alloc(size, 'some text')]) {
+        for (const [writer, reader] of [
+          [portable, codecs],
+          [codecs, portable],
+        ] as const) {
+          const packed = await writer.compress(type, bytes);
+          expect(bytes.equals(await reader.decompress(type, packed, size, { onProblem }))).toBe(
+            true,
+          );
+        }
+      }
+    }
+    expect((await portable.compress(type, new Uint8Array(LIMIT))).length).toBeLessThan(LIMIT / 10);
+  });
+
+  test('reads unusual streams as the native library does', async () => {
+    for (const { name, of } of CODEC_STREAMS.filter((stream) => stream.type === type)) {
+      const [own, native] = await outcomes(of(Buffer.from('some text, some text, some text')));
+      expect.soft(own, name).toBe(native);
+    }
+  });
+
+  test('refuses the damage that the native library refuses, and works afterwards', async () => {
+    const text = 'some text, some more text, '.repeat(20);
+    const packed = await portable.compress(type, Buffer.from(text));
+    for (let at = 0; at < packed.length; at++) {
+      const [own, native] = await outcomes(
+        packed.map((byte, index) => (index === at ? byte ^ 2 : byte)),
+      );
+      expect([native, 'BAD_COMPRESSED_DATA'], `byte ${at}`).toContain(own);
+    }
+    expect(await outcomes(packed)).toEqual([text, text]);
   });
 });
 

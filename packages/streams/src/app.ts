@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '@relevo/base/errors';
 import { mermaidOf } from '@relevo/base/stream-topology';
 import { RelevoError } from '@relevo/client';
 import type { MetricsRegistry, Relevo, Topic } from '@relevo/client';
@@ -23,6 +24,7 @@ import { settingsOf } from './options.ts';
 import type { StreamsOptions } from './options.ts';
 import { storesOf } from './queries.ts';
 import type { OpenStore } from './queries.ts';
+import { loadLevelDb, openDiskStorage } from './state/disk-storage.ts';
 import type { Storage } from './state/local-store.ts';
 import { MemoryStorage } from './state/memory-storage.ts';
 import { GlobalTableBuilder, streamOf, tableOf } from './topology/builder.ts';
@@ -193,12 +195,19 @@ export class StreamsApp {
 const closed = (): RelevoError => new RelevoError('CLOSED', 'the application is closed');
 
 async function openStorage({ plan, topics }: Deployment, relevo: Relevo): Promise<Storage> {
-  const { state, stateDir, id } = plan.graph.settings;
+  const { state, needsDisk, stateDir, id } = plan.graph.settings;
   const changelogIds = plan.stages
     .flatMap(({ changelogs }) => changelogs)
     .flatMap((topic) => topics.get(topic)?.id ?? []);
   if (state === 'memory' || changelogIds.length === 0) return new MemoryStorage();
-  // Imported here, so that the rest works without LevelDB's native code.
-  const { openDiskStorage } = await import('./state/disk-storage.ts');
+  try {
+    loadLevelDb();
+  } catch (cause) {
+    const why = `LevelDB cannot be loaded (${messageOf(cause).split('\n', 1)[0]})`;
+    const advice = "install the package classic-level beside the program, or set state: 'memory'";
+    if (needsDisk) throw new RelevoError('STORAGE_ERROR', `${why}; ${advice}`, { cause });
+    portsOf(relevo).logger.warn('the state is kept in memory', { why, advice });
+    return new MemoryStorage();
+  }
   return openDiskStorage(join(stateDir, id), changelogIds, portsOf(relevo));
 }

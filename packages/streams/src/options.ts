@@ -28,7 +28,7 @@ export interface StreamsOptions {
   readonly onExpired?: 'stop' | 'skip';
   /** Goes on after a failover or restore that was not one moment. The error at the start gives the value. */
   readonly acceptFork?: string;
-  /** With `memory`, each start reads the whole changelog. Default: disk. */
+  /** With `memory`, each start reads the whole changelog. Default: disk, or memory where LevelDB cannot be loaded. */
   readonly state?: 'disk' | 'memory';
   /** Instances can share it. Default: `relevo-state` in the working directory. */
   readonly stateDir?: string;
@@ -66,6 +66,8 @@ export interface Settings extends Required<
     | 'lateness'
   >
 > {
+  /** Whether the user has asked for the disk, so that memory is no substitute. */
+  readonly needsDisk: boolean;
   readonly deadLetterTopics: readonly string[];
   readonly commitIntervalMs: number;
   readonly transactionTimeoutMs: number;
@@ -118,6 +120,7 @@ export function settingsOf(options: StreamsOptions): Settings {
     acceptFork: options.acceptFork ?? '',
     onExpired: oneOf('onExpired', options.onExpired ?? 'stop', ['stop', 'skip']),
     state: oneOf('state', options.state ?? 'disk', ['disk', 'memory']),
+    needsDisk: options.state === 'disk',
     stateDir: text('stateDir', options.stateDir ?? 'relevo-state'),
     commitIntervalMs: msOf('commitInterval', options.commitInterval ?? 100, 1, 3_600_000),
     transactionTimeoutMs: msOf(

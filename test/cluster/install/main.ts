@@ -6,7 +6,7 @@
  * records, and checks types. Does the same with `npm install git+URL`. Prints a line for each thing that works. The first failure ends the
  * run. --keep keeps the projects. --no-git leaves out the package from git, which takes a whole build.
  */
-import { execFile, spawn, spawnSync } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { deepStrictEqual, throws } from 'node:assert';
 import {
   cpSync,
@@ -16,12 +16,10 @@ import {
   readFileSync,
   readdirSync,
   rmSync,
-  statSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { parseArgs, promisify } from 'node:util';
 import * as client from '@relevo/client';
 import { transformSync } from 'esbuild';
@@ -31,6 +29,7 @@ import { atExit } from '../../lib/at-exit.ts';
 import { freeStartPort } from '../../lib/ports.ts';
 import { MINIO, startMinio } from '../../lib/servers/minio.ts';
 import { until } from '../../lib/wait.ts';
+import { COMMAND_TIMEOUT_MS, bytesIn, gitAddress, must, renamed, report, run } from './steps.ts';
 
 const PROGRAMS = import.meta.dirname;
 const TARBALLS = join(ROOT, 'dist');
@@ -39,7 +38,6 @@ const CLIENT_PACKAGES_MAX = 25;
 const CLIENT_MB_MAX = 15;
 /** From `npm install` on. Most of it is downloading and installing. */
 const FIRST_MESSAGE_MAX_S = 60;
-const COMMAND_TIMEOUT_MS = 300_000;
 
 const MODULES = [
   'program.mts',
@@ -105,7 +103,7 @@ async function main(): Promise<void> {
   useTypedTopics(project, broker, '@relevo/client');
 
   readWithoutCodec(slim, broker, 'program.mjs');
-  report('a consumer without the library of a codec says what to install');
+  report('a consumer with neither native code nor WebAssembly for a codec says what to install');
 
   run(project, `npx relevo topic create plain --bootstrap ${broker}`);
   run(ROOT, [process.execPath, join('.ci', 'smoke-grpc.mjs'), broker, 'plain']);
@@ -156,23 +154,10 @@ async function reachBucket(project: string): Promise<void> {
   report('the command and @relevo/testing reach S3 without further packages');
 }
 
-/** In the package from git, the libraries have other names. */
-const renamed = (source: string): string => source.replaceAll("'@relevo/", "'relevo/");
-
-/**
- * From a repository with the files of this folder, whether they are committed or not. npm installs all tools and builds,
- * so this runs in the background. Returns the project.
- */
+/** npm installs all tools and builds, so this runs in the background. Returns the project. */
 async function installFromGit(): Promise<string> {
-  const repository = join(home, 'relevo.git');
-  run(home, ['git', 'init', '--bare', repository]);
-  const git = ['git', '--git-dir', repository, '--work-tree', ROOT];
-  const author = ['-c', 'user.name=test', '-c', 'user.email=test@example.com'];
-  run(ROOT, [...git, 'add', '--all']);
-  run(ROOT, [...git, ...author, 'commit', '--no-gpg-sign', '--message', 'test']);
-
   const project = emptyProject('from-git', renamed);
-  const args = ['install', '--no-audit', '--no-fund', ZOD, `git+${pathToFileURL(repository).href}`];
+  const args = ['install', '--no-audit', '--no-fund', ZOD, gitAddress(home)];
   const installing = promisify(execFile)('npm', args, {
     cwd: project,
     timeout: 2 * COMMAND_TIMEOUT_MS,
@@ -402,6 +387,7 @@ function runProgram(project: string, name: string, broker: string): void {
 function readWithoutCodec(project: string, broker: string, topic: string): void {
   rmSync(join(project, 'node_modules', 'lz4-napi'), { recursive: true });
   const read = `
+    delete globalThis.WebAssembly;
     const { Relevo } = require('@relevo/client');
     (async () => {
       const relevo = await Relevo.connect({ brokers: ['${broker}'] });
@@ -474,35 +460,6 @@ function checkSourceMap(file: string): void {
   must(map.sources.length > 0 && lost.length === 0, `${name} lacks the text of ${lost.join(', ')}`);
 }
 
-/** Runs a command to its end and returns all that it prints. Throws if it fails. */
-function run(cwd: string, command: string | string[], more: NodeJS.ProcessEnv = {}): string {
-  const [program = '', ...args] = typeof command === 'string' ? command.split(' ') : command;
-  const { status, stdout, stderr, error } = spawnSync(program, args, {
-    cwd,
-    encoding: 'utf8',
-    env: { ...process.env, ...more },
-    timeout: COMMAND_TIMEOUT_MS,
-  });
-  const output = `${stdout}${stderr}`;
-  const why = error?.message ?? `exit code ${status}`;
-  must(status === 0, `${program} ${args.join(' ')} failed in ${cwd}: ${why}\n${output}`);
-  return output;
-}
-
-function bytesIn(folder: string): number {
-  return readdirSync(folder, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .reduce((sum, entry) => sum + statSync(join(entry.parentPath, entry.name)).size, 0);
-}
-
 const readJson = <Value>(path: string): Value => JSON.parse(readFileSync(path, 'utf8')) as Value;
-
-function must(holds: boolean, otherwise: string): asserts holds {
-  if (!holds) throw new Error(otherwise);
-}
-
-function report(line: string): void {
-  console.log(line);
-}
 
 await main();

@@ -7,11 +7,12 @@
  *   .CHANGELOG/PARTITION/KEY    an entry
  */
 import { randomUUID } from 'node:crypto';
+import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
-import { ClassicLevel } from 'classic-level';
+import type { ClassicLevel } from 'classic-level';
 import { findDamage } from './leveldb-check.ts';
 import type { CheckDeps } from './leveldb-check.ts';
 import type { Change, ChangelogPosition, KeyRange, LocalStore, Storage } from './local-store.ts';
@@ -21,6 +22,14 @@ const KEYS_IN_MEMORY_MAX = 20_000;
 const DURABLE = { sync: true };
 
 type DiskDeps = CheckDeps & { readonly logger: Pick<Logger, 'warn'> };
+
+/** LevelDB is native code, so it is loaded only when needed, and in a way that users' bundlers do not follow. */
+export function loadLevelDb(): typeof ClassicLevel {
+  const load = createRequire(import.meta.url) as (name: string) => {
+    ClassicLevel: typeof ClassicLevel;
+  };
+  return load('classic-level').ClassicLevel;
+}
 
 /** Also deletes the stores of changelogs that are not in `changelogIds`, and all stores if a file is damaged. */
 export async function openDiskStorage(
@@ -50,19 +59,20 @@ export async function openDiskStorage(
 }
 
 async function openFirstFree(directory: string, deps: DiskDeps): Promise<ClassicLevel> {
+  const LevelDb = loadLevelDb();
   for (let folder = 0; ; folder++) {
     const location = resolve(directory, String(folder));
     try {
       const why = await findDamage(location, deps);
       if (why !== undefined) {
         // The changing files of another instance can look damaged, but then its lock makes this fail.
-        await ClassicLevel.destroy(location);
+        await LevelDb.destroy(location);
         deps.logger.warn('the local state is damaged, rebuilding it from the changelogs', {
           location,
           why,
         });
       }
-      const db = new ClassicLevel(location);
+      const db = new LevelDb(location);
       await db.open();
       return db;
     } catch (error) {

@@ -1,0 +1,86 @@
+/**
+ * The libraries behind snappy, LZ4 and zstd: native code where it can be loaded, and WebAssembly
+ * elsewhere. WebAssembly runs on the event loop.
+ */
+import { snappyLength } from '@relevo/record/compression';
+import { decodeLz4Frame, encodeLz4Frame } from './lz4-frame.ts';
+import type { Lz4Frame } from './lz4-frame.ts';
+import type { nativeLibrary } from './native-library.ts';
+import { zstdForWasm } from './zstd-frame.ts';
+
+export type FindNative = typeof nativeLibrary;
+
+export interface CodecLibrary<Packed = Buffer> {
+  compress(plain: Buffer): Uint8Array | Promise<Uint8Array>;
+  /** The caller has made sure that the result has at most `maxBytes`. */
+  decompress(packed: Packed, maxBytes: number): Uint8Array | Promise<Uint8Array>;
+}
+
+/** A fast level, as in Kafka's clients. */
+const ZSTD_LEVEL = 3;
+/**
+ * The native LZ4 library frees large results too late. From this size on it is not used to
+ * decompress, and compresses on the event loop.
+ */
+const LZ4_LARGE_BYTES = 2 << 20;
+
+/** Works on single blocks, without xerial's framing. */
+export async function loadSnappy(findNative: FindNative): Promise<CodecLibrary> {
+  const native = findNative('snappy');
+  if (native !== undefined) {
+    return {
+      compress: (plain) => native.compress(plain),
+      decompress: (block) => {
+        const plain = native.uncompressSync(block, { asBuffer: true });
+        return typeof plain === 'string' ? Buffer.from(plain) : plain;
+      },
+    };
+  }
+  const { snappyCompressor, snappyUncompressor } = await import('hysnappy');
+  const uncompress = snappyUncompressor();
+  return {
+    compress: snappyCompressor(),
+    decompress: (block) => uncompress(block, snappyLength(block)),
+  };
+}
+
+export async function loadLz4(findNative: FindNative): Promise<CodecLibrary<Lz4Frame>> {
+  const native = findNative('lz4-napi');
+  if (native !== undefined) {
+    return {
+      compress: (plain) =>
+        plain.length < LZ4_LARGE_BYTES
+          ? native.compressFrame(plain)
+          : native.compressFrameSync(plain),
+      decompress: (packed) =>
+        packed.size < LZ4_LARGE_BYTES
+          ? native.decompressFrameSync(packed.frame)
+          : decodeLz4Frame(packed),
+    };
+  }
+  const { compress } = await import('lz4-wasm-nodejs');
+  return {
+    // The library puts four bytes with the size in front of a block.
+    compress: (plain) => encodeLz4Frame(plain, (block) => compress(block).subarray(4)),
+    decompress: decodeLz4Frame,
+  };
+}
+
+export async function loadZstd(findNative: FindNative): Promise<CodecLibrary> {
+  const native = findNative('@mongodb-js/zstd');
+  if (native !== undefined) {
+    return {
+      compress: (plain) => native.compress(plain, ZSTD_LEVEL),
+      decompress: (packed) => native.decompress(packed),
+    };
+  }
+  const { init, compress, decompress } = await import('@bokuweb/zstd-wasm');
+  await init();
+  return {
+    compress: (plain) => compress(plain, ZSTD_LEVEL),
+    decompress: async (packed, maxBytes) => {
+      const { frames, roomBytes } = await zstdForWasm(packed, maxBytes);
+      return decompress(frames, { defaultHeapSize: roomBytes });
+    },
+  };
+}

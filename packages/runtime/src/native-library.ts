@@ -1,0 +1,33 @@
+import { createRequire } from 'node:module';
+
+/**
+ * Loads a package with native code, in a way that users' bundlers do not follow. Returns undefined
+ * if the package is not installed or has no binary for this platform. That is no error, because
+ * native code only adds speed.
+ */
+export function nativeLibrary<Name extends keyof NativeLibraries>(
+  name: Name,
+): NativeLibraries[Name] | undefined {
+  try {
+    const library = createRequire(import.meta.url)(name) as NativeLibraries[Name];
+    return HAS_OUR_API[name](library) ? library : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+interface NativeLibraries {
+  '@mongodb-js/zstd': typeof import('@mongodb-js/zstd');
+  '@node-rs/crc32': typeof import('@node-rs/crc32');
+  'lz4-napi': typeof import('lz4-napi');
+  snappy: typeof import('snappy');
+}
+
+/** A bundle finds the packages of the application around it, which may be old versions. */
+const HAS_OUR_API: Record<keyof NativeLibraries, (library: object) => boolean> = {
+  '@mongodb-js/zstd': (library) => 'decompress' in library,
+  '@node-rs/crc32': (library) => 'crc32c' in library,
+  'lz4-napi': (library) => 'decompressFrameSync' in library,
+  // Only versions before 7 have this function, and they take callbacks.
+  snappy: (library) => !('isValidCompressed' in library),
+};
