@@ -52,6 +52,10 @@ export class StatusKeeper {
   constructor(deps: StatusDeps) {
     this.#deps = deps;
     this.#heardMs = deps.ports.clock.monotonicMs();
+    // After an outage, records can flow again before the watch has ended its backoff.
+    deps.connections.onLeaderAnswer = (address) => {
+      if (this.#status.state === 'disconnected') this.heard(address);
+    };
   }
 
   get status(): ConnectionStatus {
@@ -88,6 +92,7 @@ export class StatusKeeper {
 
   /** Listeners are told only if the client has stopped by itself, for the reason `failure`. */
   close(failure?: string): void {
+    this.#deps.connections.onLeaderAnswer = undefined;
     this.#timer?.cancel();
     const sinceMs = Math.round(this.#deps.ports.clock.wallMs());
     this.#status = { state: 'disconnected', sinceMs, reason: failure ?? 'the client is closed' };

@@ -20,6 +20,8 @@ const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.a
 export class Connections {
   /** How often a broker has answered a producer, a consumer or a call. */
   answers = 0;
+  /** Is told of the answers of leaders. */
+  onLeaderAnswer: ((address: string) => void) | undefined;
   /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
   clusterId: string | undefined;
   readonly seenStarts: SeenStarts = new SeenStarts();
@@ -56,6 +58,11 @@ export class Connections {
   /** The metadata watch of this address has ended. */
   lost(address: string): void {
     if (this.#watched === address) this.#watched = undefined;
+  }
+
+  leaderAnswered(address: string): void {
+    this.answers++;
+    this.onLeaderAnswer?.(address);
   }
 
   /** A quick answer shows that the link is not slow, or not any more. */

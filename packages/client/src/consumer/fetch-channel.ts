@@ -152,7 +152,7 @@ export class FetchChannel {
   }
 
   #onAnswer(response: FetchResponse): void {
-    this.#connections.answers++;
+    this.#connections.leaderAnswered(this.address);
     if (response.starts !== undefined) this.#connections.seenStarts.advance(response.starts);
     this.#failedInARow = 0;
     if (response.throttleTimeMs !== undefined)

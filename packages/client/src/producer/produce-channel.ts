@@ -163,7 +163,7 @@ export class ProduceChannel {
   }
 
   #onAnswer(answer: ProduceResponse): void {
-    this.#connections.answers++;
+    this.#connections.leaderAnswered(this.address);
     this.#failedInARow = 0;
     if (answer.throttleTimeMs !== undefined) this.#throttle(answer.throttleTimeMs);
     const sent = this.#sent.get(answer.correlationId);
