@@ -40,6 +40,7 @@ export interface GroupMemberIdentity {
 
 /** How long the caller of `close` waits for a loop. It may be that loop, which would wait for itself. */
 const LOOP_GRACE_MS = 1_000;
+const UNREAD_MS = 30_000;
 const CLOSED_BEFORE =
   'the consumer is closed; leaving a for-await loop closes it, so create a new consumer for another loop';
 
@@ -62,6 +63,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #closed = deferred<void>();
   /** `close` has resolved while a loop was busy, so the end of the loop waits for the rest. */
   #isClosingLate = false;
+  /** When to warn if the consumer still has neither a loop nor a handler, monotonic ms. */
+  #unreadAtMs: number | undefined;
 
   /** Made by `Relevo.consumer`. */
   constructor(
@@ -90,6 +93,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
         onRenewed: (slow) => {
           this.#partitions.serve();
           this.#runner?.review(slow);
+          this.#warnIfUnread();
         },
         busy: () => [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []),
         onFailed: (error) => this.#fail(error),
@@ -364,6 +368,18 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#closed.resolve();
     if (error === undefined) this.#running?.resolve();
     else this.#running?.reject(error);
+  }
+
+  #warnIfUnread(): void {
+    if (this.#runner !== undefined || this.#lastReturned.size > 0) return;
+    const { clock, logger } = this.#deps.ports;
+    this.#unreadAtMs ??= clock.monotonicMs() + UNREAD_MS;
+    if (clock.monotonicMs() < this.#unreadAtMs) return;
+    this.#unreadAtMs = Infinity;
+    logger.warn(
+      'a consumer was started, but nobody reads it: read or close it, because it keeps partitions from its group',
+      { group: this.group, member: this.member.id },
+    );
   }
 
   /** An iterator that was abandoned without `return` looks the same as a busy one. */

@@ -127,3 +127,14 @@ test(
     ]);
   }),
 );
+
+test(
+  'a consumer that is started and dropped is named',
+  queueScenario(async ({ world, cluster }) => {
+    const { relevo, warnings } = await watchedClient(world, cluster.addresses);
+    void relevo.consumer({ ...INPUT, group: 'idle' }).run({ handler: never });
+    await relevo.consumer(INPUT).start();
+    await world.until('it warns', () => warnings('nobody reads').length > 0, 45_000);
+    expect(warnings('nobody reads')).toMatchObject([{ group: 'crew' }]);
+  }),
+);
