@@ -30,6 +30,8 @@ export async function untilAvailable<Result>(
     try {
       return await work();
     } catch (error) {
+      // A shutdown may have closed the client too.
+      if (signal?.aborted && Reflect.get(Object(error), 'code') === 'CLOSED') break;
       if (ports === undefined || !canPass(error)) throw error;
       (logger ?? ports.logger).warn('waiting for the cluster', { why: error.message });
       await sleepUnlessAborted(ports.timers, RETRY_MS, signal).catch(() => undefined);

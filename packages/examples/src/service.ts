@@ -36,6 +36,10 @@ export async function runService(
   try {
     const settings = readSettings(process.env);
     const relevo = await connect(settings, logger, stop.signal);
+    // This leaves the service 5 s to finish its requests, and ends it within the 30 s of Kubernetes.
+    stop.signal.addEventListener('abort', () =>
+      setTimeout(() => void relevo.close({ timeoutMs: 20_000 }), 5_000).unref(),
+    );
     await service({ relevo, settings, logger, signal: stop.signal });
     await relevo.close();
     logger.info('stopped');

@@ -38,7 +38,8 @@ const relevo = await Relevo.connect({
   waitForBrokers: true,
   connectTimeoutMs: Infinity,
 });
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void app.close());
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => void Promise.all([app.close(), relevo.close({ timeoutMs: 20_000 })]));
 try {
   await app.run(relevo);
 } finally {
