@@ -137,6 +137,16 @@ followGuide('packages/client/README.md', async (reader) => {
   const { relevo, connect } = await reader.startCluster({ brokers: 4, settings });
   await consumeAsTheSdkGuideDoes(reader, relevo, connect);
 
+  reader.replace('listen(8080)', "listen(0, '127.0.0.1')");
+  const service = await connect();
+  const probes = await reader.excerpt('probes', { relevo: service }, 'probes');
+  const statusOf = async (path) =>
+    (await fetch(`http://127.0.0.1:${probes.address().port}${path}`)).status;
+  await expect.poll(() => statusOf('/readyz'), WAIT).toBe(200);
+  await service.close();
+  expect([await statusOf('/livez'), await statusOf('/readyz')]).toEqual([200, 503]);
+  probes.close();
+
   expect(await reader.excerpt('backups', { relevo }, 'problems')).toEqual([]);
   expect(await valuesOf(relevo, 'orders-before')).toEqual(await valuesOf(relevo, 'orders'));
 

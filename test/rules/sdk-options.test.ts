@@ -19,6 +19,7 @@ The options of [\`relevo/client\`](../packages/client/README.md). Those in bold 
 const SECTIONS: readonly (readonly [title: string, where: string, ...types: string[]])[] = [
   ['Client', '`Relevo.connect(options)`', 'RelevoOptions'],
   ['Closing', '`relevo.close(options)`', 'CloseOptions'],
+  ['Health', '`relevo.health(options)`', 'HealthOptions'],
   ['Producer', '`relevo.producer(options)`', 'ProducerOptions'],
   ['Record', '`producer.send(record)`', 'ProducerRecord'],
   ['Transaction', '`producer.transaction(work, options)`', 'TransactionOptions'],

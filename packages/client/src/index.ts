@@ -4,6 +4,7 @@ export type { DefaultInput, RelevoOptions } from './relevo.ts';
 export type { ClientLogger } from './client-logger.ts';
 export type { ConnectionStatus, StatusListener } from './connection-status.ts';
 export type { AcknowledgementTimes, ClientMetrics } from './figures.ts';
+export type { Health, HealthOptions, HealthProblem, PartHealth } from './health/health.ts';
 export type { MetricsRegistry } from './metric-family.ts';
 export type { Isolation } from './isolation.ts';
 export { stringHeaders } from './headers.ts';
@@ -239,5 +240,13 @@ export type {
   TypedProcessorSetup,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';
+export type {
+  JobOf,
+  RecordOf,
+  TopicsConsumer,
+  TopicsGroupConsumer,
+  TopicsHandler,
+  TopicsQueue,
+} from './schemas/several-topics.ts';
 export type { UnsentRecords } from './producer/producer-options.ts';
 export type { CloseOptions, CloseReport } from './shutdown.ts';

@@ -1,5 +1,7 @@
 /** The consumers and workers of a client, with names for its log. Unlike a producer, a dropped reader cannot be told from a slow one. */
 import type { Logger } from '@relevo/base/ports';
+import type { RelevoError } from './errors.ts';
+import type { Activity } from './health/health.ts';
 
 interface Reader {
   close(): Promise<void>;
@@ -16,10 +18,13 @@ export interface ReaderLabel {
 
 /** The first warning comes well before the readers have used up the streams of a connection. */
 const MANY = 100;
+const FAILURES_KEPT_MAX = 100;
 
 export class OpenReaders {
   readonly #logger: Logger;
-  readonly #labels = new Map<Reader, ReaderLabel>();
+  readonly #labels = new Map<Reader, ReaderLabel & { readonly activity: () => Activity }>();
+  /** Why members have stopped, by their names, until they are replaced. */
+  readonly #failures = new Map<string, string>();
   #warnAt = MANY;
 
   constructor(logger: Logger) {
@@ -30,8 +35,25 @@ export class OpenReaders {
     return [...this.#labels.values()].filter(({ isMember }) => isMember);
   }
 
-  add(reader: Reader, label: ReaderLabel): void {
-    this.#labels.set(reader, label);
+  /** What the open readers are doing, and the members that have failed. */
+  activities(): (ReaderLabel & Activity)[] {
+    const all = [...this.#labels.values()].map(({ activity, ...label }) => ({
+      ...label,
+      ...activity(),
+    }));
+    for (const [name, message] of this.#failures)
+      all.push({
+        name,
+        isMember: true,
+        state: 'failed',
+        problems: [{ cause: 'stopped', message }],
+      });
+    return all;
+  }
+
+  add(reader: Reader, label: ReaderLabel, activity: () => Activity): void {
+    this.#labels.set(reader, { ...label, activity });
+    this.#failures.delete(label.name);
     if (this.#labels.size < this.#warnAt) return;
     this.#warnAt *= 2;
     const counts = new Map<string, number>();
@@ -43,8 +65,18 @@ export class OpenReaders {
     );
   }
 
-  delete(reader: Reader): void {
+  /** `error`: why a member has stopped. */
+  delete(reader: Reader, error?: RelevoError): void {
+    if (error !== undefined && error.code !== 'ABORTED') this.#noteFailure(reader, error);
     this.#labels.delete(reader);
+  }
+
+  #noteFailure(reader: Reader, { message }: RelevoError): void {
+    const name = this.#labels.get(reader)?.name;
+    if (name === undefined || this.#failures.size >= FAILURES_KEPT_MAX) return;
+    // A loop gets the error before its consumer has left, so the replacement may be there already.
+    const [newest] = [...this.#labels].findLast(([, label]) => label.name === name) ?? [];
+    if (newest === reader) this.#failures.set(name, message);
   }
 
   /** Resolves when the members are closed, except those with a busy loop. */

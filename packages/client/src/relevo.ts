@@ -16,6 +16,8 @@ import { Figures } from './figures.ts';
 import { GroupConsumer } from './group/group-consumer.ts';
 import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
+import { HealthCheck } from './health/health-check.ts';
+import type { Health, HealthOptions } from './health/health.ts';
 import { Metadata } from './metadata.ts';
 import type { MetricsRegistry } from './metric-family.ts';
 import { OpenReaders } from './open-readers.ts';
@@ -40,6 +42,13 @@ import { register } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
 import type { DecoderOf } from './schemas/decoding.ts';
+import type {
+  IfSeveral,
+  TopicsConsumer,
+  TopicsGroupConsumer,
+  TopicsHandler,
+  TopicsQueue,
+} from './schemas/several-topics.ts';
 import type { Topic, TopicKey, TopicValue } from './schemas/topic.ts';
 import { withNames } from './schemas/typed-options.ts';
 import type {
@@ -132,6 +141,7 @@ export class Relevo {
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
   readonly #shutdown: Shutdown;
+  readonly #health: HealthCheck;
 
   private constructor(
     clientId: string,
@@ -152,6 +162,13 @@ export class Relevo {
       readers: this.#readers,
       producers: this.#producers,
       disconnect: () => this.#disconnect(),
+    });
+    this.#health = new HealthCheck({
+      clock: ports.clock,
+      metadata,
+      readers: this.#readers,
+      producers: this.#producers,
+      shutdown: this.#shutdown,
     });
     this.admin = new Admin({ ports, metadata, connections });
     setPorts(this, ports);
@@ -231,10 +248,18 @@ export class Relevo {
     // With `partitions`, the compiler knows their type although this overload does not fit. They are refused in a group.
     options: GroupConsumerOptions<Key, Value> & Pick<ConsumerOptions<Key, Value>, 'partitions'>,
   ): GroupConsumer<Key, Value>;
+  /** Reads several defined topics in a group. The `topic` of a record tells its types. */
+  consumer<From extends Topic>(
+    options: TypedGroupOptions<From> & IfSeveral<From>,
+  ): TopicsGroupConsumer<From>;
   /** Reads defined topics in a group. Records are decoded into the schemas of the definitions. */
   consumer<From extends Topic>(
     options: TypedGroupOptions<From>,
   ): GroupConsumer<TopicKey<From>, TopicValue<From>>;
+  /** Reads several defined topics alone. */
+  consumer<From extends Topic>(
+    options: TypedConsumerOptions<From> & IfSeveral<From>,
+  ): TopicsConsumer<From>;
   /** Reads defined topics alone. */
   consumer<From extends Topic>(
     options: TypedConsumerOptions<From>,
@@ -250,6 +275,12 @@ export class Relevo {
     return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
   }
 
+  /** A processor of several defined topics. The `topic` of a record tells its types. */
+  processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
+    options: Omit<TypedProcessorOptions<From, OutKey, OutValue>, 'handler'> & {
+      readonly handler?: TopicsHandler<From, OutKey, OutValue>;
+    } & IfSeveral<From>,
+  ): Processor<TopicsHandler<From, OutKey, OutValue>>;
   /** A processor of defined topics. Its handler can also send to defined topics. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: TypedProcessorSetup<From, OutKey, OutValue> & { readonly handler?: never },
@@ -286,6 +317,8 @@ export class Relevo {
     return new Processor(options, deps);
   }
 
+  /** A worker of several defined topics. The `topic` of a job tells its types. */
+  queue<From extends Topic>(options: TypedQueueOptions<From> & IfSeveral<From>): TopicsQueue<From>;
   /** A worker whose jobs are the records of defined topics. */
   queue<From extends Topic>(
     options: TypedQueueOptions<From>,
@@ -300,9 +333,9 @@ export class Relevo {
     const queue: Queue<Key, Value> = new Queue(options, {
       ...this.#deps(),
       decoderOf,
-      onClosed: () => this.#readers.delete(queue),
+      onClosed: (error) => this.#readers.delete(queue, error),
     });
-    this.#readers.add(queue, member('a worker of queue', queue));
+    this.#readers.add(queue, member('a worker of queue', queue), () => Queue.activityOf(queue));
     return queue;
   }
 
@@ -319,6 +352,11 @@ export class Relevo {
       throw invalid('records', 'a consumed record, or an array of them', records);
     if (typeof work !== 'function') throw invalid('work', 'a function', work);
     return this.#tracing === undefined ? work() : this.#tracing.process(all, work);
+  }
+
+  /** For readiness and liveness probes: whether each reader and writer gets on, and if not, why. It asks no broker. */
+  health(options: HealthOptions = {}): Health {
+    return this.#health.check(options);
   }
 
   /** What this client has done since it connected. */
@@ -389,14 +427,14 @@ export class Relevo {
   #consumerDeps(describe: () => ReaderLabel): ConsumerDeps & { readonly clientId: string } {
     return {
       ...this.#deps(),
-      onOpened: (consumer: OpenConsumer) => {
+      onOpened: (consumer, activity) => {
         const label = describe();
         this.#checkOpen({ isForHandlers: !label.isMember });
-        this.#readers.add(consumer, label);
+        this.#readers.add(consumer, label, activity);
         this.#consumers.add(consumer);
       },
-      onClosed: (consumer: OpenConsumer) => {
-        this.#readers.delete(consumer);
+      onClosed: (consumer, error) => {
+        this.#readers.delete(consumer, error);
         this.#consumers.delete(consumer);
       },
     };

@@ -1,7 +1,7 @@
 /** Defined topics as a user compiles and runs them. Each marked line is a mistake that the compiler must find. */
 import { DurationSchema } from '@bufbuild/protobuf/wkt';
 import { RelevoError, defineTopic, serializers } from '@relevo/client';
-import type { Relevo, TopicValue } from '@relevo/client';
+import type { GroupConsumer, Relevo, TopicValue } from '@relevo/client';
 import { avro } from '@relevo/client/avro';
 import { jsonSchema } from '@relevo/client/json-schema';
 import { protobuf } from '@relevo/client/protobuf';
@@ -124,4 +124,43 @@ export async function mistakes(relevo: Relevo): Promise<void> {
   app
     .stream<{ at: number }, 'k'>('plain', { timestamp: ({ at }) => at })
     .to('copies', { key: { serialize: (key) => key } });
+}
+
+/** With several topics, `record.topic` tells the type of the key and the value. */
+export async function narrowing(relevo: Relevo): Promise<void> {
+  const topics = [orders, notes];
+  const shared = { group: 'audit', topics };
+  for await (const record of relevo.consumer({ topics: [orders, notes] })) {
+    if (record.topic === 'typed-orders') record.value.cents.toFixed();
+    else record.key?.toFixed();
+    // @ts-expect-error It may be a note.
+    record.value.cents.toFixed();
+  }
+  for await (const records of relevo.consumer(shared).batches())
+    records.map(({ topic, value: read }) => (topic === orders.name ? read.id : read.trim()));
+  for await (const job of relevo.queue(shared))
+    if (job.topic === notes.name) await job.accept(job.value.trim());
+  await relevo.consumer(shared).run({
+    handler: (record) => (record.topic === orders.name ? record.value.id : record.value.trim()),
+  });
+  await relevo.consumer(shared).run({
+    batchHandler: (records) => records.map((each) => each.topic === orders.name && each.value.id),
+  });
+  await relevo.queue(shared).run({ handler: (job) => job.topic === orders.name && job.value.id });
+  await relevo.queue(shared).run((job) => job.topic === orders.name && job.value.id);
+  await relevo.processor(shared).run({
+    handler: (record, { send }) => {
+      if (record.topic === orders.name) send({ topic: orders, value: record.value });
+    },
+  });
+  relevo.processor({
+    ...shared,
+    handler: (record) => record.topic === orders.name && record.value.id,
+  });
+
+  // Programs that name the wider types still compile.
+  const wide: GroupConsumer<string | number | null, typeof value | string> =
+    relevo.consumer(shared);
+  await wide.close();
+  for await (const { topic } of relevo.consumer({ topics: [orders] })) if (topic === 'old') break;
 }

@@ -47,6 +47,8 @@ export interface SessionOwner {
 const NO_DEMAND: Demand = { free: 0, prefetch: 0 };
 
 export class WorkSession {
+  /** Since when a partition has no leader that answers, in monotonic ms, and which one. */
+  stall: { readonly sinceMs: number; readonly why: string } | undefined;
   readonly #options: SessionOptions;
   readonly #deps: SessionDeps;
   readonly #owner: SessionOwner;
@@ -100,6 +102,7 @@ export class WorkSession {
       });
     }
     if (this.#isStopped) return;
+    this.#noteStall();
     const byTopic = [...leaders.values()].map(
       (all) => new Set(all.flatMap(({ address }) => address ?? [])),
     );
@@ -132,6 +135,17 @@ export class WorkSession {
   abort(why: string): void {
     this.stop();
     for (const link of this.#links) link.abort(why);
+  }
+
+  #noteStall(): void {
+    const [why] = this.#options.topics.flatMap((topic) => {
+      const partition = this.#deps
+        .leadersOf(topic)
+        .findIndex(({ address }) => address === undefined || this.#failures.has(address));
+      return partition < 0 ? [] : `${topic}-${partition} has no leader that answers`;
+    });
+    const sinceMs = this.stall?.sinceMs ?? this.#deps.clock.monotonicMs();
+    this.stall = why === undefined ? undefined : { sinceMs, why };
   }
 
   #flush(): void {
@@ -176,7 +190,7 @@ export class WorkSession {
       },
       onHeard: (attemptsMax) => {
         this.#mayPrefetch = attemptsMax !== 1;
-        if (this.#active.get(address) === link) this.#failures.delete(address);
+        if (this.#active.get(address) === link && this.#failures.delete(address)) this.#noteStall();
         this.#owner.onHeard();
         this.demandChanged();
       },

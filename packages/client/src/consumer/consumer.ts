@@ -11,6 +11,7 @@ import { Readable } from 'node:stream';
 import { partitionName } from '@relevo/base/ids';
 import type { TopicView, ViewChange } from '../cluster-view.ts';
 import { RelevoError, abortedError, callError, closedError } from '../errors.ts';
+import type { Activity } from '../health/health.ts';
 import { highWaterMarkOf } from '../options.ts';
 import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
@@ -45,9 +46,9 @@ export interface OpenConsumer {
 
 export interface ConsumerDeps extends PartitionSetDeps {
   /** The consumer is in use, also again after a failure. Throws CLOSED if the client is closed. */
-  readonly onOpened: (consumer: OpenConsumer) => void;
-  /** The consumer is closed or has failed. */
-  readonly onClosed: (consumer: OpenConsumer) => void;
+  readonly onOpened: (consumer: OpenConsumer, activity: () => Activity) => void;
+  /** The consumer is closed or has failed. Only a member of a group gives its error: other consumers may just be dropped. */
+  readonly onClosed: (consumer: OpenConsumer, error?: RelevoError) => void;
 }
 
 export interface PartitionOffset extends TopicPartition {
@@ -366,7 +367,9 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     if (this.#isAttached || this.#closed) return;
     const { metadata, onOpened } = this.#deps;
     const { signal } = this.#options;
-    onOpened(this);
+    onOpened(this, () =>
+      this.#started ? this.#partitions.activity() : { state: 'starting', problems: [] },
+    );
     this.#isAttached = true;
     this.#ignoreFailure = metadata.onFailure((error) => this.#close(error));
     this.#stopListening = metadata.onChange((change) => this.#onMetadata(change));

@@ -380,12 +380,13 @@ export class Fetcher {
   stalled(reader: PartitionReader, code: ErrorCode, message: string): void {
     const { clock, logger } = this.#deps.ports;
     const nowMs = clock.monotonicMs();
-    reader.stall ??= { sinceMs: nowMs, tellMs: nowMs + STALL_REPORT_MS, isTold: false };
+    const why = message === '' ? ERRORS[code].meaning : message;
+    reader.stall ??= { sinceMs: nowMs, why, tellMs: nowMs + STALL_REPORT_MS, isTold: false };
     const { stall } = reader;
+    stall.why = why;
     if (nowMs < stall.tellMs) return;
     stall.tellMs = nowMs + STALL_REPEAT_MS;
     const forMs = Math.round(nowMs - stall.sinceMs);
-    const why = message === '' ? ERRORS[code].meaning : message;
     // Without any broker, one line for the whole client is enough.
     if (this.#deps.metadata.contact.status.state === 'connected') {
       stall.isTold = true;

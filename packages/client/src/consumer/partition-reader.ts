@@ -90,7 +90,7 @@ export class PartitionReader {
   /** The leader is asked not to name a follower before this time, in monotonic ms. */
   leaderOnlyUntilMs: number = -Infinity;
   /** Since when the partition cannot be read, and when to report that next, monotonic ms. */
-  stall: { readonly sinceMs: number; tellMs: number; isTold: boolean } | undefined;
+  stall: { readonly sinceMs: number; why: string; tellMs: number; isTold: boolean } | undefined;
   /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */
   endOffset = -1;
   highWatermark = -1;

@@ -18,6 +18,9 @@ import type { CloseDeadline } from '../close-deadline.ts';
 import type { Connections } from '../connections.ts';
 import { RelevoError, callError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
+import type { HandlerState } from '../handlers/handler-state.ts';
+import { ReadingActivity } from '../health/activity.ts';
+import type { Activity } from '../health/health.ts';
 import type { Metadata } from '../metadata.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
@@ -83,6 +86,7 @@ export class PartitionSet<Key, Value> {
   readonly #invalid: InvalidRecords;
   readonly #fetcher: Fetcher;
   readonly #starts: StartOffsets;
+  readonly #activity: ReadingActivity;
   #readers: readonly PartitionReader[] = [];
   readonly #line = new Fifo<PartitionReader>();
   readonly #waiting = new WaitingReads();
@@ -105,6 +109,7 @@ export class PartitionSet<Key, Value> {
     this.#key = key;
     this.#value = value;
     this.#invalid = new InvalidRecords(settings.onInvalidRecord, deps);
+    this.#activity = new ReadingActivity(deps.ports.clock);
     this.#starts = new StartOffsets(deps, settings.isolation, {
       onFound: (reader, offset) => this.#onStart(reader, offset),
       onRefused: (reader, code, message) => this.#fetcher.stalled(reader, code, message),
@@ -156,6 +161,10 @@ export class PartitionSet<Key, Value> {
   /** Makes dead letters of invalid records, unless the application has set `onInvalidRecord`. */
   buryInvalidRecords(deadLetterTopic: string, group: string): void {
     if (this.#options.onInvalidRecord === undefined) this.#invalid.buryIn(deadLetterTopic, group);
+  }
+
+  activity(handlers?: HandlerState): Activity {
+    return this.#activity.of(this.#readers, handlers);
   }
 
   hasFailedAt(reader: PartitionReader): boolean {

@@ -12,6 +12,9 @@ import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.t
 import { mayBeEnd } from '../consumer/start-offsets.ts';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
+import type { HandlerState } from '../handlers/handler-state.ts';
+import { missingTopics, waitProblems } from '../health/activity.ts';
+import type { Activity } from '../health/health.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred, isDoneBefore, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { Callbacks } from './callbacks.ts';
@@ -147,6 +150,18 @@ export class Assignments<Key, Value> {
       const { group } = this.#settings;
       ports.logger.warn('the group waits for a topic', { group, topic, why: messageOf(error) });
     });
+  }
+
+  activity(handlers?: HandlerState): Activity {
+    const { metadata, ports } = this.#deps;
+    const { state, problems } = this.#partitions.activity(handlers);
+    return {
+      state: this.membership.lastEpoch === 0 ? 'starting' : state,
+      problems: problems.concat(
+        waitProblems('unavailable', this.membership.joining, ports.clock),
+        missingTopics(this.#settings.topics, metadata.view),
+      ),
+    };
   }
 
   /** Also partitions that are being given up. */

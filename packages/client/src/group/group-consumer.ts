@@ -99,7 +99,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
         onFailed: (error) => this.#fail(error),
       },
     );
-    deps.onOpened(this);
+    deps.onOpened(this, () => this.#assignments.activity(this.#handlers()));
     const abort = (): void =>
       this.#fail(abortedError('the consumer', { cause: this.#signal?.reason }));
     this.#stopFollowing = onAbort(this.#signal, abort);
@@ -299,12 +299,6 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return consumer.#assignments;
   }
 
-  static handlersOf<Key, Value>(consumer: GroupConsumer<Key, Value>): HandlerState {
-    const busy = consumer.#assignments.busy();
-    const hanging = consumer.#assignments.slowRecords.troubles(busy);
-    return { running: busy.length, troubles: hanging.concat(consumer.#runner?.troubles() ?? []) };
-  }
-
   /** The committed offsets of the partitions of this consumer. Partitions without one are missing. */
   async committed(): Promise<readonly GroupOffset[]> {
     const found = await this.#assignments.offsets.fetch(this.#assignments.ownerships);
@@ -364,7 +358,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       isLoopBusy: this.#isLoopBusy(),
     });
     this.#runner?.close();
-    this.#deps.onClosed(this);
+    this.#deps.onClosed(this, error);
     this.#closed.resolve();
     if (error === undefined) this.#running?.resolve();
     else this.#running?.reject(error);
@@ -385,6 +379,12 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   /** An iterator that was abandoned without `return` looks the same as a busy one. */
   #isLoopBusy(): boolean {
     return [...this.#lastReturned].some(({ isBusy }) => isBusy);
+  }
+
+  #handlers(): HandlerState {
+    const busy = this.#assignments.busy();
+    const hanging = this.#assignments.slowRecords.troubles(busy);
+    return { running: busy.length, troubles: hanging.concat(this.#runner?.troubles() ?? []) };
   }
 
   #joined(): Promise<void> {

@@ -12,6 +12,7 @@ import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, callError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
+import type { Wait } from '../health/activity.ts';
 import { deferred, isDoneBefore } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
@@ -60,6 +61,8 @@ const REMOVED: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export class Membership {
+  /** Set while this consumer tries to become a member. */
+  joining: Wait | undefined;
   readonly #deps: LinkDeps;
   readonly #events: MembershipEvents;
   readonly #state: MemberState;
@@ -126,6 +129,7 @@ export class Membership {
 
   /** Resolves when the member has its first partitions, or knows that there are none for it. */
   join(): Promise<void> {
+    this.joining = { sinceMs: this.#now(), why: 'the coordinator of the group does not answer' };
     this.#link.start();
     this.#schedule();
     return this.#joined.promise;
@@ -229,6 +233,7 @@ export class Membership {
 
   #onAccepted(answer: GroupHeartbeatResponse, sentMs: number): void {
     this.#refusedInARow = 0;
+    this.joining = undefined;
     const { heartbeatIntervalMs } = answer;
     this.#intervalMs = Math.min(INTERVAL_MAX_MS, Math.max(INTERVAL_MIN_MS, heartbeatIntervalMs));
     this.#nextMs = this.#nextBeatMs(sentMs);
@@ -246,6 +251,7 @@ export class Membership {
     const { group, instanceId } = this.#state.facts;
     const nowMs = this.#now();
     if (this.#refusedInARow++ === 0) this.#refusedSinceMs = nowMs;
+    this.joining &&= { ...this.joining, why: error.message };
     logger.debug('heartbeat refused', { group, code, why: error.message });
     const isTaken = code === 'UNRELEASED_INSTANCE_ID';
     if (REMOVED.has(code)) this.#lose({ code, reason: error.message });
@@ -349,6 +355,7 @@ export class Membership {
     if (!this.#state.isMember) return;
     this.#round++;
     this.#state.lose();
+    this.joining = { sinceMs: this.#now(), why: loss.reason };
     this.#mustAsk = true;
     this.#events.onLost(loss);
   }

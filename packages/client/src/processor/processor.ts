@@ -23,6 +23,9 @@ import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withTimeout } from '../handlers/timeout.ts';
+import { waitProblems } from '../health/activity.ts';
+import type { Wait } from '../health/activity.ts';
+import type { Activity } from '../health/health.ts';
 import { serializersOf } from '../options.ts';
 import { roughSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
@@ -81,6 +84,8 @@ export class Processor<Handler = never> {
   #running: Promise<void> | undefined;
   #failure: RelevoError | undefined;
   #failedInARow = 0;
+  /** Set from the start of a transaction until one is committed, or nothing is left to commit. */
+  #committing: Wait | undefined;
   #isOver = false;
 
   /** Created by `Relevo.processor`. */
@@ -120,8 +125,14 @@ export class Processor<Handler = never> {
           await input.onRevoked?.(change);
         },
       },
-      // The transform makes the spans, because it also sees the errors that end in dead letters.
-      { ...deps, tracing: undefined },
+      {
+        ...deps,
+        // The transform makes the spans, because it also sees the errors that end in dead letters.
+        tracing: undefined,
+        onOpened: (consumer, activity) =>
+          deps.onOpened(consumer, () => this.#withCommits(activity())),
+        onClosed: (consumer, error) => deps.onClosed(consumer, error ?? this.#failure),
+      },
     );
   }
 
@@ -284,7 +295,14 @@ export class Processor<Handler = never> {
   async #commit(transactor: Transactor, round: Round): Promise<void> {
     const { offsets, isPartial } = this.#nextOffsets();
     // After a failure, even an empty transaction is useful: it settles the last one, which blocks the committed offsets.
-    if (offsets.isEmpty && !transactor.isUnsettled) return;
+    if (offsets.isEmpty && !transactor.isUnsettled) {
+      this.#committing = undefined;
+      return;
+    }
+    this.#committing ??= {
+      sinceMs: this.#deps.ports.clock.monotonicMs(),
+      why: 'the cluster has not committed its transaction',
+    };
     const taken = offsets.entries.map(({ ownership, reached }) => ({
       ownership,
       all: this.#outboxOf(ownership).takeBelow(reached.offset),
@@ -298,6 +316,7 @@ export class Processor<Handler = never> {
       for (const { ownership, reached } of offsets.entries)
         this.#outboxOf(ownership).committed(reached.offset);
       this.#failedInARow = 0;
+      this.#committing = undefined;
       this.#roundRecordsMax = Math.min(2 * this.#roundRecordsMax, this.#settings.commitRecords);
       if (isPartial) await this.#commit(transactor, round);
     } catch (thrown) {
@@ -349,12 +368,18 @@ export class Processor<Handler = never> {
       this.#fail(error);
       return;
     }
+    this.#committing &&= { ...this.#committing, why };
     logger.warn('a transaction failed, continuing at the committed offsets', {
       group: this.group,
       code,
       why,
     });
     await sleepUnlessAborted(timers, backoffMs(DEFAULT_RETRY, this.#failedInARow++, random));
+  }
+
+  #withCommits({ state, problems }: Activity): Activity {
+    const late = waitProblems('unavailable', this.#committing, this.#deps.ports.clock);
+    return { state, problems: problems.concat(late) };
   }
 
   #fail(error: RelevoError): void {

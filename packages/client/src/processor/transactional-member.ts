@@ -78,7 +78,7 @@ export class TransactionalMember {
   /** Created through `memberFactoryOf`. */
   constructor(options: TransactionalMemberOptions, deps: MemberDeps) {
     const { group, topics, onData } = options;
-    deps.onOpened(this);
+    deps.onOpened(this, () => this.#assignments.activity());
     this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.logger = deps.ports.logger.child({ group });
     this.tracing = deps.tracing;
@@ -246,9 +246,9 @@ export class TransactionalMember {
     }
   }
 
-  /** Revokes all partitions, and leaves the group. */
-  close(): Promise<void> {
-    return (this.#closing ??= this.#close(undefined));
+  /** Revokes all partitions, and leaves the group. `error`: why the library cannot go on. */
+  close(error?: RelevoError): Promise<void> {
+    return (this.#closing ??= this.#close(error));
   }
 
   async #close(error: RelevoError | undefined): Promise<void> {
@@ -256,7 +256,7 @@ export class TransactionalMember {
     this.#partitions.end(error);
     await this.#assignments.end({ isAborted: false, isLoopBusy: false });
     await this.#transactor.close(0);
-    this.#deps.onClosed(this);
+    this.#deps.onClosed(this, error);
     this.#options.onClosed(error);
   }
 }

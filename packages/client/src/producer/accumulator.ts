@@ -122,6 +122,26 @@ export class Accumulator {
     return this.#identity?.mayBeFenced === true;
   }
 
+  /** How long each partition with records, or topic that is being looked up, has waited for the cluster. */
+  waits(): { topic: string; partition?: number; forMs: number; message: string }[] {
+    const nowMs = this.#ports.clock.monotonicMs();
+    return [
+      ...[...this.#active].map(({ topic, partition, name, waitingSinceMs, whyLate }) => ({
+        topic,
+        partition,
+        forMs: nowMs - waitingSinceMs,
+        message: `${name}: ${whyLate}`,
+      })),
+      ...this.#waiting
+        .firstOfTopics()
+        .map(({ record: { topic }, deadlineMs }) => ({
+          topic,
+          forMs: nowMs - (deadlineMs - this.#settings.deliveryTimeoutMs),
+          message: 'the topic or its schema cannot be looked up',
+        })),
+    ];
+  }
+
   unsent(): UnsentRecords[] {
     const waiting = this.#waiting
       .records()

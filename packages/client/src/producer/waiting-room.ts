@@ -140,6 +140,11 @@ export class WaitingRoom {
     return this.#queues().flatMap((queue) => queue.toArray());
   }
 
+  /** The oldest record of each topic that is being looked up. */
+  firstOfTopics(): readonly WaitingRecord[] {
+    return [...this.#byTopic.values()].flatMap((queue) => queue.peek() ?? []);
+  }
+
   /** Calls `run` when all records that wait now, or those of the share, have left; immediately if there are none. */
   onceGone(share: Share | undefined, run: () => void): void {
     const lasts = this.#queues().flatMap(

@@ -7,6 +7,7 @@ import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { Wait } from '../health/activity.ts';
 import type { Metadata } from '../metadata.ts';
 import { Turns } from '../turns.ts';
 import { isDoneBefore } from '../waiting.ts';
@@ -38,6 +39,10 @@ export class JobFeed {
     this.#deps = deps;
     this.#turns = new Turns(deps.ports.timers, () => this.#handOut());
     this.#prefetch = new Prefetch(settings.prefetch);
+  }
+
+  get stall(): Wait | undefined {
+    return this.#session?.stall;
   }
 
   /** Call it each time that the worker has joined a cluster. */

@@ -7,6 +7,7 @@ import type { JoinQueueRequest, QueueSubscription } from '@relevo/rpc/gen/client
 import { callError, isRetriable } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { Wait } from '../health/activity.ts';
 import { deferred, isDoneBefore } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 
@@ -24,6 +25,8 @@ export interface MembershipEvents {
 }
 
 export class QueueMembership {
+  /** Set from a failed attempt to join until the next answer. */
+  joining: Wait | undefined;
   readonly #memberId: string;
   readonly #deps: LinkDeps;
   readonly #events: MembershipEvents;
@@ -45,6 +48,10 @@ export class QueueMembership {
     this.#subscription = subscription;
     this.#deps = deps;
     this.#events = events;
+  }
+
+  get hasJoined(): boolean {
+    return this.#joinedClusterId !== undefined;
   }
 
   join(): void {
@@ -90,6 +97,7 @@ export class QueueMembership {
 
   #onAnswer(clusterId: string, metadataIndex: number): void {
     this.#failures = 0;
+    this.joining = undefined;
     this.#expectAnswer(SILENCE_MS);
     if (this.#joinedClusterId === clusterId) return;
     this.#joinedClusterId = clusterId;
@@ -104,7 +112,7 @@ export class QueueMembership {
       return;
     }
     const { group } = this.#subscription;
-    const hasJoined = this.#joinedClusterId !== undefined;
+    const { hasJoined } = this;
     const cannotStart =
       !hasJoined && (error.code === 'UNKNOWN_TOPIC_OR_PARTITION' || error.code === 'DISK_FULL');
     const isTransient = isRetriable(error) || (hasJoined && error.code === undefined);
@@ -112,7 +120,8 @@ export class QueueMembership {
       this.#events.onFailed(callError(`joining queue "${group}"`, error));
       return;
     }
-    const { timers, random, logger } = this.#deps.ports;
+    const { clock, timers, random, logger } = this.#deps.ports;
+    this.joining = { sinceMs: this.joining?.sinceMs ?? clock.monotonicMs(), why: error.message };
     this.#timer = timers.after(backoffMs(DEFAULT_RETRY, this.#failures++, random), () =>
       this.join(),
     );

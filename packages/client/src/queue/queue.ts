@@ -8,10 +8,11 @@ import { deserializersOf } from '../consumer/deserializers.ts';
 import { RelevoError, abortedError, callError, callbackError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import type { HandlerState } from '../handlers/handler-state.ts';
 import type { HandlerContext, Ordering } from '../handlers/handling-options.ts';
 import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
+import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
+import type { Activity } from '../health/health.ts';
 import { checkNames, within } from '../options.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
@@ -38,7 +39,7 @@ export interface QueueDeps extends LinkDeps {
   readonly figures: Figures;
   readonly tracing?: Tracing | undefined;
   readonly decoderOf?: DecoderOf | undefined;
-  readonly onClosed: () => void;
+  readonly onClosed: (error: RelevoError | undefined) => void;
 }
 
 type Handle<Key, Value> = (job: DeliveredJob<Key, Value>, context: HandlerContext) => unknown;
@@ -172,8 +173,17 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     return (this.#starting ??= this.#start());
   }
 
-  static handlersOf<Key, Value>(queue: Queue<Key, Value>): HandlerState {
-    return queue.#watch.state();
+  /** For `Relevo.health`. */
+  static activityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
+    const { metadata, ports } = queue.#deps;
+    const { running, troubles } = queue.#watch.state();
+    const problems = [
+      ...waitProblems('unavailable', queue.#membership?.joining ?? queue.#feed.stall, ports.clock),
+      ...missingTopics(queue.#settings.topics, metadata.view),
+      ...troubles.map(handlerProblem),
+    ];
+    if (queue.#membership?.hasJoined !== true) return { state: 'starting', problems };
+    return { state: running > 0 ? 'working' : 'idle', problems };
   }
 
   /**
@@ -254,7 +264,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#stopStarting.abort();
     await (this.#leftToRejoin ?? this.#disconnect());
     this.#watch.stop();
-    this.#deps.onClosed();
+    this.#deps.onClosed(this.#failure);
     this.#closed.resolve();
   }
 

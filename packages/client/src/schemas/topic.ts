@@ -51,8 +51,14 @@ export interface TopicPart<In = never, Out = unknown> {
 }
 
 /** The result of `defineTopic`. Readers get `Key` and `Value`; writers give `KeyInput` and `ValueInput`. */
-export interface Topic<Key = unknown, Value = unknown, KeyInput = never, ValueInput = never> {
-  readonly name: string;
+export interface Topic<
+  Key = unknown,
+  Value = unknown,
+  KeyInput = never,
+  ValueInput = never,
+  Name = string,
+> {
+  readonly name: string & Name;
   readonly key: TopicPart<KeyInput, Key>;
   readonly value: TopicPart<ValueInput, Value>;
   readonly register: boolean;
@@ -139,14 +145,16 @@ export function defineTopic<
   Key extends DataFormat = typeof string,
   Tombstones extends boolean = false,
   Takes extends 'input' | 'output' = 'input',
+  Name extends string = string,
 >(
-  name: string,
+  name: Name | (string & {}),
   options: TopicOptions<Key, Value, Tombstones, Takes>,
 ): Topic<
   TypesOf<Key>[1],
   TypesOf<Value>[1] | Tombstone<Tombstones>,
   TypesOf<Key>[0],
-  TypesOf<Value>[[Takes] extends ['output'] ? 1 : 0] | Tombstone<Tombstones>
+  TypesOf<Value>[[Takes] extends ['output'] ? 1 : 0] | Tombstone<Tombstones>,
+  Name
 >;
 export function defineTopic(name: string, options: TopicOptions): Topic {
   text('the name of a topic', name);

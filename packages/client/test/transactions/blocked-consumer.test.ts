@@ -18,6 +18,10 @@ test(
       await scene.world.sleep(15_000);
       expect(a.consumer.lag(FIRST)).toBe(100);
       expect(a.client.metrics().lag).toContainEqual({ ...FIRST, records: 100 });
+      expect(a.client.health()).toMatchObject({
+        isReady: true,
+        readers: [{ state: 'stalled', problems: [{ cause: 'transaction', ...FIRST }] }],
+      });
     });
     await scene.untilRead(100);
     expect(a.consumer.lag(FIRST)).toBe(0);

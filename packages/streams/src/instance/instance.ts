@@ -424,7 +424,7 @@ export class Instance implements TaskHost, StoreHost {
 
   #fail(error: unknown): void {
     this.#failure ??= callError('the application failed', error);
-    void this.#member.close();
+    void this.#member.close(this.#failure);
     this.#end([...this.#assigned]);
   }
 }

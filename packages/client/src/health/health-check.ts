@@ -1,0 +1,91 @@
+/**
+ * Judges what readers and writers say of themselves.
+ *
+ * A restart loses buffered records, and cannot mend the cluster. So the client stays live while it is disconnected. A handler
+ * may wait for a send, so it counts as hanging only from the last check that found anything unavailable.
+ */
+import type { Clock } from '@relevo/base/ports';
+import type { Metadata } from '../metadata.ts';
+import type { OpenReaders } from '../open-readers.ts';
+import { checkNames, within } from '../options.ts';
+import type { Producers } from '../producer/producers.ts';
+import type { Shutdown } from '../shutdown.ts';
+import type { Activity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';
+
+interface HealthDeps {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  readonly readers: OpenReaders;
+  readonly producers: Producers;
+  readonly shutdown: Shutdown;
+}
+
+/** Shorter problems are ordinary: a failover, a retry, a transaction. */
+const LASTING_MS = 5_000;
+const HANGING_MS = 600_000;
+/** Readers do not report a handler earlier. */
+const HANGING_MS_MIN = 30_000;
+
+export class HealthCheck {
+  readonly #deps: HealthDeps;
+  #hasClientStopped = false;
+  #outageSeenMs = -Infinity;
+
+  constructor(deps: HealthDeps) {
+    this.#deps = deps;
+    deps.metadata.onFailure(() => (this.#hasClientStopped = true));
+  }
+
+  check(options: HealthOptions): Health {
+    checkNames('call of health', options, { hangingMs: true });
+    const { hangingMs = HANGING_MS } = options;
+    if (hangingMs !== Infinity)
+      within('hangingMs', hangingMs, HANGING_MS_MIN, Number.MAX_SAFE_INTEGER);
+    const { clock, metadata, shutdown } = this.#deps;
+    const activities = this.#deps.readers.activities();
+    const readers = activities.map((each) => partOf(each.name, each));
+    const writers = this.#writers();
+    const messagesOf = (cause: HealthProblem['cause'], minMs = 0): string[] =>
+      [...readers, ...writers].flatMap(({ name, problems }) => {
+        const first = problems.find((each) => each.cause === cause && (each.forMs ?? 0) >= minMs);
+        return first === undefined ? [] : `${name}: ${first.message}`;
+      });
+
+    const { status } = metadata.contact;
+    const disconnected = status.state === 'connected' ? [] : [`disconnected: ${status.reason}`];
+    const outages = [...disconnected, ...messagesOf('unavailable')];
+    if (outages.length > 0) this.#outageSeenMs = clock.monotonicMs();
+    const isClusterToBlame = clock.monotonicMs() - this.#outageSeenMs < hangingMs;
+    const fatal = messagesOf('stopped').concat(
+      isClusterToBlame ? [] : messagesOf('hanging', hangingMs),
+    );
+    const waitsForCluster = disconnected.length > 0 && !shutdown.hasBegun;
+    const isLive = !this.#hasClientStopped && (fatal.length === 0 || waitsForCluster);
+
+    const starting = activities
+      .filter(({ isMember, state }) => isMember && state === 'starting')
+      .map(({ name }) => `${name}: it has not joined yet`);
+    const closing = shutdown.hasBegun ? ['close was called'] : [];
+    const reasons = [...fatal, ...outages, ...starting, ...closing];
+    return { isLive, isReady: reasons.length === 0, reasons, readers, writers };
+  }
+
+  #writers(): PartHealth[] {
+    const byTopic = new Map<string, HealthProblem[]>();
+    for (const wait of [...this.#deps.producers.awake].flatMap((each) => each.waits())) {
+      const problems = byTopic.get(wait.topic) ?? [];
+      problems.push({ cause: 'unavailable', ...wait });
+      byTopic.set(wait.topic, problems);
+    }
+    return [...byTopic].map(([topic, problems]) =>
+      partOf(`the writers of topic "${topic}"`, { state: 'working', problems }),
+    );
+  }
+}
+
+function partOf(name: string, { state, problems: all }: Activity): PartHealth {
+  const problems = all
+    .filter(({ forMs = Infinity }) => forMs >= LASTING_MS)
+    .map((each) => (each.forMs === undefined ? each : { ...each, forMs: Math.round(each.forMs) }));
+  return { name, state: problems.length > 0 && state !== 'failed' ? 'stalled' : state, problems };
+}

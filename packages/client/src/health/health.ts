@@ -1,0 +1,49 @@
+/** What `Relevo.health` reports. */
+
+export interface HealthOptions {
+  /** A handler without `timeoutMs` that hangs for this long makes `isLive` false. From 30,000 to Infinity. Default: 600,000. */
+  readonly hangingMs?: number;
+}
+
+export interface Health {
+  /** False: a restart would help. An outage of the cluster, an idle topic and a failing record do not make it false. */
+  readonly isLive: boolean;
+  /** The client is live, connected and not closing, its members have joined, and nothing is `unavailable`. */
+  readonly isReady: boolean;
+  /** Why the client is not live or not ready, for people. */
+  readonly reasons: readonly string[];
+  /** Consumers, workers, processors and stream applications. */
+  readonly readers: readonly PartHealth[];
+  /** One for each topic with unacknowledged records, because producers share their buffers. */
+  readonly writers: readonly PartHealth[];
+}
+
+export interface PartHealth {
+  /** For people: `a worker of queue "mail"`. */
+  readonly name: string;
+  /** `stalled`: at least some of its work does not get on, and `problems` says why. */
+  readonly state: 'starting' | 'idle' | 'working' | 'paused' | 'stalled' | 'failed';
+  readonly problems: readonly HealthProblem[];
+}
+
+export interface HealthProblem {
+  readonly cause:
+    | 'unavailable'
+    | 'missing-topic'
+    | 'transaction'
+    | 'unread'
+    | 'hanging'
+    | 'failing'
+    | 'holding'
+    | 'stopped';
+  /** For people. */
+  readonly message: string;
+  /** How long it has lasted, if that is known. */
+  readonly forMs?: number;
+  readonly topic?: string;
+  readonly partition?: number;
+  readonly offset?: number;
+}
+
+/** What a reader or writer says of itself. It also names the problems that have only just begun. */
+export type Activity = Omit<PartHealth, 'name'>;

@@ -1,0 +1,68 @@
+/** Readers of several defined topics. These are only types: a record is a union, which its `topic` narrows. */
+import type { ConsumedRecord } from '../consumer/consumer-options.ts';
+import type { Consumer, RecordStream } from '../consumer/consumer.ts';
+import type { GroupConsumer } from '../group/group-consumer.ts';
+import type { RunOptions } from '../group/run-options.ts';
+import type { Job } from '../queue/job.ts';
+import type { JobRunOptions, QueueRunOptions } from '../queue/queue-options.ts';
+import type { Queue } from '../queue/queue.ts';
+import type { Topic, TopicKey, TopicValue } from './topic.ts';
+import type { TypedProcessorOptions } from './typed-options.ts';
+
+/** A record of one of these topics: `RecordOf<typeof orders | typeof refunds>`. */
+export type RecordOf<From extends Topic> = From extends unknown
+  ? ConsumedRecord<TopicKey<From>, TopicValue<From>> & { readonly topic: From['name'] }
+  : never;
+/** A job of one of these topics. */
+export type JobOf<From extends Topic> = From extends unknown
+  ? Job<TopicKey<From>, TopicValue<From>> & { readonly topic: From['name'] }
+  : never;
+
+/** Makes an overload fit only a union of topics. */
+export type IfSeveral<From, All = From> = From extends unknown
+  ? [All] extends [From]
+    ? never
+    : unknown
+  : never;
+
+/** The same options, whose callbacks get `Item` in place of a record. */
+type Taking<Options, Item> = { [Name in keyof Options]: CallbackTaking<Options[Name], Item> };
+type CallbackTaking<Option, Item> = Option extends (
+  first: infer First,
+  ...rest: infer Rest
+) => infer Result
+  ? (first: First extends readonly unknown[] ? readonly Item[] : Item, ...rest: Rest) => Result
+  : Option;
+
+export interface TopicsConsumer<From extends Topic> extends Consumer<
+  TopicKey<From>,
+  TopicValue<From>
+> {
+  [Symbol.asyncIterator](): AsyncIterableIterator<RecordOf<From>>;
+  batches(): AsyncIterableIterator<RecordOf<From>[]>;
+  stream(options?: { readonly highWaterMark?: number }): RecordStream<RecordOf<From>>;
+}
+
+export interface TopicsGroupConsumer<From extends Topic> extends GroupConsumer<
+  TopicKey<From>,
+  TopicValue<From>
+> {
+  [Symbol.asyncIterator](): AsyncIterableIterator<RecordOf<From>>;
+  batches(): AsyncIterableIterator<RecordOf<From>[]>;
+  stream(): RecordStream<RecordOf<From>>;
+  run(options: Taking<RunOptions<unknown, unknown>, RecordOf<From>>): Promise<void>;
+}
+
+export interface TopicsQueue<From extends Topic> extends Queue<TopicKey<From>, TopicValue<From>> {
+  [Symbol.asyncIterator](): AsyncGenerator<JobOf<From>, void, undefined>;
+  run(options: Taking<JobRunOptions<unknown, unknown>, JobOf<From>>): Promise<void>;
+  run(
+    handler: (job: JobOf<From>) => unknown,
+    options?: Taking<QueueRunOptions<unknown, unknown>, JobOf<From>>,
+  ): Promise<void>;
+}
+
+export type TopicsHandler<From extends Topic, OutKey, OutValue> = (
+  record: RecordOf<From>,
+  context: Parameters<TypedProcessorOptions<From, OutKey, OutValue>['handler']>[1],
+) => unknown;
