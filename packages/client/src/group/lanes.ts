@@ -48,8 +48,10 @@ export class Lanes<Item> {
   /** The next items of a lane, at most `max`. Nothing else of an ordered lane is returned until `done`. */
   next(max: number): Work<Item> | undefined {
     const lane = this.#ready.shift();
-    if (lane === undefined) return undefined;
-    const items: Item[] = [];
+    const first = lane?.items.shift();
+    if (lane === undefined || first === undefined) return undefined;
+    // A push to an empty array would reserve room for 17 items, for each record.
+    const items: Item[] = [first];
     for (let item = lane.items.peek(); item !== undefined && items.length < max;) {
       items.push(item);
       lane.items.shift();

@@ -137,7 +137,7 @@ export class Runner<Key, Value> {
   troubles(): HandlerTrouble[] {
     const troubles = this.#ahead.troubles();
     for (const { task, sinceMs, ...failure } of this.#failing.values()) {
-      if (!task.ownership.isOpen || task.open.isDropped) continue;
+      if (!isWanted(task)) continue;
       const { topic, partition, offset } = task.record;
       const forMs = Math.round(this.#deps.ports.clock.monotonicMs() - sinceMs);
       troubles.push({ kind: 'failing', topic, partition, offset, forMs, ...failure });
@@ -259,10 +259,9 @@ export class Runner<Key, Value> {
   // ---------------------------------------------------------------------------------------------- run
 
   async #run(job: Job<Key, Value>): Promise<void> {
-    const tasks = job.work.items.filter(
-      ({ ownership, open }) => ownership.isOpen && !open.isDropped,
-    );
-    const [first] = tasks;
+    const { items } = job.work;
+    const tasks = items.every(isWanted) ? items : items.filter(isWanted);
+    const first = tasks[0];
     if (first === undefined) {
       this.#done(job);
       return;
@@ -376,6 +375,9 @@ export class Runner<Key, Value> {
     return this.#host.partitions.readers.map((reader) => this.#host.ownershipOf(reader));
   }
 }
+
+const isWanted = ({ ownership, open }: Task<unknown, unknown>): boolean =>
+  ownership.isOpen && !open.isDropped;
 
 function handlerFailed(
   { partition, offset, attempt }: { partition: string; offset: number; attempt: number },
