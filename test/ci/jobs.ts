@@ -187,7 +187,7 @@ const FULL: readonly Job[] = [
   tests('long-operations', [190, 0.6], 'long test/cluster/{operations-page,second-thoughts}'),
   tests('long-membership', [150, 0.6], 'long test/cluster/{balancer,new-voters,voter-changes}'),
   tests('long-outages', [180, 0.4], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
-  tests('long-blocked-loops', [100, 0.3], 'long test/cluster/blocked/'),
+  tests('long-blocked-loops', [125, 0.3], 'long test/cluster/blocked/'),
   tests('long-slow-links', [180, 0.3], 'long test/cluster/{narrow-link,slow}'),
   tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
   withFreshSeeds(tests('long-kafka-chart', [240, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),

@@ -12,8 +12,8 @@ import { pause, until } from '../../lib/wait.ts';
 
 const PROGRAM = fileURLToPath(new URL('program.mjs', import.meta.url));
 const LAMBDA_LIMIT_MS = 3000;
-/** Together, the blocks are longer than the session timeout of 45 s. */
-const BLOCKS_MS = ['0', '20000', '17000', '11000', '1'];
+/** The first block makes parallel handlers queue up. Together, the blocks are longer than the session timeout of 45 s. */
+const BLOCKS_MS = ['50', '20000', '27000', '1'];
 
 let cluster: TestCluster;
 let relevo: Relevo;
@@ -62,13 +62,14 @@ async function start(kind: string, address = cluster.addressOf(1)) {
   return { program, lines };
 }
 
-test.concurrent.each(['group', 'queue', 'processor', 'stream'])(
+test.concurrent.each(['group', 'queue', 'processor', 'parallel-processor', 'stream'])(
   'a %s whose handler blocks the event loop handles each record once',
   async (kind) => {
     const { lines } = await start(kind);
     await relevo.producer().send(BLOCKS_MS.map((value) => ({ topic: kind, value })));
-    // Only a queue may change the order.
-    const inOrder = (values: string[]): string[] => (kind === 'queue' ? values.toSorted() : values);
+    // Handlers that run side by side may change the order.
+    const inOrder = (values: string[]): string[] =>
+      /queue|parallel/.test(kind) ? values.toSorted() : values;
     const handled = (): string[] => inOrder(lines.filter((line) => line.startsWith('handled')));
     await until('all calls', () => handled().length >= BLOCKS_MS.length, {
       deadlineMs: 100_000,

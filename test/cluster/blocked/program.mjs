@@ -23,20 +23,24 @@ function work(value) {
 
 const handler = async ({ value }) => void (await producer.send({ topic, value: work(value) }));
 
+const transform = (by) =>
+  relevo
+    .processor({
+      ...input,
+      by,
+      from: 'earliest',
+      handler: ({ value }, { send }) => send({ topic, value: work(value) }),
+    })
+    .run();
+
 const programs = {
   group: () => relevo.consumer({ ...input, from: 'earliest' }).run({ handler }),
   queue: () =>
     relevo.queue({ ...input, lockMs: 300_000 }).run(({ value }) => void work(value), {
-      onAccepted: ({ value }, error) => error ?? producer.send({ topic, value }),
+      onAccepted: ({ value }, error) => void (error ?? producer.send({ topic, value })),
     }),
-  processor: () =>
-    relevo
-      .processor({
-        ...input,
-        from: 'earliest',
-        handler: ({ value }, { send }) => send({ topic, value: work(value) }),
-      })
-      .run(),
+  processor: () => transform('partition'),
+  'parallel-processor': () => transform('key'),
   stream: async () => {
     const { streams } = await import('@relevo/streams');
     const app = streams({ id: kind, stateDir });

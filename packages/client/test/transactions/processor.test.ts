@@ -1,5 +1,4 @@
 /** Processors that copy "orders" to "invoices", against real nodes in the simulator. */
-import { defined } from '@relevo/base/assert';
 import { serializers, stringHeaders } from '@relevo/client';
 import type { ProcessorOptions } from '@relevo/client';
 import { expect, test } from 'vitest';
@@ -161,24 +160,6 @@ test(
 );
 
 const LONG_SESSION = { settings: { 'group.consumer.session.timeout.ms': '45000' } };
-
-test.each([2000, 20_000])('handlers that all block the event loop for %i ms run once', (blockMs) =>
-  scenario(async (scene) => {
-    const handled: unknown[] = [];
-    const a = await start(scene, 'a', {
-      from: 'earliest',
-      handler: ({ partition, value }, { send }) => {
-        handled.push(value);
-        scene.world.scheduler.spend(defined(a.process.owner, 'the process'), 1000 * blockMs);
-        send({ topic: 'invoices', partition, value: String(value) });
-      },
-    });
-    await scene.write(0, 6);
-    await scene.world.until('six calls', () => handled.length >= 6, 20 * blockMs);
-    await expectCopied(scene, 60_000);
-    expect(handled).toHaveLength(6);
-  }, LONG_SESSION)(),
-);
 
 test(
   'a transaction that times out during a block is written again, without its handlers',
