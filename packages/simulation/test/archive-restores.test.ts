@@ -78,7 +78,9 @@ test.each([
 ])('a cluster with %s fences the producers from before and after the point', (_, settings) =>
   staged({}, async (stage) => {
     await stage.create('t', {}, 2);
-    const [early, late] = [stage.relevo.producer(), stage.relevo.producer()];
+    const client = stage.relevo;
+    // With the same default options, both would have one id.
+    const [early, late] = [client.producer(), client.producer({ lingerMs: 0 })];
     await early.send(entry(0));
     await stage.backups.create();
     await stage.restart();
@@ -91,6 +93,7 @@ test.each([
       for (const record of [entry(-2), entry(-3), entry(-4, 1), { topic: 'new', value: '-5' }])
         await expect(producer.send(record)).rejects.toMatchObject(FENCED);
     }
+    expect(await client.producer().send({ topic: 'new' })).toMatchObject({ offset: 0 });
     await stage.write('t', 1, 2);
     expect(await stage.read('t')).toEqual([0, 1]);
   }),

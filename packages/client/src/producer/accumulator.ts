@@ -132,13 +132,11 @@ export class Accumulator {
         forMs: nowMs - waitingSinceMs,
         message: `${name}: ${whyLate}`,
       })),
-      ...this.#waiting
-        .firstOfTopics()
-        .map(({ record: { topic }, deadlineMs }) => ({
-          topic,
-          forMs: nowMs - (deadlineMs - this.#settings.deliveryTimeoutMs),
-          message: 'the topic or its schema cannot be looked up',
-        })),
+      ...this.#waiting.firstOfTopics().map(({ record: { topic }, deadlineMs }) => ({
+        topic,
+        forMs: nowMs - (deadlineMs - this.#settings.deliveryTimeoutMs),
+        message: 'the topic or its schema cannot be looked up',
+      })),
     ];
   }
 
@@ -599,6 +597,7 @@ export class Accumulator {
         this.#topics.get(writer.topic)?.sticky.sealed(writer.partition, batch.sizeInBytes);
       },
       onWritten: (writer) => this.#stalls.written(writer),
+      onFailed: (error) => this.#identity?.noteFailure(error),
       onSettled: (writer, sizeInBytes) => this.#onSettled(writer, sizeInBytes),
     };
   }

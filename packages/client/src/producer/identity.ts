@@ -38,7 +38,7 @@ export class IdentitySource {
     this.#events = events;
   }
 
-  /** Whether the cluster has refused to renew the id, or may do so because another cluster has issued it. */
+  /** Whether the cluster has refused the id, or may do so because another cluster has issued it. */
   get mayBeFenced(): boolean {
     return (
       this.#isFenced || (this.#issuer !== '' && this.#issuer !== this.#metadata.view.clusterId)
@@ -51,6 +51,11 @@ export class IdentitySource {
     if (this.#current !== undefined && this.#current.producerId !== spent) return this.#current;
     void this.#ask();
     return undefined;
+  }
+
+  /** A batch, or the request for an id, has failed. */
+  noteFailure({ code }: RelevoError): void {
+    this.#isFenced ||= code === 'PRODUCER_FENCED';
   }
 
   /** Partitions that start from now on get a new id. */
@@ -73,7 +78,7 @@ export class IdentitySource {
     this.#asking = false;
     if (signal.aborted) return;
     if (made instanceof RelevoError) {
-      this.#isFenced ||= made.code === 'PRODUCER_FENCED';
+      this.noteFailure(made);
       this.#events.onFailed(made);
     } else {
       this.#current = made;

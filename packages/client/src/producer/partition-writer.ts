@@ -66,6 +66,8 @@ export interface WriterContext {
   onSealed(writer: PartitionWriter, batch: ProducerBatch): void;
   /** A batch was acknowledged. */
   onWritten(writer: PartitionWriter): void;
+  /** A batch has failed for good. */
+  onFailed(error: RelevoError): void;
   /** A batch was settled and its memory is free. */
   onSettled(writer: PartitionWriter, sizeInBytes: number): void;
 }
@@ -551,6 +553,7 @@ export class PartitionWriter implements ChannelUser {
 
   #fail({ batch }: PendingBatch, error: RelevoError): void {
     this.#context.figures.recordsFailed += batch.recordCount;
+    this.#context.onFailed(error);
     batch.fail(error, this.#context.deliver);
     this.#context.onSettled(this, batch.sizeInBytes);
   }
