@@ -538,3 +538,34 @@ test('a moment is not exact if the source compacts its state before that is read
     { source: { 'offsets.topic.segment.bytes': '65536' } },
   );
 });
+
+test('a switch does not begin again when compaction overtakes its last read', () => {
+  const advance = vi.spyOn(SourceState.prototype, 'advance');
+  onTestFinished(() => advance.mockRestore());
+  return mirrored(
+    async (stage) => {
+      const { source, target, world, mirrors } = stage;
+      const topics = [{ topic: 'local', partitions: numbers(0, 10) }];
+      const reset = { group: 'g'.repeat(240), to: { offset: 0 }, topics, execute: true };
+      for (const name of [topic, 'local']) await source.create(name, {}, 10);
+      await commit(source, 'billing', 0);
+      await stage.create({ excludedTopics: ['local'] });
+      await stage.untilMoment();
+      await source.admin.resetGroupOffsets(reset);
+      advance.mockClear().mockImplementationOnce(async function (moment) {
+        for (let round = 0; round < 100; round++) await source.admin.resetGroupOffsets(reset);
+        await world.sleep(8000);
+        return this.advance(moment);
+      });
+      const problems = [];
+      world.logListeners.add(({ event, fields }) => {
+        if (event.startsWith('a mirror has a problem')) problems.push(fields.why);
+      });
+      await mirrors.switch('old', { execute: true });
+      expect(advance.mock.settledResults[0].value.isExact).toBe(false);
+      expect(problems).toEqual([]);
+      expect(await offsetsOf(target)).toEqual({ billing: 0 });
+    },
+    { source: { 'offsets.topic.segment.bytes': '65536' } },
+  );
+});

@@ -17,6 +17,7 @@ import type { CarriedState, SourceStateDeps, StateChanges } from '../state/sourc
 import { askSource } from './ask-source.ts';
 
 const NEEDED_TOPICS: readonly string[] = [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
+const FINAL_READS_MAX = 5;
 
 export type MomentReaderDeps = SourceStateDeps &
   Parameters<typeof readInexactState>[1] &
@@ -58,7 +59,7 @@ export class MomentReader {
     return changes;
   }
 
-  async read(topics: readonly string[], isFinal: boolean): Promise<Moment> {
+  async read(topics: readonly string[], isFinal: boolean, attempt = 1): Promise<Moment> {
     const answer = await askSource(this.#link.source, { topics, wantsMoment: true, isFinal });
     this.warnings = answer ? whyInexact(answer) : [];
     if (answer === undefined || this.warnings.length > 0) return this.#readInexact(topics, answer);
@@ -67,6 +68,9 @@ export class MomentReader {
     this.#exact ??= new SourceState(this.#link, this.#deps);
     const { changes, committed, isExact, hasPendingOffsets } = await this.#exact.advance(answer);
     for (const [key, value] of changes) this.#changes.set(key, value);
+    // By the next attempt of a promotion, compaction may have overtaken the reader again.
+    if (!isExact && isFinal && attempt < FINAL_READS_MAX)
+      return this.read(topics, isFinal, attempt + 1);
     if (!isExact) throw new SourceError("the source has just compacted its coordinators' logs");
     if (isFinal && hasPendingOffsets)
       throw new SourceError(
