@@ -72,6 +72,21 @@ const LOADS = {
     }
     throw new Error(`record ${read} is missing or has another size`);
   },
+
+  async handle(count) {
+    const consumer = relevo.consumer({ group: randomUUID(), topics: [topic], from: 'earliest' });
+    let stop;
+    let read = 0;
+    const figures = await new Promise((resolve, reject) => {
+      const handler = () => {
+        stop ??= stopwatch();
+        if (++read === count) resolve(stop(count));
+      };
+      consumer.run({ handler }).catch(reject);
+    });
+    await consumer.close();
+    return figures;
+  },
 };
 
 if (warmUp > 0) await LOADS[load](warmUp);

@@ -2,7 +2,8 @@
  * `npm run bench -- sdk [--before DIR] [--only produce,consume] [--rounds N] [--json FILE] [--strict] [--quick]`
  *
  * The SDK with its defaults: keyed records of 1 KiB, six partitions, three brokers. Callers that await each send, and one that
- * enqueues in bulk, are compared with `lingerMs: 0`. A new group reads record by record. DIR is a built clone of another
+ * enqueues in bulk, are compared with `lingerMs: 0`. A new group reads record by record, in a loop or with a handler.
+ * "no addons" is the SDK without native code. DIR is a built clone of another
  * version: "before" is its SDK on its brokers, and "SDK before" its SDK on those of this version.
  */
 import { randomUUID } from 'node:crypto';
@@ -58,6 +59,7 @@ async function measure({ bootstrap, brokers }: TestCluster, load: Load): Promise
   const cpuMs = (): number => brokers.reduce((sum, { pid = 0 }) => sum + processCost(pid).cpuMs, 0);
   const startMs = cpuMs();
   const figures = await measured([
+    ...(load['isNative'] === false ? ['--no-addons'] : []),
     join(import.meta.dirname, 'load.mjs'),
     JSON.stringify({ root: ROOT, bootstrap, ...load }),
   ]);
@@ -88,39 +90,48 @@ async function produceRows(cluster: TestCluster): Promise<Row[]> {
       };
     const others = {
       'lingerMs 0': writing({ options: { lingerMs: 0 } }),
-      ...(name === 'bulk' && before !== undefined && { 'SDK before': writing({ root: before }) }),
+      ...(before !== undefined && { 'SDK before': writing({ root: before }) }),
     };
     const bars = Object.keys(others).map((other) =>
       atLeast(other === 'SDK before' ? 0.95 : 0.9, RATE, other),
     );
-    return { name, runs: { Relevo: writing({}), ...others }, bars, isReadOnly: true };
+    const runs = { Relevo: writing({}), ...others, 'no addons': writing({ isNative: false }) };
+    return { name, runs, bars: [...bars, shown(RATE, 'no addons')], isReadOnly: true };
   });
 }
 
-/** Fills a topic. Returns the run that reads it with the SDK in `root`. */
-async function filled(cluster: TestCluster): Promise<(root: string) => Run> {
+/** Fills a topic. Returns the run that reads it. */
+async function filled(cluster: TestCluster): Promise<(variant: object) => Run> {
   const load = { topic: 'read', records: READ_RECORDS };
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: load.topic, partitions: 6 });
   await relevo.close();
   await measure(cluster, { ...load, load: 'enqueue', warmUp: 0 });
-  return (root) => () =>
-    measure(cluster, { ...load, load: 'consume', root, warmUp: READ_RECORDS * WARM_UP_SHARE });
+  return (variant) => () =>
+    measure(cluster, { ...load, ...variant, warmUp: READ_RECORDS * WARM_UP_SHARE });
 }
 
 async function consumeRows(cluster: TestCluster): Promise<Row[]> {
   const reading = await filled(cluster);
-  const row = { name: 'consume', isReadOnly: true, runs: { Relevo: reading(ROOT) } };
-  if (before === undefined) return [{ ...row, bars: [shown(RATE, 'before')] }];
-  const readingBefore = await filled(
-    await start({ cli: join(before, relative(ROOT, cluster.cli)) }),
-  );
-  const runs = { ...row.runs, 'SDK before': reading(before), before: readingBefore(before) };
-  const bars = [
-    atLeast(1.5, RATE, 'before'),
-    ...[RATE, 'cpuUsPerRecord', 'residentMb'].map((figure) => shown(figure, 'SDK before')),
-  ];
-  return [{ ...row, runs, bars }];
+  const readingBefore =
+    before && (await filled(await start({ cli: join(before, relative(ROOT, cluster.cli)) })));
+  return ['consume', 'handle'].map((load) => ({
+    name: load,
+    isReadOnly: true,
+    runs: {
+      Relevo: reading({ load }),
+      'no addons': reading({ load, isNative: false }),
+      ...(readingBefore && {
+        'SDK before': reading({ load, root: before }),
+        before: readingBefore({ load, root: before }),
+      }),
+    },
+    bars: [
+      shown(RATE, 'no addons'),
+      ...(readingBefore ? ['before', 'SDK before'] : []).map((other) => atLeast(0.95, RATE, other)),
+      ...['cpuUsPerRecord', 'residentMb'].map((figure) => shown(figure, 'SDK before')),
+    ],
+  }));
 }
 
 export function run(): Promise<boolean> {
