@@ -1,4 +1,8 @@
 import { createRequire } from 'node:module';
+import type * as zstd from '@mongodb-js/zstd';
+import type * as crc32 from '@node-rs/crc32';
+import type * as lz4 from 'lz4-napi';
+import type * as snappy from 'snappy';
 
 /**
  * Loads a package with native code, in a way that users' bundlers do not follow. Returns undefined
@@ -17,10 +21,10 @@ export function nativeLibrary<Name extends keyof NativeLibraries>(
 }
 
 interface NativeLibraries {
-  '@mongodb-js/zstd': typeof import('@mongodb-js/zstd');
-  '@node-rs/crc32': typeof import('@node-rs/crc32');
-  'lz4-napi': typeof import('lz4-napi');
-  snappy: typeof import('snappy');
+  '@mongodb-js/zstd': typeof zstd;
+  '@node-rs/crc32': typeof crc32;
+  'lz4-napi': typeof lz4;
+  snappy: typeof snappy;
 }
 
 /** A bundle finds the packages of the application around it, which may be old versions. */

@@ -38,7 +38,7 @@ test('SCRAM through grpc_pass fails with the cause, and both ways out work', asy
   );
   const command = [...NGINX.command, '-p', home, '-c', 'nginx.conf', '-e', 'stderr'];
   const nginx = await startDaemon(command, 'getrlimit');
-  onTestFinished(async () => void (await nginx.kill()));
+  onTestFinished(() => nginx.kill());
 
   const scram = { ...files.admin.sasl, mechanism: 'scram-sha-256' } as const;
   const patient = { waitForBrokers: true, connectTimeoutMs: 60_000 };

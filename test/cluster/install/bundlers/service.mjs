@@ -41,7 +41,7 @@ export async function serve() {
     .count('count')
     .to(counts);
   const [count] = await Promise.all([
-    find(counts, (value) => Number(value) >= codecs.length).finally(() => app.close()),
+    find(counts, (value) => Number(value) >= codecs.length).finally(() => void app.close()),
     app.run(relevo),
   ]);
   await relevo.close();
