@@ -26,7 +26,7 @@ export interface ClientMetrics {
   readonly bytesFetched: number;
   /** Offsets that were no longer in the log when a consumer got to them, see `onGap`. */
   readonly offsetsSkipped: number;
-  /** Records after the consumers' positions, also behind open transactions. Partitions whose lag is not known are missing. */
+  /** Records that wait for a loop or a handler, also behind open transactions. Partitions whose lag is not known are missing. */
   readonly lag: readonly (TopicPartition & { readonly records: number })[];
 }
 

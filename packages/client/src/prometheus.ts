@@ -81,7 +81,7 @@ const DEFINITIONS: readonly Definition<ClientMetrics>[] = [
   {
     name: 'relevo_client_lag_records',
     type: 'gauge',
-    help: 'Records after the position of a consumer; missing while it is not known',
+    help: 'Records that wait for a consumer; missing while it is not known',
     read: ({ lag }) =>
       lag.map(({ topic, partition, records }) => ({
         value: records,

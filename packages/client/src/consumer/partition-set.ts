@@ -59,6 +59,8 @@ export interface PartitionSetEvents {
   readonly mayRead?: () => boolean;
   /** A partition will start at this offset, the end of its log. Reading begins when the promise is fulfilled. */
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
+  /** Resolves when handlers have finished the records that were taken of this partition. Undefined: there are none. */
+  readonly untilHandled?: (reader: PartitionReader) => Promise<void> | undefined;
   /** A read has found no record. Positions may have moved past skipped batches. */
   readonly onEmpty?: () => void;
   /** Records have arrived. */
@@ -401,7 +403,7 @@ export class PartitionSet<Key, Value> {
     try {
       burial = this.#invalid.take(record);
     } catch (failure) {
-      this.#fail(callError(reader.name, failure), reader);
+      this.#failAtRecord(reader, failure);
       return;
     }
     if (burial === undefined) reader.advance();
@@ -421,9 +423,17 @@ export class PartitionSet<Key, Value> {
         this.#onData(reader);
       },
       (failure: unknown) => {
-        if (!isOver()) this.#fail(callError(reader.name, failure), reader);
+        if (!isOver()) this.#failAtRecord(reader, failure);
       },
     );
+  }
+
+  /** The records before the current one are handled first. Otherwise a seek past it would skip them too. */
+  #failAtRecord(reader: PartitionReader, failure: unknown): void {
+    const error = callError(reader.name, failure);
+    const failing = this.#events.untilHandled?.(reader)?.then(() => Promise.reject(error));
+    if (failing === undefined) this.#fail(error, reader);
+    else this.#suspend(reader, failing, 'repeat');
   }
 
   // ------------------------------------------------------------------------------------------- events

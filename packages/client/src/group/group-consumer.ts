@@ -80,6 +80,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       mayRead: () => this.#assignments.membership.mayRead(),
       isOfPattern: (topic) => !settings.topics.includes(topic),
       onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
+      untilHandled: (reader) =>
+        this.#runner && this.#assignments.ownershipOf(reader).progress.untilFinished(),
       onFailed: (error) => this.#fail(error),
       onNoStart: (readers, error) => this.#onNoStart(readers, error),
     });
@@ -235,10 +237,12 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return this.#assignments.find(partition)?.reader.position;
   }
 
-  /** The number of records after the position, also behind an open transaction; undefined if it is not known, or the consumer does not have the partition. */
+  /** The number of records that wait for a loop or a handler, also behind an open transaction; undefined if it is not known, or the consumer does not have the partition. */
   lag(partition: TopicPartition): number | undefined {
     const ownership = this.#assignments.find(partition);
-    return ownership === undefined ? undefined : this.#partitions.lag(ownership.reader);
+    if (ownership === undefined) return undefined;
+    const unread = this.#partitions.lag(ownership.reader);
+    return unread === undefined ? undefined : unread + (this.#runner?.waitingIn(ownership) ?? 0);
   }
 
   // --------------------------------------------------------------------------------------------- offsets

@@ -23,11 +23,6 @@ export class Lanes<Item> {
   /** Lanes with waiting items and without current work. */
   readonly #ready = new Fifo<Lane<Item>>();
 
-  /** Whether `next` has something. */
-  get hasWork(): boolean {
-    return this.#ready.size > 0;
-  }
-
   /** The items from which `next` will take. */
   get upcoming(): Pick<Fifo<Item>, 'size' | 'last'> | undefined {
     return this.#ready.peek()?.items;

@@ -4,6 +4,8 @@
  */
 import { Fifo } from '@relevo/base/fifo';
 import { isMutated } from '@relevo/base/mutations';
+import { deferred } from '../waiting.ts';
+import type { Deferred } from '../waiting.ts';
 
 /** A record, or several in a row, that the application got or will get. */
 export interface OpenRecords {
@@ -33,6 +35,8 @@ export class Progress {
   /** The memory of the open records, as far as `addBytes` was told. */
   bytes = 0;
   stuckCount = 0;
+  unfinishedCount = 0;
+  #allFinished: Deferred<void> | undefined;
 
   /** The records that the committed offset cannot pass. */
   get first(): OpenRecords | undefined {
@@ -53,6 +57,7 @@ export class Progress {
       isDropped: false,
     };
     this.#open.push(records);
+    this.unfinishedCount++;
     return records;
   }
 
@@ -71,9 +76,17 @@ export class Progress {
   }
 
   finish(records: OpenRecords): void {
-    if (records.isStuck && !records.isDropped) this.stuckCount--;
+    if (records.isDropped) return;
+    if (records.isStuck) this.stuckCount--;
+    this.unfinishedCount--;
     records.isFinished = true;
     while (this.#open.peek()?.isFinished === true) this.bytes -= this.#open.shift()?.bytes ?? 0;
+    if (this.#open.size === 0) this.#allFinished?.resolve();
+  }
+
+  /** Resolves when no record is open, but only for the latest caller. Undefined: none is open now. */
+  untilFinished(): Promise<void> | undefined {
+    return this.#open.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
   }
 
   /** What is open will not be processed. */
@@ -81,6 +94,7 @@ export class Progress {
     for (const records of this.#open.clear()) records.isDropped = true;
     this.bytes = 0;
     this.stuckCount = 0;
+    this.unfinishedCount = 0;
   }
 
   /** The offset to commit. `position`: where reading will continue. */

@@ -165,6 +165,14 @@ export class Runner<Key, Value> {
     });
   }
 
+  /** How many records of the partition are taken, and wait for a handler or for their next attempt. */
+  waitingIn(ownership: Ownership): number {
+    let count = ownership.progress.unfinishedCount;
+    for (const tasks of this.#slots)
+      if (tasks?.[0]?.ownership === ownership && !tasks[0].open.isDropped) count -= tasks.length;
+    return count;
+  }
+
   /** No handler starts any more. */
   stop(): void {
     this.#isOver = true;

@@ -170,7 +170,7 @@ export class Processor<Handler = never> {
     return this.#consumer.assignment();
   }
 
-  /** The number of unread offsets; undefined if it is not known, or this instance does not have the partition. */
+  /** The number of records that wait for a handler; undefined if it is not known, or this instance does not have the partition. */
   lag(partition: TopicPartition): number | undefined {
     return this.#consumer.lag(partition);
   }

@@ -1,4 +1,5 @@
 /** How far `run` reads ahead of its handlers: past a record that is stuck, and to fill batches. */
+import { serializers } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { upTo } from '../group/group-world.ts';
 import { recordsOf, untilCommitted } from '../transactions/reading.ts';
@@ -112,4 +113,59 @@ test.each([
     expect(found).toEqual(sizes);
     expect(scene.reads.map(({ offset }) => offset)).toEqual(upTo(300));
   })(),
+);
+
+test.each(['handler', 'batchHandler', 'onInvalidRecord that rejects'])(
+  'an invalid record stops a consumer only after the records before it: %s',
+  (form) =>
+    handlerScenario(async (scene, { client, sleep }) => {
+      await scene.write(0, 5, 1);
+      const values = ['5', '6', '{oops', '8'];
+      await client
+        .producer()
+        .send(values.map((value) => ({ topic: 'orders', partition: 0, value })));
+      const handled: unknown[] = [];
+      const handle = async (records: readonly { value: unknown }[]): Promise<void> => {
+        await sleep(50);
+        handled.push(...records.map(({ value }) => value));
+      };
+      // The second consumer shows that they were committed.
+      for (let count = 0; count < 2; count++) {
+        const consumer = client.consumer({
+          group: 'billing',
+          topics: ['orders'],
+          from: 'earliest',
+          value: serializers.json<number>(),
+          onInvalidRecord: form.endsWith('rejects')
+            ? ({ error }) => Promise.reject(error)
+            : 'error',
+        });
+        const running = consumer.run(
+          form === 'batchHandler' ? { batchHandler: handle } : { handler: (one) => handle([one]) },
+        );
+        await expect(running).rejects.toThrow('seek to 8');
+        expect(handled).toEqual(upTo(7));
+      }
+    })(),
+);
+
+test(
+  'the lag counts the records that wait behind a stuck key, and is 0 only in the last handler',
+  handlerScenario(async (scene, { client, consumer, sleep }) => {
+    const partition = { topic: 'orders', partition: 0 };
+    await scene.write(0, 1_000, 1);
+    const lags: unknown[] = [];
+    void consumer.run({
+      ...BY_KEY,
+      handler: async (record) => {
+        if (record.offset === 5) await sleep(50_000);
+        lags.push(consumer.lag(partition));
+        scene.note('a', record);
+      },
+    });
+    await scene.untilRead(900, 45_000);
+    expect(client.metrics().lag).toContainEqual({ ...partition, records: 99 });
+    await scene.untilRead(1_000);
+    expect(lags.slice(900)).toEqual(upTo(100).toReversed());
+  }),
 );
