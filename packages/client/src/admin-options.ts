@@ -3,6 +3,7 @@ import { RelevoError } from './errors.ts';
 import { checkedIsolation } from './isolation.ts';
 import type { Isolation } from './isolation.ts';
 import {
+  DAY_MS,
   checkFunction,
   checkMethods,
   checkNames,
@@ -87,7 +88,6 @@ export interface LogDirsQuery extends AdminCallOptions {
   readonly topics?: readonly string[];
 }
 
-const DAY_MS = 86_400_000;
 const INT32_MIN = -(2 ** 31);
 const INT32_MAX = 2 ** 31 - 1;
 

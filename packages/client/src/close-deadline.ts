@@ -4,4 +4,9 @@ export interface CloseDeadline {
   readonly near: AbortSignal;
   /** Nothing may be waited for any more. */
   readonly passed: AbortSignal;
+  /** How long readers wait for handlers, unless `near` comes first. Unset: `close` has no options, so a handler may be waiting for it. */
+  handlersMs?: number;
 }
+
+/** How long a reader that is closed waits for its handlers by default. */
+export const CLOSE_TIMEOUT_MS = 30_000;

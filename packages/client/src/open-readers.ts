@@ -85,7 +85,8 @@ export class OpenReaders {
     await Promise.all(members.map(([reader]) => reader.close()));
   }
 
-  async close(): Promise<void> {
-    await Promise.all([...this.#labels.keys()].map((one) => one.close().then(() => one.closed)));
+  async close({ onlyMembers = false }: { readonly onlyMembers?: boolean } = {}): Promise<void> {
+    const readers = [...this.#labels].filter(([, { isMember }]) => isMember || !onlyMembers);
+    await Promise.all(readers.map(([one]) => one.close().then(() => one.closed)));
   }
 }

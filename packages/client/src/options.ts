@@ -7,6 +7,9 @@ import { nearest } from '@relevo/base/nearest';
 import { RelevoError } from './errors.ts';
 import { foreignNameHint } from './foreign-names.ts';
 
+/** The upper limit of most timeouts. */
+export const DAY_MS = 86_400_000;
+
 /** Lists every name of an options type; the compiler reports a missing one. */
 export type NamesOf<Options> = Readonly<Record<keyof Options, true>>;
 

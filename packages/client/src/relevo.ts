@@ -22,7 +22,17 @@ import { Metadata } from './metadata.ts';
 import type { MetricsRegistry } from './metric-family.ts';
 import { OpenReaders } from './open-readers.ts';
 import type { ReaderLabel } from './open-readers.ts';
-import { checkMethods, checkNames, flag, invalid, list, oneOf, text, within } from './options.ts';
+import {
+  DAY_MS,
+  checkMethods,
+  checkNames,
+  flag,
+  invalid,
+  list,
+  oneOf,
+  text,
+  within,
+} from './options.ts';
 import type { NamesOf } from './options.ts';
 import { setMemberFactory } from './processor/member-factory.ts';
 import { Processor } from './processor/processor.ts';
@@ -111,7 +121,6 @@ const CONNECT_TIMEOUT_MS = 10_000;
 const ATTEMPT_MS_MIN = 5_000;
 const ATTEMPT_MS_MAX = 30_000;
 const CLIENT_ID = /^[\w.:/-]{1,100}$/;
-const DAY_MS = 86_400_000;
 const NAMES: NamesOf<RelevoOptions> = {
   bootstrap: true,
   brokers: true,
@@ -400,8 +409,9 @@ export class Relevo {
    */
   close(options: CloseOptions): Promise<CloseReport>;
   close(options?: CloseOptions): Promise<CloseReport | void> {
-    // As the listener of a process signal, this gets the signal's name.
-    return typeof options === 'object' && options !== null
+    // As the listener of an event, this gets the name of a signal, an Event or an Error.
+    const isEvent = options instanceof Event || options instanceof Error;
+    return typeof options === 'object' && options !== null && !isEvent
       ? this.#shutdown.closeWithin(options)
       : this.#shutdown.close();
   }

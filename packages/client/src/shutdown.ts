@@ -3,9 +3,10 @@
  * Each call of `close` can add a time limit, and the earliest counts.
  */
 import type { ClientPorts } from './client-ports.ts';
+import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
 import type { OpenReaders } from './open-readers.ts';
-import { checkMethods, checkNames, within } from './options.ts';
+import { DAY_MS, checkMethods, checkNames, within } from './options.ts';
 import type { UnsentRecords } from './producer/producer-options.ts';
 import type { Producers } from './producer/producers.ts';
 import { isDoneBefore, onAbort } from './waiting.ts';
@@ -38,7 +39,6 @@ interface ShutdownDeps {
 /** The time from `near` to `passed`. */
 const LEAVE_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
-const DAY_MS = 86_400_000;
 
 export class Shutdown {
   readonly #deps: ShutdownDeps;
@@ -75,6 +75,7 @@ export class Shutdown {
       this.#after(Math.max(timeoutMs - LEAVE_MS, timeoutMs / 2), () => this.#giveUp());
       this.#after(timeoutMs, () => this.#passed.abort());
     }
+    this.deadline.handlersMs = Math.min(options.timeoutMs ?? CLOSE_TIMEOUT_MS, DAY_MS);
     this.#closing ??= this.#close();
     const abort = (): void => {
       this.#giveUp();
@@ -87,15 +88,15 @@ export class Shutdown {
 
   async #close(): Promise<CloseReport> {
     const { readers, producers, ports, disconnect } = this.#deps;
-    const { passed } = this.deadline;
+    const { passed, handlersMs } = this.deadline;
     this.#after(WARN_AFTER_MS, () =>
       ports.logger.warn(
         'closing still waits: check for a handler that hangs, or a loop that was dropped without return(); close({ timeoutMs }) limits the wait',
         { waitsFor: this.#working(), unsent: producers.unsent() },
       ),
     );
-    await isDoneBefore(passed, readers.close());
-    // Handlers may have opened further consumers.
+    // Handlers may still read other consumers, and open further ones.
+    await isDoneBefore(passed, readers.close({ onlyMembers: handlersMs !== undefined }));
     await isDoneBefore(passed, Promise.all([producers.finish(), readers.close()]));
     const report = { unsent: producers.unsent(), unfinished: this.#unfinished };
     if (report.unsent.length + report.unfinished.length > 0)

@@ -6,6 +6,7 @@ import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
+import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
@@ -42,8 +43,6 @@ type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevo
 
 /** The part of the rebalance timeout after which unfinished records are given up, before the coordinator ends the member. */
 const FINISH_PART = 0.9;
-/** How long `close` waits for handlers that run. */
-const CLOSE_TIMEOUT_MS = 30_000;
 const TOPIC_WAIT_MS = 1_000;
 const TOPIC_TIMEOUT_MS = 10_000;
 const FETCH_AGAIN_MS = 100;
@@ -255,7 +254,8 @@ export class Assignments<Key, Value> {
     for (const ownership of ownerships) ownership.isClosing = true;
     if (isAborted) for (const ownership of this.ownerships) ownership.abort();
     const { group } = this.#settings;
-    const timeoutMs = isLoopBusy ? this.#revocationMs : CLOSE_TIMEOUT_MS;
+    const handlersMs = this.#deps.deadline?.handlersMs ?? CLOSE_TIMEOUT_MS;
+    const timeoutMs = isLoopBusy ? this.#revocationMs : handlersMs;
     const endMs = this.#deps.ports.clock.monotonicMs() + timeoutMs;
     try {
       await this.#finish(ownerships, 'the consumer was closed', timeoutMs);

@@ -1,5 +1,5 @@
 /** The options of `run` that groups, queues and processors share, and their checks. */
-import { checkNames, wholeWithin } from '../options.ts';
+import { DAY_MS, checkNames, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 
 /** What a handler knows besides the records. */
@@ -54,7 +54,6 @@ export const HANDLING_NAMES: NamesOf<HandlingOptions> = {
   timeoutMs: true,
 };
 const RETRY_NAMES: NamesOf<RetryOptions> = { attempts: true, initialMs: true, maxMs: true };
-const DAY_MS = 86_400_000;
 
 /** Checks the options whose limits are the same for all kinds of readers. Throws INVALID_ARGUMENT. */
 export function checkHandling({ concurrency, retry = {}, timeoutMs }: HandlingOptions): void {

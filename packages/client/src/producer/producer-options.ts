@@ -2,7 +2,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
 import { RelevoError } from '../errors.ts';
-import { checkFunction, checkNames, flag, oneOf, wholeWithin, within } from '../options.ts';
+import { DAY_MS, checkFunction, checkNames, flag, oneOf, wholeWithin, within } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import type { Serializer } from '../serializers.ts';
 
@@ -177,7 +177,6 @@ const MIB = 1024 * KIB;
 const ACKS = { all: -1, leader: 1, none: 0 } as const;
 /** Brokers remember the last five batches of a producer (invariant I2). */
 const MAX_IN_FLIGHT = 5;
-const DAY_MS = 86_400_000;
 
 const NAMES: NamesOf<ProducerOptions<never, never>> = {
   acks: true,

@@ -3,6 +3,7 @@ import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import { RelevoError, abortedError, callError, callbackError, closedError } from '../errors.ts';
@@ -13,7 +14,7 @@ import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
-import { checkNames, within } from '../options.ts';
+import { DAY_MS, checkNames, within } from '../options.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
@@ -44,9 +45,6 @@ export interface QueueDeps extends LinkDeps {
 
 type Handle<Key, Value> = (job: DeliveredJob<Key, Value>, context: HandlerContext) => unknown;
 
-const CLOSE_TIMEOUT_MS = 30_000;
-const DAY_MS = 86_400_000;
-
 export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly group: string;
   /** Names this worker in `admin.queues.describe`. */
@@ -68,6 +66,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   /** Also resolves if the worker closes first. */
   readonly #joined = deferred<void>();
   readonly #stopStarting = new AbortController();
+  readonly #loops: Promise<void>[] = [];
   #starting: Promise<void> | undefined;
   #leftToRejoin: Promise<void> | undefined;
   #isUsed = false;
@@ -157,7 +156,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         : (job, context) => tracing.handle(this.group, [job], () => handler(job, context));
     this.#watch.slowRecords.hasTimeout = options.timeoutMs !== undefined;
     for (let loop = 0; loop < settings.concurrency; loop++) {
-      this.#work(loop, handle, options).catch((error: unknown) =>
+      this.#loops[loop] = this.#work(loop, handle, options).catch((error: unknown) =>
         this.#fail(callbackError('onError', error)),
       );
     }
@@ -193,7 +192,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    */
   async close(options: { readonly timeoutMs?: number } = {}): Promise<void> {
     checkNames('call of close', options, { timeoutMs: true });
-    const timeoutMs = within('timeoutMs', options.timeoutMs ?? CLOSE_TIMEOUT_MS, 0, DAY_MS);
+    const handlersMs = this.#deps.deadline?.handlersMs ?? CLOSE_TIMEOUT_MS;
+    const timeoutMs = within('timeoutMs', options.timeoutMs ?? handlersMs, 0, DAY_MS);
     const timer = this.#deps.ports.timers.after(timeoutMs, () => this.#mayLeave.resolve());
     await (this.#isClosing ? this.#closed.promise : this.#leave());
     timer.cancel();
@@ -247,8 +247,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   async #disconnect(): Promise<void> {
-    const finished = Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
-    await isDoneBefore(this.#deps.deadline?.near, finished);
+    const { near, handlersMs } = this.#deps.deadline ?? {};
+    // A handler that has acknowledged its job may still need the client.
+    const work = Promise.all([this.#feed.stop(), ...(handlersMs === undefined ? [] : this.#loops)]);
+    await isDoneBefore(near, Promise.race([work, this.#mayLeave.promise]));
     await this.#feed.leave();
     await this.#membership?.leave();
     this.#membership = undefined;

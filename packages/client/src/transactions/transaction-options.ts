@@ -1,7 +1,7 @@
 /** What applications see of transactions, and the checks of their options. */
 import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
 import type { GroupConsumer } from '../group/group-consumer.ts';
-import { checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
+import { DAY_MS, checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import type { ProducerRecord, Receipt } from '../producer/producer-options.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
@@ -43,7 +43,6 @@ export interface TransactionOptions {
 }
 
 const NAMES: NamesOf<TransactionOptions> = { consumer: true, attempts: true, signal: true };
-const DAY_MS = 86_400_000;
 
 /** Throws INVALID_ARGUMENT, like the other checks. */
 export function checkTransaction(work: unknown, options: TransactionOptions): void {

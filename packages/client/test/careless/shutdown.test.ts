@@ -33,6 +33,37 @@ describe.each(Object.entries(READERS))('a %s', (kind, run) => {
     }),
   );
 
+  test(
+    'gets all of a limit that is longer than the default',
+    queueScenario(async (scene) => {
+      const { relevo } = await watchedClient(scene.world, scene.cluster.addresses);
+      await scene.write(1);
+      await run(relevo, async () => {
+        void relevo.close({ timeoutMs: 60_000 });
+        await scene.world.sleep(40_000);
+        await relevo.producer().send({ topic: 'failed', value: 'done' });
+      });
+      expect(await valuesIn(scene.client, 'failed')).toEqual(['done']);
+    }),
+  );
+
+  test(
+    'can finish its handler with a consumer that it has opened before',
+    queueScenario(async (scene) => {
+      const { relevo } = await watchedClient(scene.world, scene.cluster.addresses);
+      await scene.write(1);
+      await scene.write(3, 'failed');
+      const read: number[] = [];
+      await run(relevo, async () => {
+        for await (const { offset } of relevo.consumer({ topics: ['failed'], from: 'earliest' })) {
+          void relevo.close({ timeoutMs: 20_000 });
+          if (read.push(offset) === 3) break;
+        }
+      });
+      expect(read).toEqual([0, 1, 2]);
+    }),
+  );
+
   test.each(['up', 'down'])(
     'that hangs is named, and ends in time while the cluster is %s',
     (state) =>
@@ -137,4 +168,41 @@ test(
     await world.until('it warns', () => warnings('nobody reads').length > 0, 45_000);
     expect(warnings('nobody reads')).toMatchObject([{ group: 'crew' }]);
   }),
+);
+
+test(
+  'a handler can finish its work after it has accepted its job',
+  queueScenario(async (scene) => {
+    const { relevo } = await watchedClient(scene.world, scene.cluster.addresses);
+    await scene.write(1);
+    await relevo.queue(INPUT).run(async (job) => {
+      void relevo.close({ timeoutMs: 20_000 });
+      await job.accept('result');
+      await scene.world.sleep(2_000);
+      await relevo.producer().send({ topic: 'failed', value: 'done' });
+    });
+    expect(await valuesIn(scene.client, 'failed')).toEqual(['done']);
+  }),
+);
+
+test(
+  'a handler that has accepted its job can wait for a close without a limit',
+  queueScenario(async (scene) => {
+    const { relevo } = await watchedClient(scene.world, scene.cluster.addresses);
+    await scene.write(1);
+    const running = relevo.queue(INPUT).run((job) => job.accept().then(() => relevo.close()));
+    await expect(scene.world.within('run', 10_000, running)).resolves.toBeUndefined();
+  }),
+);
+
+test.each(['SIGTERM', new Event('abort'), Object.assign(new Error('broken'), { code: 'EPIPE' })])(
+  'as a listener, close ignores its argument: %s',
+  (argument) =>
+    queueScenario(async ({ client }) => {
+      const listener: (argument: unknown) => Promise<unknown> = client.close.bind(
+        client,
+      ) as () => Promise<unknown>;
+      expect(await listener(argument)).toBeUndefined();
+      expect(() => client.producer()).toThrow('the client is closed');
+    })(),
 );
