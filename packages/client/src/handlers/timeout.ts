@@ -10,6 +10,9 @@ interface TimeLimit {
   readonly closed: Promise<void>;
 }
 
+/** The time passes in steps, and a block of the event loop takes only one. Otherwise handlers that compute would fail each other. */
+const STEPS = 10;
+
 /**
  * Gives each call of a handler a time limit. The call rejects then, so a handler that ignores its signal does not keep its place.
  * Without a limit the handler stays as it is, so records need no timer or signal of their own.
@@ -20,26 +23,34 @@ export function withTimeout<Input, Context extends HandlerContext>(
   controllerOf: (input: Input) => AbortController = () => new AbortController(),
 ): (input: Input, context: Context) => unknown {
   if (timeoutMs === undefined) return handler;
-  const running = new Set<TimerHandle>();
-  void closed.then(() => running.forEach((timer) => timer.cancel()));
+  const stepMs = Math.ceil(timeoutMs / STEPS);
+  const running = new Set<() => void>();
+  void closed.then(() => running.forEach((cancel) => cancel()));
   return async (input, context) => {
     const controller = controllerOf(input);
     const follow = (): void => controller.abort(context.signal.reason);
     if (context.signal.aborted) follow();
     const stopListening = onAbort(context.signal, follow);
     const late = deferred<never>();
-    const timer = timers.after(timeoutMs, () => {
+    let timer: TimerHandle | undefined;
+    const wait = (leftMs: number): void => {
+      if (leftMs > 0) {
+        timer = timers.after(Math.min(stepMs, leftMs), () => wait(leftMs - stepMs));
+        return;
+      }
       const message = `the handler took longer than its timeoutMs of ${timeoutMs}`;
       const error = new RelevoError('TIMED_OUT', message, { outcomeUnknown: true });
       late.reject(error);
       controller.abort(error);
-    });
-    running.add(timer);
+    };
+    const cancel = (): void => timer?.cancel();
+    wait(timeoutMs);
+    running.add(cancel);
     try {
       await Promise.race([late.promise, handler(input, { ...context, signal: controller.signal })]);
     } finally {
-      timer.cancel();
-      running.delete(timer);
+      cancel();
+      running.delete(cancel);
       stopListening();
     }
   };

@@ -94,6 +94,26 @@ describe.each(KINDS)('%s', (kind, create) => {
   );
 
   test(
+    'does not fail an attempt because other handlers block the event loop',
+    handlerScenario(async (scene, { client, compute, until }) => {
+      await scene.write(0, 4, 1);
+      const attempts: number[] = [];
+      const running = create(client).run({
+        timeoutMs: 1_000,
+        concurrency: 4,
+        by: 'key',
+        handler: async (_, { signal, attempt }) => {
+          compute(600);
+          await client.producer().send({ topic: 'invoices' }, { signal });
+          attempts.push(attempt);
+        },
+      });
+      await Promise.race([running, until(() => attempts.length === 4)]);
+      expect(attempts).toEqual([1, 1, 1, 1]);
+    }),
+  );
+
+  test(
     'skips the retries after an UnrecoverableError',
     handlerScenario(async (scene, { client, deadLetters }) => {
       await scene.write(0, 1);
