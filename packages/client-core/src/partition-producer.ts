@@ -75,6 +75,8 @@ export interface PartitionProducerOptions<Batch> {
   readonly isTransactional?: boolean;
   /** Returns smaller batches with the records of one that was refused with `code`; undefined if there are none. */
   readonly split?: (batch: Batch, code: ErrorCode) => readonly Batch[] | undefined;
+  /** Whether a batch has records of several senders. It is split if the leader does not name the record that it refuses. */
+  readonly isShared?: (batch: Batch) => boolean;
   /** Takes invalid records out of a batch that also has valid ones. Without it, and in a transaction, the batch fails whole. */
   readonly reduce?: (batch: Batch, errors: readonly RecordError[], isInDoubt: boolean) => void;
 }
@@ -249,8 +251,11 @@ export class PartitionProducer<
       this.sendAgain();
       return 'retry';
     }
-    const splits =
-      this.#options.isTransactional === true ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
+    const isNamed = code === 'INVALID_RECORD' && (answer.recordErrors?.length ?? 0) > 0;
+    const { isTransactional, isShared } = this.#options;
+    const seeksRecord =
+      isTransactional === true || (!isNamed && isShared?.(pending.batch) === true);
+    const splits = seeksRecord ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
     if (splits && this.#split(pending, code)) return 'split';
     if (!splits && code === 'INVALID_RECORD' && this.#reduce(pending, answer)) return 'split';
     this.giveUp(pending);

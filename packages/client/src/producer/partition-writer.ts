@@ -145,8 +145,9 @@ export class PartitionWriter implements ChannelUser {
       maxInFlight: context.settings.maxInFlight,
       isIdempotent: context.identity !== undefined,
       isTransactional: context.transactionalId !== undefined,
+      isShared: (batch) => batch.isShared,
       split: (batch, code) => {
-        this.#wasTooLarge = true;
+        this.#wasTooLarge ||= code === 'MESSAGE_TOO_LARGE';
         return batch.split() ?? this.#compressOversized(batch, code);
       },
       reduce: (batch, errors, isInDoubt) => void this.#reduce(batch, errors, isInDoubt),

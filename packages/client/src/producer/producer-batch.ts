@@ -86,6 +86,10 @@ export class ProducerBatch {
     return this.#handles.every((handle) => handle?.share?.isClosed === true);
   }
 
+  get isShared(): boolean {
+    return this.#handles.some((handle) => handle?.share !== this.#handles[0]?.share);
+  }
+
   /** Rejects the sends of a share. Their records stay in the batch, and their later outcome is ignored. */
   rejectSendsOf(share: Share, error: RelevoError): void {
     for (const handle of this.#handles) if (handle?.share === share) handle.reject(error);

@@ -117,3 +117,31 @@ test(
     expect(warnings('forwarded')).toMatchObject([{ topic: 'wrong' }]);
   }, 6),
 );
+
+test.each([
+  ['INVALID_RECORD', { key: null }],
+  ['INVALID_TIMESTAMP', { timestamp: 4e12 }],
+])('a record that is refused with %s does not fail those of other producers', (code, fault) =>
+  queueScenario(async ({ client }) => {
+    const topic = 'table';
+    await client.admin.createTopic({
+      topic,
+      partitions: 1,
+      config: { 'cleanup.policy': 'compact' },
+    });
+    const areGood = upTo(60).map((n) => n % 2 === 0 && (n < 20 || n > 40));
+    const outcomes = areGood.map((isGood) =>
+      client
+        .producer()
+        .send({ topic, key: 'k', ...(isGood ? {} : fault) })
+        .then(
+          ({ offset }) => offset,
+          (error: { code: string }) => error.code,
+        ),
+    );
+    let offset = 0;
+    expect(await Promise.all(outcomes)).toEqual(
+      areGood.map((isGood) => (isGood ? offset++ : code)),
+    );
+  })(),
+);
