@@ -14,7 +14,7 @@ import { eachError } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
 
 /** A client is at the wrong broker if this many of its requests in a row, over this time, belong elsewhere. */
-const REDIRECTS_MAX = 3;
+const REDIRECTS_MAX = 4;
 const REDIRECTED_MS_MAX = 2_000;
 /** A request that comes this long after the last one is no retry of it. */
 const RETRY_GAP_MS_MAX = 15_000;
