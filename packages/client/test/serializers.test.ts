@@ -63,6 +63,7 @@ test('the package exports what users need, and what was released', () => {
     'OWN_ERRORS',
     'Relevo',
     'RelevoError',
+    'UnrecoverableError',
     'defineTopic',
     'serializers',
     'stringHeaders',
