@@ -132,7 +132,9 @@ test(
     await refused(client.admin.deleteRecords({ topic: 'secret', before: 'latest' }));
     expect((await client.admin.describeTopic('secret')).config).toEqual([]);
     deny(/./);
-    await refused(client.producer().send(record), 'CLUSTER_AUTHORIZATION_FAILED');
+    await refused(client.producer().send(record));
+    // Only a producer with options of its own asks for another id.
+    await refused(client.producer({ lingerMs: 1 }).send(record), 'CLUSTER_AUTHORIZATION_FAILED');
     await refused(client.admin.verifyReceipts(receipts));
     const stranger = await connectClient(world, 'stranger', [addressOf(0)]);
     await refused(stranger.producer().send(record));
