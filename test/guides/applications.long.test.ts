@@ -1,4 +1,6 @@
 /** The guides for those who write programs with the SDK. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
 import { defineTopic, serializers } from '@relevo/client';
 import { testDriver } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
@@ -137,6 +139,8 @@ followGuide('packages/client/README.md', async (reader) => {
   const { relevo, connect } = await reader.startCluster({ brokers: 4, settings });
   await consumeAsTheSdkGuideDoes(reader, relevo, connect);
 
+  await shutDownWithOpenRequest(reader, await connect());
+
   reader.replace('listen(8080)', "listen(0, '127.0.0.1')");
   const service = await connect();
   const probes = await reader.excerpt('probes', { relevo: service }, 'probes');
@@ -168,6 +172,15 @@ followGuide('packages/client/README.md', async (reader) => {
   const rights = await reader.excerpt('security', variables, 'rights');
   expect(rights).toContainEqual(expect.objectContaining({ allowed: false }));
 });
+
+async function shutDownWithOpenRequest(reader, relevo): Promise<void> {
+  const { process } = ownGlobals();
+  const server = createServer(() => process.emit('SIGTERM'));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await reader.excerpt('closeAllConnections', { relevo, server, process });
+  await expect(fetch(`http://127.0.0.1:${server.address().port}`)).rejects.toThrow('fetch failed');
+  await expect.poll(() => relevo.status.reason, WAIT).toContain('closed');
+}
 
 async function consumeAsTheSdkGuideDoes(reader, relevo, connect): Promise<void> {
   reader.write('first.mts', reader.take('Relevo.connect'));
