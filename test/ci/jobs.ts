@@ -188,6 +188,7 @@ const FULL: readonly Job[] = [
   tests('long-membership', [150, 0.6], 'long test/cluster/{balancer,new-voters,voter-changes}'),
   tests('long-outages', [180, 0.4], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
   tests('long-blocked-loops', [125, 0.3], 'long test/cluster/blocked/'),
+  tests('long-services', [170, 1], 'long test/cluster/services/', { needs: ['postgresql'], covers: ALL, occupies: 'the tarballs' }),
   tests('long-slow-links', [180, 0.3], 'long test/cluster/{narrow-link,slow}'),
   tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
   withFreshSeeds(tests('long-kafka-chart', [240, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),

@@ -52,6 +52,11 @@ export class LineProcess {
     return this.#child.pid;
   }
 
+  /** Null while the program runs, and if a signal has ended it. */
+  get exitCode(): number | null {
+    return this.#child.exitCode;
+  }
+
   tell(line: string): void {
     this.#child.stdin?.write(`${line}\n`);
   }
