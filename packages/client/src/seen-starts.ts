@@ -11,6 +11,11 @@ const NAMED_MAX = 16;
 export class SeenStarts {
   #brokers: readonly (BrokerMetadata & { readonly start: string })[] = [];
 
+  /** The ids of the brokers' data directories. Brokers of earlier versions do not tell theirs. */
+  get directoryIds(): readonly string[] {
+    return this.#brokers.map(({ start }) => start.slice(0, start.indexOf('/')));
+  }
+
   /** Call it with each list of brokers. An empty one means that none has changed. */
   note(brokers: readonly BrokerMetadata[]): void {
     if (brokers.length === 0) return;

@@ -534,7 +534,7 @@ export class Accumulator {
       onReady: () => this.#drainAll(),
       onFailed: (error: RelevoError) => this.#onIdentityFailed(error),
     };
-    return new IdentitySource(this.#metadata, { timeoutMs }, events);
+    return new IdentitySource(this.#deps, { timeoutMs }, events);
   }
 
   #newWaitingRoom(): WaitingRoom {

@@ -7,8 +7,10 @@ import type { ProducerId } from '@relevo/base/ids';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
+import type { Connections } from '../connections.ts';
 import { RelevoError, callError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';
+import type { SeenStarts } from '../seen-starts.ts';
 
 /** Short, because batches are waiting: if a broker hangs, the next one is asked. */
 const ATTEMPT_MS = 1_000;
@@ -20,28 +22,45 @@ export interface IdentityEvents {
   onFailed(error: RelevoError): void;
 }
 
+interface IdentityDeps {
+  readonly metadata: Metadata;
+  readonly connections: Connections;
+}
+
 export class IdentitySource {
   readonly #metadata: Metadata;
+  readonly #seenStarts: SeenStarts;
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
   /** The last id. The broker refuses a new one if a restore has fenced it. */
   #formerId: ProducerId | undefined;
   #issuer = '';
+  #issuerDirectoryIds: readonly string[] = [];
   #asking = false;
   #isFenced = false;
   readonly #abort = new AbortController();
 
-  constructor(metadata: Metadata, options: { readonly timeoutMs: number }, events: IdentityEvents) {
+  constructor(
+    { metadata, connections }: IdentityDeps,
+    options: { readonly timeoutMs: number },
+    events: IdentityEvents,
+  ) {
     this.#metadata = metadata;
+    this.#seenStarts = connections.seenStarts;
     this.#timeoutMs = options.timeoutMs;
     this.#events = events;
   }
 
   /** Whether the cluster has refused the id, or may do so because another cluster has issued it. */
   get mayBeFenced(): boolean {
+    if (this.#isFenced) return true;
+    if (this.#issuer === '') return false;
+    if (this.#issuer !== this.#metadata.view.clusterId) return true;
+    // A restored cluster may have the old cluster's id, but has none of its disks.
+    const { directoryIds } = this.#seenStarts;
     return (
-      this.#isFenced || (this.#issuer !== '' && this.#issuer !== this.#metadata.view.clusterId)
+      directoryIds.length > 0 && !directoryIds.some((id) => this.#issuerDirectoryIds.includes(id))
     );
   }
 
@@ -84,6 +103,7 @@ export class IdentitySource {
       this.#current = made;
       this.#formerId = made.producerId;
       this.#issuer = clusterId;
+      this.#issuerDirectoryIds = this.#seenStarts.directoryIds;
       this.#events.onReady();
     }
   }
