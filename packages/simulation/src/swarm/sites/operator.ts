@@ -289,9 +289,10 @@ export class Operator {
       .concat(...this.#model.ledger.unread(contents.get(LEDGER) ?? []));
   }
 
-  #untilMoment(): Promise<void> {
+  async #untilMoment(): Promise<void> {
     const { cluster } = this.#standby;
-    return cluster.until(() =>
+    await cluster.until(() => (this.#copyOfOrders() ? [] : [`the mirror does not add ${ORDERS}`]));
+    await cluster.until(() =>
       [...cluster.image.mirroredTopics.values()].flatMap(({ name, phase, moment }) =>
         phase === 'promoted' || moment?.isReached === true
           ? []
