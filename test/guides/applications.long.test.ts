@@ -108,7 +108,11 @@ followGuide('docs/transactions.md', async (reader) => {
   await createTopics(relevo, 'orders', 'orders.failed', 'invoices', 'totals');
   await relevo.producer().send(['{"total":5}', '{'].map((value) => ({ topic: 'orders', value })));
   const invoiceFor = async ({ total }) => ({ cents: total });
-  const processor = reader.excerpt('relevo.processor', { relevo, invoiceFor, ...globals });
+  const processor = reader.excerpt('relevo.processor', {
+    relevo: await connect(),
+    invoiceFor,
+    ...globals,
+  });
   await expect.poll(() => valuesOf(relevo, 'orders.failed'), WAIT).toEqual(['{']);
   await expect.poll(() => valuesOf(relevo, 'invoices'), WAIT).toEqual(['{"cents":5}']);
   globals.process.emit('SIGTERM');
