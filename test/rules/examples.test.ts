@@ -30,6 +30,7 @@ declare global {
   const events: Stream<{ cents: number }, string>;
   const balances: StoredTable<number, string>;
   const password: string;
+  const server: import('node:http').Server;
 
   function bill(order: Order, options?: { signal: AbortSignal }): Promise<void>;
   function invoiceFor(order: Order): Promise<Invoice>;
