@@ -10,6 +10,7 @@ import { codecs } from '@relevo/runtime/compression';
 import { ownAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
+import { heapLimitBytes } from '@relevo/runtime/heap-limit';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { registryGet } from '@relevo/runtime/registry-get';
 import { sourceLogins } from '@relevo/runtime/source-logins';
@@ -94,6 +95,7 @@ export async function runBroker(
       sourceLogins,
       codecs,
       ipAddresses: ownAddresses(),
+      heapBytes: heapLimitBytes(),
     },
     {
       ...options,

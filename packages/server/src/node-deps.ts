@@ -33,5 +33,7 @@ export interface NodeDeps extends Ports {
   readonly sourceLogins?: SourceLogins | undefined;
   /** The host's IP addresses. Without them, the node does not notice that it has moved. */
   readonly ipAddresses?: readonly string[] | undefined;
+  /** The size of the heap, which the budgets for clients' state follow. Default: 4 GiB. */
+  readonly heapBytes?: number | undefined;
   readonly codecs: CompressionCodecs;
 }

@@ -5,6 +5,7 @@
 import { Objects } from '@relevo/archive/objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ArchiveController } from './archive/archive-controller.ts';
 import { clientServices } from './client-services.ts';
@@ -55,6 +56,8 @@ import { Mapping } from './services/mqtt/mapping.ts';
 import { createSecurity } from './services/security/create-security.ts';
 import { StartError } from './start-error.ts';
 
+const DEFAULT_HEAP_BYTES = 4 * 1024 ** 3;
+
 export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
   new RunningNode(config, deps, (opened) => assemble(config, opened, options));
 
@@ -75,7 +78,8 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const members = createMembers(config, opened, publisher, known);
   const transport = members?.transport ?? opened.transport;
   const supported = supportedFeatures(config, options.features);
-  const ports = { ...opened, transport, localHealth: new LocalHealth(opened) };
+  const stateBudgets = new StateBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
+  const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
   const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
   const measured = { ...deps, timers: deps.localHealth.timers };
   // A new node that meets another cluster has wrong settings, and must get the refusal that stops it.

@@ -30,6 +30,8 @@ export interface ClusterOptions {
   readonly store?: SimulatedStore | undefined;
   /** Default: none. */
   readonly cipher?: Cipher;
+  /** The size of each node's heap, for the budgets of clients' state. */
+  readonly heapBytes?: number;
   /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
   readonly addressChanges?: AddressChanges | undefined;
   /** Default: 3. */
@@ -178,6 +180,7 @@ export class SimulatedCluster {
         ipAddresses: ip === undefined ? undefined : [ip],
         objectStore: config['archive.store'] === '' ? undefined : this.store?.port(this.hostOf(id)),
         registryGet: simulatedRegistryGet(ports),
+        heapBytes: this.#options.heapBytes,
         archiveCipher: this.#options.cipher,
       };
       const node = createNode(config, nodePorts, {
