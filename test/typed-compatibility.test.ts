@@ -87,6 +87,9 @@ describe('a stream whose first record is read as 500 euros', () => {
   test('tells a bare fee from a bare amount', async () => {
     const bare = (map) => through((s) => s.map(map), euros, Number);
     expect(await bare(() => 500)).toEqual([5, 5, 5]);
+    expect(await bare((amount) => (amount > 100 ? 500 : 0))).toEqual([5, 5, 5]);
+    expect(await bare((amount) => Math.min(amount, 500))).toEqual([500, 200, 500]);
+    expect(await bare(Math.round)).toEqual([500, 200, 500]);
     expect(await bare((amount) => amount)).toEqual([500, 200, 500]);
     expect(await bare((amount) => Math.min(amount, 999))).toEqual([500, 200, 500]);
   });
@@ -98,6 +101,7 @@ describe('a stream whose first record is read as 500 euros', () => {
     ['JSON', (order) => JSON.parse(JSON.stringify(order))],
     ['a parser', (order) => z.object({ amount: z.number() }).parse(order)],
     ['a limit', ({ amount }) => ({ amount: Math.min(amount, 999) })],
+    ['rounding to whole euros', ({ amount }) => ({ amount: Math.round(amount) })],
     ['rounding', ({ amount }) => ({ amount: Number(amount.toFixed(2)) })],
   ])('does not take the amount for a fee after %s', async (_, copy) => {
     await expect(through((s) => s.map(copy))).rejects.toThrow(/was read.*takes/);

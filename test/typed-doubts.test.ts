@@ -206,6 +206,18 @@ test('a number is refused if it could be a known input or the one that was read'
   await expect(driver.send(a, { value: 50_000 })).rejects.toThrow(/was read.*takes/);
 });
 
+test.each([
+  ['a filter', (amounts) => amounts.filter(Boolean), []],
+  ['mapAsync', (amounts) => amounts.mapAsync(async () => 500), once(/"b".*was read.*takes/)],
+  ['map', (amounts) => amounts.map(Math.abs), once(/"b".*was read.*takes/)],
+])('a bare number that counts as a copy warns only if code made it: %s', async (_, step, said) => {
+  const [a, b] = [defineTopic('a', { value: euros }), defineTopic('b', { value: euros })];
+  const driver = driverOf((app) => step(app.stream(a)).to(b));
+  for (const value of [50_000, 50_000]) await driver.send(a, { value });
+  expect(driver.read(b).map(({ value }) => value)).toEqual([500, 500]);
+  expect(warnings).toEqual(said);
+});
+
 test("a computed default in a whole object's transform is stored or refused", () => {
   const topicOf = (convert) => {
     const fields = z.object({ at: z.iso.datetime().optional() });

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { memberOf, readingOf } from '@relevo/client/internal';
 import type { Reading, Readings } from '@relevo/client/internal';
-import { withValue } from './operators/operator.ts';
+import { remade } from './operators/operator.ts';
 import type { Event } from './operators/operator.ts';
 import { isPlain } from './values.ts';
 
@@ -23,7 +23,7 @@ export const mapped = (event: Event, step: Step): Event => derived(event, step, 
 
 /** The same for a step that has run already, with this result. */
 export function derived(event: Event, step: Step, result: unknown): Event {
-  const next = withValue(event, result);
+  const next = remade(event, result);
   const read: Derivation | undefined = event.read;
   const reading = read?.value;
   if (!read || !reading?.keepsType || readingOf(result)) return next;
@@ -33,7 +33,7 @@ export function derived(event: Event, step: Step, result: unknown): Event {
   const steps = isContinued ? [...read.steps, step] : [step];
   const isConstant: Readings['isConstant'] = (value, path) =>
     isDeepStrictEqual(value, result) && staysTheSame(reading, steps, result, path);
-  const derivation: Derivation = { ...read, result, steps, isConstant };
+  const derivation: Derivation = { ...next.read, result, steps, isConstant };
   return { ...next, read: derivation };
 }
 
@@ -49,18 +49,21 @@ function staysTheSame(
       mayHideCopy = true;
       return field;
     };
-    // The least change of a whole number leaves a tariff's comparison alone, and shows in a limit or a product.
-    const isTraceable = Number.isInteger(field) && typeof result === 'object';
+    // The next whole number leaves a tariff's comparison alone, and shows in a limit, a product or a rounding.
     return Object.defineProperties(Object(field), {
       [Symbol.toPrimitive]: {
-        value: isTraceable ? () => Number(field) * (1 + Number.EPSILON) : unwrap,
+        value: Number.isSafeInteger(field) ? () => Number(field) + 1 : unwrap,
       },
       toFixed: { value: (digits?: number) => Number(unwrap()).toFixed(digits) },
       toJSON: { value: unwrap },
     });
   };
+  const run = (start: unknown): unknown => steps.reduce((value, step) => step(value), start);
   try {
-    const again = steps.reduce((value, step) => step(value), wrapped(output, input, wrap));
+    // A bare number needs no wrapper. A limit that it has just reached shows on one side only.
+    if (typeof output === 'number' && typeof result === 'number')
+      return [output - 1, output + 1].every((other) => other !== output && run(other) === result);
+    const again = run(wrapped(output, input, wrap));
     const [first, second] = [result, again].map((value) => path.reduce(memberOf, value));
     // A wrapper in the result differs from the field that it stands for.
     return !mayHideCopy && isDeepStrictEqual(first, second);

@@ -85,7 +85,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
     }
     const records: PreparedRecord[] = [];
-    const read = raw.decode?.topic && readingsOf(raw.decode.topic, raw, record);
+    const readings = raw.decode?.topic && readingsOf(raw.decode.topic, raw, record);
+    const read = readings && { ...readings, isRemade: true };
     const prepare = (output: ProducerRecord<OutKey, OutValue>) => this.#prepare(output, read);
     let isOver = false;
     const send: ProcessorContext<OutKey, OutValue>['send'] = (output) => {

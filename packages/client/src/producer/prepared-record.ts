@@ -201,7 +201,7 @@ export function encodeRecord(
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
     try {
-      const input = inputFor(part, data, definition.takes, read) as never;
+      const input = inputFor(part, data, definition, read) as never;
       const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
       warnOfConversion(definition, part, data, payload);
       if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);

@@ -10,6 +10,8 @@ import { warnerOf } from './warnings.ts';
 
 /** The key and the value of a record, where its definition has changed them. */
 export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
+  /** Whether the user's code has made the value, which may then equal the one that was read by chance. */
+  readonly isRemade?: boolean;
   /** Whether a field of a value that was made from the record is known to be no copy. It runs the user's code again. */
   readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
 };
@@ -42,7 +44,7 @@ function partReading(
 export function inputFor(
   part: TopicPart,
   data: unknown,
-  takes: Topic['takes'],
+  { name: topic, takes }: Topic,
   read: Readings | undefined,
 ): unknown {
   const { name, schema } = part;
@@ -57,12 +59,21 @@ export function inputFor(
   const isConstant = (path: readonly (string | number)[]): boolean =>
     read?.isConstant?.(data, path) === true;
   const isEqual = Object.is(data, reading.output);
-  if (isEqual && typeof data !== 'object' && !takesBareCopies.has(part)) {
-    if (isConstant([])) return data;
+  const isInDoubt =
+    isEqual && typeof data !== 'object' && read?.isRemade === true && !takesBareCopies.has(part);
+  if (isInDoubt && isConstant([])) return data;
+  const input = schema.inputOf(data, { kind: isEqual ? 'read' : 'derived', source, isConstant });
+  if (isInDoubt) {
     takesBareCopies.add(part);
+    if (reading.keepsType && input !== data)
+      warnerOf(topic, name)({ path: '', message: BARE_COPY });
   }
-  return schema.inputOf(data, { kind: isEqual ? 'read' : 'derived', source, isConstant });
+  return input;
 }
+
+/** Programs that pass such a value on must keep working, so this doubt is no error. */
+const BARE_COPY =
+  "equals the value that was read, so it counts as a copy, and is not converted again; if it is a new value, define the topic with { takes: 'input' }, and otherwise with { takes: 'output' }";
 
 /** A stream that passes bare numbers or strings on would otherwise run its steps twice for every record. */
 const takesBareCopies = new WeakSet<TopicPart>();

@@ -7,7 +7,7 @@ import { Semaphore } from '@relevo/base/semaphore';
 import { deferred, isUnrecoverable, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
 import { durationText } from '../durations.ts';
-import { withValue } from './operator.ts';
+import { remade } from './operator.ts';
 import type { CreateOperator, Event, OperatorContext } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
 
@@ -39,7 +39,7 @@ export function mapAsync(step: AsyncStep): CreateOperator {
     return {
       onEvent(event) {
         const ended: Promise<void> = calls
-          .add(event, run(event), (value) => context.emit(withValue(event, value)))
+          .add(event, run(event), (value) => context.emit(remade(event, value)))
           .then(() => {
             if (lastByKey.get(event.key) === ended) lastByKey.delete(event.key);
           });

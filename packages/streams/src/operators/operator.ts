@@ -143,6 +143,12 @@ export const withValue = (
   read: readingOf(value) ? { ...read, value: readingOf(value) } : read,
 });
 
+/** The event with a value that the user's code has made. */
+export function remade(event: Event, value: unknown): Event {
+  const next = withValue(event, value);
+  return next.read ? { ...next, read: { ...next.read, isRemade: true } } : next;
+}
+
 /** An event that stands for no single input record. */
 export const result = (
   key: string | null,

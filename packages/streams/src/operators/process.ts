@@ -10,7 +10,7 @@ import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
 import { timerKey } from '../state/timers.ts';
 import { checkedTime } from '../values.ts';
-import { NO_TIME, result, synchronous, withValue } from './operator.ts';
+import { NO_TIME, remade, result, synchronous } from './operator.ts';
 import type { CreateOperator, Event, RowLayout } from './operator.ts';
 
 export type AnyProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
@@ -41,7 +41,7 @@ export const process =
         timestamp: event.timestamp,
         headers: event.headers,
         state: unpack(codec, store.get(`:${key}`)),
-        emit: (value) => void effects.push(() => context.emit(withValue(event, value))),
+        emit: (value) => void effects.push(() => context.emit(remade(event, value))),
         setTimer(time) {
           const timeMs = checkedTime('a timer', time);
           if (processor.onTimer === undefined)
