@@ -150,6 +150,11 @@ export class Metadata {
     this.#listeners.clear();
   }
 
+  /** Throws if the client was closed, or has stopped by itself. */
+  checkOpen(): void {
+    if (this.#closed) throw this.#failure ?? closedError('the client');
+  }
+
   /** Throws if the client has stopped by itself. */
   checkNotFailed(): void {
     if (this.#failure !== undefined) throw this.#failure;

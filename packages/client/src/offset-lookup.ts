@@ -98,6 +98,7 @@ export async function lookUpOffsets(
   let open = queries;
   let last: unknown = 'no leader is known';
   for (let attempt = 0; open.length > 0; attempt++) {
+    metadata.checkOpen();
     if (attempt > 0) {
       const left = leftMs();
       if (left <= 0 && isHopeless())

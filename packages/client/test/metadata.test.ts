@@ -161,6 +161,17 @@ describe('the admin', () => {
     });
   });
 
+  test('does not look for offsets after the client was closed', async () => {
+    const world = new World({ seed: 5, limitMs: 60_000 });
+    await world.run(async () => {
+      const client = await new ModelCluster(world).connect();
+      await client.admin.createTopic({ topic: 'new' });
+      await client.close();
+      const call = client.admin.listOffsets({ topic: 'new' });
+      await world.within('the end', 1_000, expect(call).rejects.toMatchObject({ code: 'CLOSED' }));
+    });
+  });
+
   test('creates a topic that can be used at once, and deletes it', async () => {
     const world = new World({ seed: 5, limitMs: 60_000 });
     await world.run(async () => {
