@@ -5,6 +5,7 @@
  */
 import type { GrpcStatus, ErrorCode } from './errors.ts';
 import type { BrokerId } from './ids.ts';
+import type { ThreadBudget } from './thread-budget.ts';
 
 export interface Clock {
   /** Milliseconds that never go back; may be fractional; the origin is arbitrary. */
@@ -636,4 +637,5 @@ export interface Ports {
   readonly crc32c: Crc32c;
   readonly hmacSha256: HmacSha256;
   readonly cryptography: Cryptography;
+  readonly threadBudget: ThreadBudget;
 }

@@ -109,11 +109,6 @@ export interface SchemaParser {
   readonly parse: (image: ClusterImage, remote: RemoteVersion) => SubjectCopy['schema'];
 }
 
-export interface TimeSlices {
-  /** Runs CPU-heavy schema work in time slices, so that it uses only a share of the event loop. */
-  readonly step: (work: () => void) => Promise<void>;
-}
-
 export interface LocatedCoordinator {
   readonly brokerId: BrokerId;
   /** The partition of `__consumer_offsets` that stores the group. */

@@ -8,6 +8,8 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import type { RegistryGet } from '@relevo/base/registry-get';
 import { contextOf, unqualified } from '@relevo/base/schema-contexts';
+import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -44,7 +46,6 @@ import type {
   Controller,
   MetadataFreshness,
   SchemaParser,
-  TimeSlices,
 } from './broker-services.ts';
 import { abridged, callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';
@@ -74,7 +75,7 @@ export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random'> {
   readonly access: Access;
   readonly callerFor: CallerFor;
   readonly schemaParser: SchemaParser;
-  readonly slices: TimeSlices;
+  readonly threadBudget: ThreadBudget;
 }
 
 interface Progress {
@@ -239,7 +240,7 @@ export class SchemaCopy {
    * scratch copy of the metadata, so a dry run finds what the controller would refuse.
    */
   async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
-    const { freshness, image, schemaParser, slices, random } = this.#deps;
+    const { freshness, image, schemaParser, threadBudget, random } = this.#deps;
     await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
     let state = image();
     const changes: [string, SubjectCopy][] = [];
@@ -266,7 +267,7 @@ export class SchemaCopy {
       const { subject, version, deleted, id } = one;
       if (isLocalSubject(state, subject)) continue;
       try {
-        await slices.step(() => {
+        await threadBudget.step(NO_CLIENT, 'schema copy', () => {
           const schema = this.#parse(state, one);
           const settings = changedSettings(state, link, remote, subject);
           plan(subject, { version, deleted, schema, settings });

@@ -17,6 +17,7 @@ import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { ANONYMOUS, RpcError } from '@relevo/base/ports';
 import type {
+  Audience,
   Listener,
   Logger,
   Origin,
@@ -27,8 +28,8 @@ import type {
   StreamEvents,
   UnaryHandler,
 } from '@relevo/base/ports';
+import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
 import type { ConnectionLimiter } from './client-limits.ts';
-import { CallQueue } from './delivery-turn.ts';
 import { AcceptedConnection } from './grpc-accepted.ts';
 import {
   http2StreamOf,
@@ -51,6 +52,7 @@ import type { LargeMessage } from './request-memory-pool.ts';
 import { cannotListen } from './listen-error.ts';
 import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
+import { createThreadBudget } from './thread-budget.ts';
 
 export interface ListenOptions {
   /** host:port; port 0 uses any free port. */
@@ -61,6 +63,7 @@ export interface ListenOptions {
   /** Counts the open calls and connections of clients, on all listeners. */
   readonly clients: ConnectionLimiter;
   readonly logger: Logger;
+  readonly threadBudget: ThreadBudget;
   /** Undefined: the address is for gRPC only. */
   readonly shared?: SharedPort | undefined;
 }
@@ -86,7 +89,8 @@ export class GrpcListener implements Listener {
   readonly #calls: Set<ServerCall> = new Set();
   /** Clients may wait for other nodes, so these never wait for clients. */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
-  readonly #newCalls = { client: new CallQueue(), cluster: new CallQueue() };
+  /** A burst of new calls from nodes is spread over several turns too, but waits for no client. */
+  readonly #budgets: Readonly<Record<Audience, ThreadBudget>>;
   readonly #shared: SharedPort | undefined;
   #address: string;
   /** Closes the port for new connections, if others serve it too. */
@@ -100,7 +104,16 @@ export class GrpcListener implements Listener {
     return listener;
   }
 
-  private constructor({ address, routes, name, clients, logger, shared }: ListenOptions) {
+  private constructor({
+    address,
+    routes,
+    name,
+    clients,
+    logger,
+    shared,
+    threadBudget,
+  }: ListenOptions) {
+    this.#budgets = { client: threadBudget, cluster: createThreadBudget() };
     this.#shared = shared;
     this.#name = name;
     this.#clients = clients;
@@ -211,6 +224,7 @@ export class GrpcListener implements Listener {
       }
       const taken: ServerCall = new ServerCall(route, call, context, {
         logger: this.#logger,
+        threadBudget: this.#budgets[audience],
         onReleased: () => {
           this.#calls.delete(taken);
           connection?.holds.release(taken);
@@ -221,7 +235,7 @@ export class GrpcListener implements Listener {
         },
       });
       this.#calls.add(taken);
-      taken.start(this.#arrivals[audience], this.#newCalls[audience]);
+      taken.start(this.#arrivals[audience]);
     });
   }
 
@@ -279,6 +293,7 @@ class TakenCall extends ServerInterceptingCall {
 }
 
 interface CallOwner {
+  readonly threadBudget: ThreadBudget;
   readonly logger: Logger;
   readonly onReleased: () => void;
   /** Closes the connection of the call. */
@@ -292,6 +307,11 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #logger: Logger;
   readonly #onReleased: () => void;
   readonly #disconnect: () => void;
+  readonly #turnstile: Turnstile;
+  /** The method as the `ThreadBudget` reports it, such as `gRPC Produce/Stream`. */
+  readonly #requestName: string;
+  /** The call waits for its turn to be admitted. */
+  #isNew = true;
   #queueLimit: QueueLimit | undefined;
   #context: CallContext;
   /** The request has arrived (for calls with a single request). */
@@ -305,7 +325,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     route: Route,
     call: ServerInterceptingCallInterface,
     context: CallContext,
-    { logger, onReleased, disconnect }: CallOwner,
+    { logger, onReleased, disconnect, threadBudget }: CallOwner,
   ) {
     super(route.method.response, route.method.request);
     this.#route = route;
@@ -314,9 +334,12 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#logger = logger;
     this.#onReleased = onReleased;
     this.#disconnect = disconnect;
+    const { path } = route.method;
+    this.#requestName = `gRPC ${path.slice(path.lastIndexOf('.') + 1)}`;
+    this.#turnstile = threadBudget.turnstile(() => (this.#isNew ? this.#begin() : this.wake()));
   }
 
-  start(arrivals: RequestMemoryPool, queue: CallQueue): void {
+  start(arrivals: RequestMemoryPool): void {
     withoutHeaders(this.#call);
     this.#takeTurns(arrivals);
     this.#call.start({
@@ -329,8 +352,8 @@ class ServerCall extends GrpcStream<unknown, unknown> {
           expectedCluster: header('relevo-cluster-id'),
           seenStarts: header('relevo-seen-starts'),
         };
-        const context = { ...this.#context, ...told, isCancelled: () => this.finished };
-        queue.add(() => this.#guard(() => this.#admit(context)));
+        this.#context = { ...this.#context, ...told, isCancelled: () => this.finished };
+        this.#begin();
       },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveHalfClose: () => this.onPeerEnd(),
@@ -339,6 +362,25 @@ class ServerCall extends GrpcStream<unknown, unknown> {
         this.finish(new RpcError('CANCELLED', what));
       },
     });
+  }
+
+  #begin(): void {
+    // The user is not known yet, so the request itself takes another turn.
+    if (!this.#hasTurn('gRPC call start')) return;
+    this.#isNew = false;
+    this.#guard(() => this.#admit(this.#context));
+  }
+
+  protected override inTurn(deliver: () => void): boolean {
+    if (this.#route.method.audience === 'cluster') return super.inTurn(deliver);
+    const hasTurn = this.#hasTurn(this.#requestName);
+    if (hasTurn) deliver();
+    return hasTurn;
+  }
+
+  #hasTurn(request: string): boolean {
+    const { principal, clientId = '', origin } = this.#context;
+    return this.#turnstile({ principal, clientId, host: origin.host }, request);
   }
 
   limitQueue(limit: QueueLimit): void {

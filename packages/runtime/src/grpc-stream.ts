@@ -8,7 +8,7 @@
 import type { Readable } from 'node:stream';
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { Allowance } from './delivery-turn.ts';
+import { Allowance } from './stream-allowance.ts';
 import { Frame } from './grpc-frame.ts';
 import { http2StreamOf, replaceDecoder } from './grpc-internals.ts';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WRITE_AHEAD_BYTES } from './grpc-options.ts';
@@ -37,12 +37,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   #halfClosed = false;
   #reading = false;
   #paused = false;
-  /** The allowance for this event-loop turn is used up. */
+  /** The stream has no time left in this event-loop turn, and waits for `wake`. */
   #resting = false;
-  readonly #allowance = new Allowance(() => {
-    this.#resting = false;
-    this.#deliver();
-  });
+  readonly #allowance = new Allowance(() => this.wake());
   #delivering = false;
   /** Received messages that have not been delivered yet, for example because we are paused. */
   #held: Buffer[] = [];
@@ -78,6 +75,10 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract isConnected(): boolean;
   /** A received message is passed to the handler. */
   protected delivering(): void {}
+  /** Calls `deliver` if the stream has time for a message. False: it must wait for `wake`. */
+  protected inTurn(deliver: () => void): boolean {
+    return this.#allowance.use(deliver);
+  }
   /** A message was queued or written. */
   protected queueChanged(): void {}
   protected queueBytesMax(): number {
@@ -139,6 +140,11 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** Starts delivering messages. */
   protected attach(events: StreamEvents<In>): void {
     this.#events = events;
+    this.#deliver();
+  }
+
+  protected wake(): void {
+    this.#resting = false;
     this.#deliver();
   }
 
@@ -216,9 +222,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     this.#delivering = true;
     try {
       while (!this.#paused && !this.#resting && !this.#finished) {
-        const bytes = this.#held.shift();
-        if (bytes !== undefined)
-          this.#resting = !this.#allowance.use(() => this.#deliverOne(bytes));
+        if (this.#held.length > 0) this.#resting = !this.inTurn(this.#deliverOne);
         else if (this.#reading || this.#peerEnded) break;
         else {
           this.#reading = true;
@@ -235,7 +239,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     } else if (this.#peerEnded && !this.#paused && !this.#resting) this.peerEnded();
   }
 
-  #deliverOne(bytes: Buffer): void {
+  readonly #deliverOne = (): void => {
+    const bytes = this.#held.shift();
+    if (bytes === undefined) return;
     this.delivering();
     let message: In;
     try {
@@ -249,7 +255,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     } catch (thrown) {
       this.handlerFailed(thrown);
     }
-  }
+  };
 
   // ---------------------------------------------------------------------------------------- writing
 

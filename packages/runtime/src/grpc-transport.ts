@@ -1,11 +1,13 @@
 /** The `Transport` port, using @grpc/grpc-js: connections to others, and listeners for theirs. */
 import type { Logger, Route, Transport } from '@relevo/base/ports';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { ConnectionLimiter } from './client-limits.ts';
 import { describingRoutes } from './grpc-describe.ts';
 import type { DescribeOptions } from './grpc-describe.ts';
 import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
 import type { ListenPorts } from './listen-ports.ts';
+import { createThreadBudget } from './thread-budget.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 export interface GrpcTransportOptions {
@@ -15,6 +17,8 @@ export interface GrpcTransportOptions {
   readonly describe?: DescribeOptions | undefined;
   /** Counts and limits what clients have open. Default: with the default limits. */
   readonly clients?: ConnectionLimiter;
+  /** Default: each listener has its own. */
+  readonly threadBudget?: ThreadBudget;
   readonly listenPorts?: ListenPorts | undefined;
   /** For connections to others. Default: plaintext. */
   readonly tls?: TlsConnect | undefined;
@@ -32,7 +36,7 @@ export class GrpcTransport extends GrpcDialer implements Transport {
 
   listen(address: string, routes: readonly Route[], name = ''): Promise<GrpcListener> {
     splitAddress(address);
-    const { logger, describe, listenPorts } = this.#options;
+    const { logger, describe, listenPorts, threadBudget = createThreadBudget() } = this.#options;
     const served = describe
       ? [...routes, ...describingRoutes(routes, { ...describe, logger })]
       : routes;
@@ -42,6 +46,7 @@ export class GrpcTransport extends GrpcDialer implements Transport {
       name,
       clients: this.#clients,
       logger,
+      threadBudget,
       shared: listenPorts?.at(address),
     });
   }

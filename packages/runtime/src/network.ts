@@ -1,5 +1,5 @@
 /** Creates the ports through which a node reaches others and is reached, with their TLS. */
-import type { CertificateExpiry, Sockets, TokenVerifier } from '@relevo/base/ports';
+import type { CertificateExpiry, Ports, Sockets, TokenVerifier } from '@relevo/base/ports';
 import { GrpcTransport } from './grpc-transport.ts';
 import type { GrpcTransportOptions } from './grpc-transport.ts';
 import { JwtVerifier } from './jwt-verifier.ts';
@@ -15,7 +15,9 @@ export interface NetworkOptions extends Omit<ListenPortsOptions, 'tls'> {
   readonly tls?:
     | {
         readonly settings: TlsSettings;
-        readonly listeners: readonly (Omit<PortTls, 'node'> & { readonly address: string })[];
+        readonly listeners: readonly (Omit<PortTls, 'node' | 'threadBudget'> & {
+          readonly address: string;
+        })[];
         /** Connections to other nodes use it. */
         readonly isDialed: boolean;
       }
@@ -38,10 +40,12 @@ export interface Network {
 /** Throws an Error that says what to do if the TLS files cannot be used. */
 export function createNetwork(
   { tls, jwt, ...options }: NetworkOptions,
-  deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'>,
+  deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'> & Pick<Ports, 'threadBudget'>,
 ): Network {
   const node = tls && new NodeTls(tls.settings, deps.logger);
-  const secured = node && tls.listeners.map((one) => [one.address, { ...one, node }] as const);
+  const { threadBudget } = deps;
+  const secured =
+    node && tls.listeners.map((one) => [one.address, { ...one, node, threadBudget }] as const);
   const listenPorts = new ListenPorts({ ...options, tls: new Map(secured) });
   return {
     transport: new GrpcTransport({

@@ -14,6 +14,7 @@ import { memory } from './memory.ts';
 import { PromMetrics } from './metrics.ts';
 import { createNetwork } from './network.ts';
 import type { Network, NetworkOptions } from './network.ts';
+import { createThreadBudget } from './thread-budget.ts';
 
 export interface PortsOptions {
   readonly logger?: LoggerOptions;
@@ -37,18 +38,25 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
   const clients = connectionLimiter(options.clientLimits, logger, metrics);
+  const threadBudget = createThreadBudget();
   return {
     clock: new SystemClock(),
     timers: new NodeTimers(),
     random: new CryptoRandom(),
     disk: systemDisk(),
-    ...createNetwork(options.network ?? {}, { logger, clients, describe: options.describe }),
+    ...createNetwork(options.network ?? {}, {
+      logger,
+      clients,
+      threadBudget,
+      describe: options.describe,
+    }),
     logger,
     metrics,
     memory,
     crc32c,
     hmacSha256,
     cryptography,
+    threadBudget,
   };
 }
 

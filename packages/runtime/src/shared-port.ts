@@ -14,6 +14,8 @@ import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { assert } from '@relevo/base/assert';
 import type { Listener, Origin, ProtocolMatcher, TlsPeer } from '@relevo/base/ports';
+import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import type { NodeTls } from './node-tls.ts';
@@ -30,6 +32,7 @@ export type TakeSocket = (socket: Socket, told: ToldAddresses | undefined, origi
 
 export interface PortTls {
   readonly node: NodeTls;
+  readonly threadBudget: ThreadBudget;
   readonly asksForCertificate: boolean;
   /** Plaintext is served too. */
   readonly isOptional: boolean;
@@ -102,7 +105,7 @@ export class SharedPort {
     const { told } = await peek(plain, readProxyHeader, ({ bytes }) => bytes);
     const isBelieved = told !== undefined && this.#options.isTrustedProxy?.(plain) === true;
     const host = hostOf(isBelieved ? told.peer.replace(/:\d+$/, '') : plain.remoteAddress);
-    const [socket, tls] = await this.#decrypted(plain);
+    const [socket, tls] = await this.#decrypted(plain, host);
     const take = this.#takers.get(
       await peek(socket, (bytes) => protocolOf(bytes, this.#takers.keys())),
     );
@@ -125,11 +128,15 @@ export class SharedPort {
     return leave;
   }
 
-  async #decrypted(socket: Socket): Promise<[Socket, TlsPeer?]> {
+  async #decrypted(socket: Socket, host: string): Promise<[Socket, TlsPeer?]> {
     const { tls } = this.#options;
     if (tls === undefined) return [socket];
     const isTls = (await peek(socket, ([first]) => first)) === TLS_HANDSHAKE;
+    // Each port has its own share, so that a node does not wait behind the handshakes of clients.
+    if (isTls)
+      await tls.threadBudget.turn({ ...NO_CLIENT, host }, `TLS handshake at ${this.address}`);
     return new Promise((resolve) => {
+      if (socket.destroyed) return;
       if (isTls) tls.node.accept(socket, tls.asksForCertificate, (...secure) => resolve(secure));
       else if (tls.isOptional) resolve([socket]);
       else {

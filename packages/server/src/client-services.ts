@@ -410,7 +410,6 @@ function buildMirrors(
     offsets,
     groups,
     securityAdmin,
-    slices: built.schemas.registry.slices,
     localState: localState({ ...built.records.coordinatorDeps, controller }),
     registryGet: node.registryGet,
     sourceLogins: node.sourceLogins,
@@ -575,7 +574,7 @@ function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt'>) {
 
 function environmentOf(node: ClientServicesDeps): Environment {
   const { clock, timers, random, disk, transport, sockets, logger, metrics, memory } = node;
-  const { crc32c, hmacSha256, cryptography, codecs, image } = node;
+  const { crc32c, hmacSha256, cryptography, threadBudget, codecs, image } = node;
   return {
     clock,
     timers,
@@ -589,6 +588,7 @@ function environmentOf(node: ClientServicesDeps): Environment {
     crc32c,
     hmacSha256,
     cryptography,
+    threadBudget,
     codecs,
     image,
   };

@@ -16,6 +16,7 @@ import { createNetwork } from '@relevo/runtime/network';
 import type { Network } from '@relevo/runtime/network';
 import { registryGet } from '@relevo/runtime/registry-get';
 import { sourceLogins } from '@relevo/runtime/source-logins';
+import { createThreadBudget } from '@relevo/runtime/thread-budget';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
 import type { NodeDeps } from '@relevo/server/node-deps';
@@ -38,8 +39,9 @@ export function mortalPorts(
   life: Life,
   { config, flush, logger, isReady }: MortalPortsOptions,
 ): MortalPorts {
+  const threadBudget = createThreadBudget(new MortalTimers(life));
   const { transport, sockets, listenPorts, tokens, certificates, tlsRefusal, closeTls } =
-    createNetwork(networkOptions(config), { logger, describe: { isReady } });
+    createNetwork(networkOptions(config), { logger, threadBudget, describe: { isReady } });
   life.atEnd(closeTls);
   return {
     clock: new SystemClock(),
@@ -52,6 +54,7 @@ export function mortalPorts(
     logger,
     metrics: new PromMetrics(),
     memory,
+    threadBudget,
     crc32c,
     hmacSha256,
     codecs: {

@@ -1,3 +1,4 @@
+import { ThreadBudget } from '@relevo/base/thread-budget';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { securityOf } from '#compiled/config/listener-security';
@@ -31,6 +32,7 @@ export function withoutSecurity() {
     logins: new Logins(config, deps),
     sessions: new Sessions(0, deps),
     workarounds: new Workarounds(deps),
+    threadBudget: new ThreadBudget({ ...deps, afterPromises: (run) => run() }),
     quotas: new Quotas(deps),
   };
 }

@@ -15,6 +15,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
+import { ThreadBudget } from '@relevo/base/thread-budget';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
 import { simulatedCryptography } from './simulated-cryptography.ts';
@@ -203,6 +204,8 @@ export class SimulatedProcess {
       },
       hmacSha256,
       cryptography: simulatedCryptography(timers),
+      // Promises take no simulated time, so there is nothing to wait for.
+      threadBudget: new ThreadBudget({ clock, timers, afterPromises: (run) => run() }),
     };
   }
 

@@ -1,18 +1,23 @@
 /** Handlers for the gRPC methods `GetMetadata`, `WatchMetadata` and `GetNode`. */
 import { ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import type { Codec, Route } from '@relevo/base/ports';
 import { addingOf, removingOf } from '@relevo/controller/moves';
 import {
   MetadataService as methods,
   partitionMetadata,
   topicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
-import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
+import type {
+  ClusterMetadata,
+  MetadataUpdate,
+  TopicMetadata,
+} from '@relevo/rpc/gen/client/metadata';
 import type { Admin } from '../../services/core/admin.ts';
 import { everLed } from '../../services/core/metadata-watches.ts';
-import type { MetadataWatches } from '../../services/core/metadata-watches.ts';
+import type { MetadataChange, MetadataWatches } from '../../services/core/metadata-watches.ts';
 import { distinct } from '../../services/core/request-limits.ts';
+import { SharedAnswers } from '../../services/core/shared-answers.ts';
 import type { MissingTopic, Topic, Topics } from '../../services/core/topics.ts';
 import type { Sessions } from '../../services/security/sessions.ts';
 import { grpcCaller } from './grpc-caller.ts';
@@ -26,40 +31,64 @@ export interface MetadataDoorDeps {
   readonly names: UnadvertisedNames;
 }
 
-export const metadataRoutes = ({
+export function metadataRoutes({
   topics,
   watches,
   admin,
   sessions,
   names,
-}: MetadataDoorDeps): Route[] => [
-  route(methods.getMetadata, async (request, context) => {
-    names.reached(context);
-    const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);
-    // A client gives up on an unknown topic, which a restore may yet bring back.
-    if (wanted !== undefined) sessions.checkServesClients();
-    const metadata = await topics.describe(grpcCaller(context), wanted);
-    return { ...metadata, topics: metadata.topics.map(entryOf) };
-  }),
-  route(methods.watchMetadata, (request, stream, context) => {
-    names.reached(context);
-    return watches.watch(grpcCaller(context), request.topics, {
-      send: ({ changed, ...change }) =>
-        stream.send({
-          ...change,
-          topics: [
-            ...change.topics.map(entryOf),
-            ...[...changed].map(([topic, numbers]) => viewChanged(topic, numbers)),
-          ],
-        }),
-      end: (error) => {
-        if (error === undefined) stream.end();
-        else stream.cancel(new RpcError('UNAVAILABLE', error.message, { code: error.code }));
-      },
-    });
-  }),
-  route(methods.getNode, (_, context) => Promise.resolve(admin.describeNode(grpcCaller(context)))),
-];
+}: MetadataDoorDeps): Route[] {
+  const answers = new SharedAnswers<ClusterMetadata>();
+  const snapshots = new SharedAnswers<MetadataUpdate>();
+  const get = { ...methods.getMetadata, response: sharing(methods.getMetadata.response, answers) };
+  const watch = {
+    ...methods.watchMetadata,
+    response: sharing(methods.watchMetadata.response, snapshots),
+  };
+  return [
+    route(get, async (request, context) => {
+      names.reached(context);
+      const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);
+      // A client gives up on an unknown topic, which a restore may yet bring back.
+      if (wanted !== undefined) sessions.checkServesClients();
+      const metadata = await topics.describe(grpcCaller(context), wanted);
+      return answers.get(metadata, () => ({ ...metadata, topics: metadata.topics.map(entryOf) }));
+    }),
+    route(watch, (request, stream, context) => {
+      names.reached(context);
+      return watches.watch(grpcCaller(context), request.topics, {
+        send: (change) =>
+          stream.send(
+            change.full ? snapshots.get(change, () => updateOf(change)) : updateOf(change),
+          ),
+        end: (error) => {
+          if (error === undefined) stream.end();
+          else stream.cancel(new RpcError('UNAVAILABLE', error.message, { code: error.code }));
+        },
+      });
+    }),
+    route(methods.getNode, (_, context) =>
+      Promise.resolve(admin.describeNode(grpcCaller(context))),
+    ),
+  ];
+}
+
+const sharing = <Answer extends object>(
+  codec: Codec<Answer>,
+  shared: SharedAnswers<Answer>,
+): Codec<Answer> => ({
+  decode: (bytes) => codec.decode(bytes),
+  encode: (answer, allocate) =>
+    shared.bytesOf(answer, () => codec.encode(answer)) ?? codec.encode(answer, allocate),
+});
+
+const updateOf = ({ changed, ...change }: MetadataChange): MetadataUpdate => ({
+  ...change,
+  topics: [
+    ...change.topics.map(entryOf),
+    ...[...changed].map(([topic, numbers]) => viewChanged(topic, numbers)),
+  ],
+});
 
 /**
  * Caches the `WatchMetadata` update for a topic, keyed by the array of changed partition numbers.

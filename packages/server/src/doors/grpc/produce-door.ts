@@ -52,10 +52,11 @@ export class ProduceDoor {
     return {
       onMessage: (request) => {
         producer.took();
-        produces.produce(caller, request, (outcome) => {
+        const done = (outcome: AppendOutcome): void => {
           const isSilent = request.acks === 0 && outcome.kind === 'appended';
           producer.settle(isSilent ? undefined : this.#response(request, outcome, caller));
-        });
+        };
+        produces.produce(caller, request, done, producer);
       },
       onDrain: () => producer.drained(),
       onHalfClose: () => producer.halfClosed(),

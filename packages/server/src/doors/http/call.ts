@@ -23,7 +23,7 @@ import type { TransactionAdmin } from '../../services/transactions/transaction-a
 
 export interface HttpDoorDeps
   extends
-    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'>,
+    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'threadBudget'>,
     Omit<ClusterServices, 'component' | 'watches'>,
     GroupServices,
     InspectionServices,

@@ -2,7 +2,7 @@
  * The steps of an HTTP request. Each request is registered as a session, so revoking its login or a
  * right ends its long poll or event stream.
  *
- *     log in ──> wait for the quota ──> read the body ──> check the input ──> handler ──> answer
+ *     log in ──> wait for the quota ──> read the body ──> wait for the thread ──> check the input ──> handler ──> answer
  */
 import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
@@ -49,6 +49,7 @@ export class Requests {
   readonly #open = new Set<AbortController>();
   /** Connections that were already charged to the `connection_creation_rate` quota. */
   readonly #counted = new WeakSet<Socket>();
+  #waitingLogins = 0;
 
   constructor(deps: HttpDoorDeps, stopped: AbortSignal) {
     this.#deps = deps;
@@ -84,6 +85,7 @@ export class Requests {
           reply.raw,
           route.content ? RECORDS_BODY_BYTES_MAX : BODY_BYTES_MAX,
         );
+        await this.#turn(caller, request);
         signal.throwIfAborted();
         if (route.content) quotas.charge(caller, 'producer_byte_rate', body.length);
         const call = { body, ...admitted };
@@ -121,6 +123,7 @@ export class Requests {
         const { request } = reply;
         await this.#throttle(admitted.caller, request.socket, 0);
         const body = await this.#bodies.read(request.raw, reply.raw, bodyBytesMax);
+        await this.#turn(admitted.caller, request);
         admitted.signal.throwIfAborted();
         const bytes = Buffer.from(await handler(request, { body, ...admitted }));
         admitted.reservation.set(bytes.length);
@@ -147,13 +150,10 @@ export class Requests {
       arrival: () => ({ atMs, isAbandoned: request.socket.destroyed }),
     };
     const applicant = { caller: { principal: ANONYMOUS, ...from }, security: this.#security, tls };
+    if (headers.authorization !== undefined) await this.#loginTurn(applicant.caller);
     const login = await this.#logIn(route, applicant, headers.authorization);
     this.#stopped.throwIfAborted();
-    if (this.#open.size >= config['max.calls'])
-      throw new ApiError(
-        'THROTTLED',
-        'this broker has too many open requests (max.calls): try again later',
-      );
+    this.#checkRoom(this.#open.size);
     const ending = new AbortController();
     const session = login && sessions.open(login, (reason) => ending.abort(reason));
     const onClose = (): void => ending.abort(invalid('the client has closed the connection'));
@@ -191,6 +191,25 @@ export class Requests {
     return isOpen && !hasProof && !security.isLoginOptional
       ? undefined
       : this.#deps.logins.withHeader(applicant, header);
+  }
+
+  #checkRoom(requests: number): void {
+    if (requests < this.#deps.config['max.calls']) return;
+    throw new ApiError(
+      'THROTTLED',
+      'this broker has too many open requests (max.calls): try again later',
+    );
+  }
+
+  async #loginTurn(caller: Caller): Promise<void> {
+    this.#checkRoom(this.#waitingLogins);
+    this.#waitingLogins++;
+    await this.#deps.threadBudget.turn(caller, 'HTTP login');
+    this.#waitingLogins--;
+  }
+
+  #turn(caller: Caller, { method, routeOptions }: FastifyRequest): Promise<void> {
+    return this.#deps.threadBudget.turn(caller, `HTTP ${method} ${routeOptions.url ?? ''}`);
   }
 
   async #throttle(caller: Caller, socket: Socket, delayMs: number): Promise<void> {

@@ -6,6 +6,7 @@ import { ANONYMOUS } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import type { Caller } from '../../services/core/caller.ts';
+import type { ProducerOutlet } from '../../services/core/producer-gate.ts';
 import type { ClientLogin } from './client-login.ts';
 import { wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
@@ -39,6 +40,8 @@ export interface KafkaClient {
   readonly isProxied: boolean;
   /** The connection's authentication state. Undefined if another broker forwarded the request. */
   readonly login?: ClientLogin;
+  /** The connection, for back-pressure. Undefined if another broker forwarded the request. */
+  readonly outlet?: ProducerOutlet;
   /** The client's IP address, which becomes `Caller.host`. */
   readonly host?: string;
   /**

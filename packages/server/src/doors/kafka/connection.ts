@@ -7,7 +7,7 @@
  *
  * Nothing is read from the connection while
  *
- *     one of its requests waits, or too many run          also for a quota: `ClientThrottle`
+ *     one of its requests waits, or too many run          also for `ClientThrottle` or the `ThreadBudget`
  *     or the client does not read its responses           `FetchBudget`
  *     or there is no memory for its next request          `Arrivals`
  *     or producers have too many unanswered bytes here    `hold` … `release`
@@ -27,6 +27,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
+import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
 import { CLIENT_ITEMS_MAX } from '@relevo/kafka/client-limits';
 import { FrameReader, apiKeyOf, readRequestHeader, responseFrame } from '@relevo/kafka/frames';
 import type { RequestHeader } from '@relevo/kafka/frames';
@@ -36,7 +37,7 @@ import { canonicalHost } from '../../services/core/caller.ts';
 import type { Caller } from '../../services/core/caller.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
 import type { Reservation } from '../../services/core/memory-pool.ts';
-import type { ProducerOutlet } from '../../services/core/produces.ts';
+import type { ProducerOutlet } from '../../services/core/producer-gate.ts';
 import { LOGIN_BYTES_MAX } from '../../services/security/logins.ts';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
@@ -47,6 +48,7 @@ import { ClientLogin, LOGIN_APIS } from './client-login.ts';
 import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
 import { ClientThrottle, waitsForQuota } from './client-throttle.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
+import { nameOf } from './door-metrics.ts';
 import type { DoorMetrics } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
 import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
@@ -62,6 +64,7 @@ const DISCONNECTED = 'a Kafka client was disconnected';
 export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
+  readonly threadBudget: ThreadBudget;
   /** Provides buffers for requests that do not arrive in one piece. */
   readonly memory: Memory;
   readonly fetchBudget: FetchBudget;
@@ -103,6 +106,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly #socket: Socket;
   readonly #login: ClientLogin;
   readonly #throttle: ClientThrottle;
+  readonly #turnstile: Turnstile;
   readonly #pipeline = Symbol('pipeline');
   readonly #deps: ConnectionDeps;
   readonly #reader: FrameReader;
@@ -120,7 +124,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
    * only such clients.
    */
   #isProducer = false;
-  /** True while the broker pauses all producers, because they have too many unanswered bytes. */
+  /** True while the broker holds back this connection's Produce requests: see `ProducerGate`. */
   #areProducersHeld = false;
   /** When the client stopped reading its responses. Undefined while it reads them. */
   #blockedMs: number | undefined;
@@ -148,8 +152,10 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
     this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
     this.#throttle = new ClientThrottle(deps, () => this.#advance());
+    this.#turnstile = deps.threadBudget.turnstile(() => this.#advance());
     this.client = {
       login: this.#login,
+      outlet: this,
       host: canonicalHost(socket.origin.host),
       listener,
       onlyBroker,
@@ -371,7 +377,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const isAmongItsKind = api.isPipelined === true && this.#queue[this.#started - 1]?.api === api;
     if (this.#unanswered > 0 && !isAmongItsKind) return false;
     const caller = this.#admit(next);
-    if (caller === undefined) return false;
+    if (caller === undefined || !this.#turnstile(caller, `Kafka ${nameOf(api.key)}`)) return false;
     this.#started += 1;
     this.#unanswered += 1;
     this.#start(next, caller);

@@ -71,7 +71,7 @@ const NAMES: Readonly<Record<number, string>> = {
   92: 'DeleteShareGroupOffsets',
   17_000: 'MirrorSource',
 };
-const nameOf = (key: number): string => NAMES[key] ?? String(key);
+export const nameOf = (key: number): string => NAMES[key] ?? String(key);
 
 const ERROR_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(ERRORS).map(([name, { number }]) => [number, name]),

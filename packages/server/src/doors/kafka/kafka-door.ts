@@ -1,6 +1,7 @@
 /** The interface for clients of the Kafka protocol, as a component of a broker. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
@@ -91,6 +92,7 @@ export interface KafkaDoorDeps
     GroupServices,
     TransactionServices {
   readonly memory: Memory;
+  readonly threadBudget: ThreadBudget;
   readonly fetchBudget: FetchBudget;
   readonly cryptography: Cryptography;
   readonly metrics: Metrics;

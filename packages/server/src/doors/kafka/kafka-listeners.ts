@@ -11,6 +11,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { kafkaListenerName } from '../../config/kafka-config.ts';
 import { securityOf } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
@@ -42,6 +43,7 @@ export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps 
   readonly clock: Clock;
   readonly timers: Timers;
   readonly memory: Memory;
+  readonly threadBudget: ThreadBudget;
   readonly fetchBudget: FetchBudget;
   readonly logger: Logger;
   readonly workarounds: Workarounds;

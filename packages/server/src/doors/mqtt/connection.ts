@@ -13,6 +13,9 @@ import type { HeldBytes } from '@relevo/base/held-bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
+import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
+import type { ThreadClient } from '@relevo/base/thread-usage';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import { canonicalHost, userOf } from '../../services/core/caller.ts';
 import type { Caller } from '../../services/core/caller.ts';
@@ -33,7 +36,7 @@ import { Outbound } from './outbound.ts';
 import type { OutboundDeps, OutboundEvents } from './outbound.ts';
 import { Refusal, TRANSIENT, reasonOf } from './reasons.ts';
 import type { Reason } from './reasons.ts';
-import { DUP, FIRST_BYTE } from './wire.ts';
+import { DUP, FIRST_BYTE, requestName } from './wire.ts';
 
 export const REVIEW_EVERY_MS = 250;
 const CONNECT_TIMEOUT_MS = 10_000;
@@ -53,6 +56,7 @@ export interface ConnectionDeps extends ConversationDeps, OutboundDeps, Pick<Mqt
   readonly security: ListenerSecurity;
   readonly clock: Clock;
   readonly random: Random;
+  readonly threadBudget: ThreadBudget;
   readonly logger: Logger;
   readonly logins: Logins;
   readonly sessions: Sessions;
@@ -66,6 +70,8 @@ export class Connection implements SocketEvents, OutboundEvents {
   readonly #deps: ConnectionDeps;
   readonly #framer = new Framer();
   readonly #outbound: Outbound;
+  readonly #turnstile: Turnstile;
+  #client: ThreadClient;
   #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
   /**
@@ -89,6 +95,8 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#socket = socket;
     this.#deps = deps;
     this.#outbound = new Outbound(socket, this, deps);
+    this.#turnstile = deps.threadBudget.turnstile(() => this.#read());
+    this.#client = { ...NO_CLIENT, host: socket.origin.host };
   }
 
   onBytes(bytes: Uint8Array): void {
@@ -211,6 +219,7 @@ export class Connection implements SocketEvents, OutboundEvents {
       if (this.#state === 'new') checkOpening(first);
       else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
       if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
+      if (!this.#turnstile(this.#client, requestName(first))) return 'held';
       const packet = this.#framer.next(this.#bytesMax(first));
       if (packet === undefined) break;
       traffic['messages/received']++;
@@ -251,6 +260,7 @@ export class Connection implements SocketEvents, OutboundEvents {
     };
     const caller = await this.#admit(connect);
     if (caller === undefined) return;
+    this.#client = caller;
     const { request, told } = termsOf(connect, caller.clientId, config);
     const session = await mqtt.connect(caller, request, arrival).catch((error: unknown) => {
       const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';

@@ -23,7 +23,7 @@ const JOINED_BYTES_MAX = 16 * 1024 * 1024;
 
 export type MqttDoorDeps = Pick<
   Ports,
-  'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'
+  'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets' | 'threadBudget'
 > &
   Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
     readonly fetchBudget: FetchBudget;

@@ -33,6 +33,14 @@ export const DUP = 0x08;
 
 export const isPublish = (firstByte: number): boolean => (firstByte & 0xf0) === FIRST_BYTE.publish;
 
+const REQUEST_NAMES = new Map(
+  Object.entries(FIRST_BYTE).map(([name, byte]) => [byte >> 4, `MQTT ${name.toUpperCase()}`]),
+);
+
+/** The type of a packet as the `ThreadBudget` reports it. */
+export const requestName = (firstByte: number): string =>
+  REQUEST_NAMES.get(firstByte >> 4) ?? 'MQTT';
+
 export const PROPERTIES = {
   isUtf8: [0x01, 'flag'],
   expirySeconds: [0x02, 'uint32'],

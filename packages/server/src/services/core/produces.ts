@@ -2,10 +2,11 @@
  * Serves produce requests for clients of any protocol: limits, metrics, and back-pressure. The
  * protocol packages in ../doors convert requests and responses.
  *
- * The bytes of unanswered batches are limited for the whole broker. Above the limit, all producer
- * connections are paused, so that flow control slows the producers down.
+ * The bytes of unanswered batches are limited for the whole broker. `ProducerGate` pauses
+ * connections, so that flow control slows their producers down.
  */
 import type { Clock, Counter, Histogram, Metrics } from '@relevo/base/ports';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type {
   Acks,
   AppendOptions,
@@ -17,14 +18,14 @@ import type {
 import type { ClientPartition } from '../../peers/calls/records.ts';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
+import { ProducerGate } from './producer-gate.ts';
+import type { ProducerOutlet } from './producer-gate.ts';
 import type { Topics } from './topics.ts';
 
 export type { AppendOutcome, AppendRefusal };
 
 /** Default limit for the bytes of unanswered batches on a broker (`inFlightBytesMax`). */
 export const IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
-/** Memory overhead of a waiting batch. */
-const IN_FLIGHT_OVERHEAD = 256;
 export const PRODUCE_TIMEOUT_DEFAULT_MS = 30_000;
 export const PRODUCE_TIMEOUT_MAX_MS = 300_000;
 /** Histogram buckets for produce latency, in seconds: 0.1 ms to 10 s, in factors of about three. */
@@ -62,16 +63,11 @@ interface TransactionalPath {
   ): void;
 }
 
-/** A producer's connection or stream. */
-export interface ProducerOutlet {
-  /** Stop reading from the producer: the broker has too many unanswered bytes. */
-  hold(): void;
-  release(): void;
-}
-
 export interface ProducesDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
+  /** Gets to know how long producers are paused. */
+  readonly threadBudget?: Pick<ThreadBudget, 'usage'>;
   readonly access: Access;
   readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: Pick<PartitionIo, 'append'>;
@@ -80,50 +76,6 @@ export interface ProducesDeps {
    * Limit for the bytes of unanswered batches, above which producers are paused. Default: 64 MiB.
    */
   readonly inFlightBytesMax?: number | undefined;
-}
-
-/** Pauses producers when the bytes in flight exceed the limit, and resumes them at half of it. */
-class Gate {
-  readonly #bytesMax: number;
-  readonly #outlets = new Set<ProducerOutlet>();
-  #bytes = 0;
-  #isFull = false;
-
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
-  }
-
-  get bytes(): number {
-    return this.#bytes;
-  }
-
-  attach(outlet: ProducerOutlet): () => void {
-    this.#outlets.add(outlet);
-    if (this.#isFull) outlet.hold();
-    return () => this.#outlets.delete(outlet);
-  }
-
-  take(bytes: number): void {
-    this.#bytes += bytes + IN_FLIGHT_OVERHEAD;
-    if (this.#isFull || this.#bytes <= this.#bytesMax) return;
-    this.#isFull = true;
-    for (const outlet of this.#outlets) outlet.hold();
-  }
-
-  release(bytes: number): void {
-    this.#bytes -= bytes + IN_FLIGHT_OVERHEAD;
-    if (!this.#isFull || this.#bytes > this.#bytesMax / 2) return;
-    this.#isFull = false;
-    for (const outlet of [...this.#outlets]) {
-      // The producers that this loop has resumed may have exceeded the limit again with their
-      // buffered batches. Then all producers are paused again.
-      if (this.#isFull) return;
-      // A resumed producer moves to the end, so that those still paused come first next time.
-      if (!this.#outlets.delete(outlet)) continue;
-      this.#outlets.add(outlet);
-      outlet.release();
-    }
-  }
 }
 
 export class Produces {
@@ -135,20 +87,20 @@ export class Produces {
    * Back-pressure for clients. It counts all unanswered bytes, also those forwarded to other
    * brokers.
    */
-  readonly #inFlight: Gate;
+  readonly #inFlight: ProducerGate;
   /**
    * Back-pressure for other brokers. It counts only batches appended here, not forwarded ones: if
    * two brokers paused each other because of forwarded bytes, neither would ever answer.
    */
-  readonly #appended: Gate;
+  readonly #appended: ProducerGate;
   #lastArrivalMs = -Infinity;
   #transactional: TransactionalPath | undefined;
 
   constructor(deps: ProducesDeps) {
     this.#deps = deps;
     const bytesMax = deps.inFlightBytesMax ?? IN_FLIGHT_BYTES_MAX;
-    this.#inFlight = new Gate(bytesMax);
-    this.#appended = new Gate(bytesMax);
+    this.#inFlight = new ProducerGate(bytesMax, deps.clock, deps.threadBudget?.usage);
+    this.#appended = new ProducerGate(bytesMax, deps.clock);
     const { metrics } = deps;
     this.#requests = metrics.counter(
       'relevo_produce_requests_total',
@@ -206,11 +158,11 @@ export class Produces {
    * Counts a produce request that is forwarded to another broker towards this broker's in-flight
    * bytes. Call the returned function to release the bytes when the request is answered.
    */
-  passOn(bytes: number): () => void {
-    this.#inFlight.take(bytes);
+  passOn(bytes: number, from?: ProducerOutlet): () => void {
+    const release = this.#inFlight.take(bytes, from);
     let isOpen = true;
     return () => {
-      if (isOpen) this.#inFlight.release(bytes);
+      if (isOpen) release();
       isOpen = false;
     };
   }
@@ -233,17 +185,22 @@ export class Produces {
     );
   }
 
-  /** Appends one batch. `done` is called once, possibly within this call. */
-  produce(caller: Caller, request: ProduceRequest, done: (outcome: AppendOutcome) => void): void {
+  /** Appends one batch. `done` is called once, possibly within this call. `from` is the attached connection that sent it. */
+  produce(
+    caller: Caller,
+    request: ProduceRequest,
+    done: (outcome: AppendOutcome) => void,
+    from?: ProducerOutlet,
+  ): void {
     const arrivedMs = this.#deps.clock.monotonicMs();
     const bytes = request.batch.length;
     this.#lastArrivalMs = arrivedMs;
     this.#requests.add(1);
-    this.#inFlight.take(bytes);
-    this.#appended.take(bytes);
+    const releaseInFlight = this.#inFlight.take(bytes, from);
+    const releaseAppended = this.#appended.take(bytes);
     const settled = (outcome: AppendOutcome): void => {
-      this.#appended.release(bytes);
-      this.#inFlight.release(bytes);
+      releaseAppended();
+      releaseInFlight(request.acks === -1 && outcome.kind === 'appended');
       if (outcome.kind === 'refused') this.#errors.add(1);
       else this.#seconds.observe((this.#deps.clock.monotonicMs() - arrivedMs) / 1000);
       done(outcome);

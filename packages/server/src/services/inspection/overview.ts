@@ -5,6 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
@@ -45,6 +46,7 @@ type AskAll<Request, Response> = (
 export interface OverviewDeps extends Known {
   readonly brokerCalls: BrokerCalls;
   readonly brokerSettings: BrokerSettings;
+  readonly threadBudget: ThreadBudget;
   readonly logs: LogDirs;
   readonly groups: GroupHost;
   readonly lagHistory: LagHistory;
@@ -83,12 +85,10 @@ export class Overview {
     const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
     const isVisible = ([topic]: TopicLogs): boolean =>
       access.allows(caller, 'listOffsets', 'topic', topic);
-    const brokers = new Map(
-      [...(await this.#logs(topics)).answers].map(([id, all]) => [
-        id,
-        new Map(all.filter(isVisible)),
-      ]),
-    );
+    const { answers } = await this.#logs(topics);
+    // Many callers get the answers together, and each goes through all their partitions.
+    await this.#deps.threadBudget.turn(caller, 'overview of logs');
+    const brokers = new Map([...answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
     return (topic, partition, broker) => {
       const log = brokers.get(broker)?.get(topic)?.[partition];
       return (
@@ -154,15 +154,33 @@ export class Overview {
     // These calls get their own stream between brokers (a lane). A missed deadline can close that
     // stream, which would fail any unrelated calls on it.
     const call = this.#deps.brokerCalls.define(declared, handler, { lane: 'overview' });
-    return async (request) => {
+    return inRounds(async (request) => {
       const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
       const answers = new Map<number, Response>();
       await Promise.allSettled(
         live.map(async ({ id }) => answers.set(id, await call(id, request, DEADLINE_MS))),
       );
       return { answers, isComplete: answers.size === live.length };
-    };
+    });
   }
+}
+
+/**
+ * Lets equal questions share a round of calls, so that the work of the other brokers does not grow with the number
+ * of clients. A caller never joins a round that has begun, whose answers could be older than its own writes.
+ */
+function inRounds<Request, Response>(ask: AskAll<Request, Response>): AskAll<Request, Response> {
+  type Round = ReturnType<typeof ask>;
+  const rounds = new Map<string, { readonly running: Round; next?: Round }>();
+  const join = (request: Request): Round => {
+    const key = JSON.stringify([request]);
+    const known = rounds.get(key);
+    if (known !== undefined) return (known.next ??= known.running.then(() => join(request)));
+    const running = ask(request).finally(() => rounds.delete(key));
+    rounds.set(key, { running });
+    return running;
+  };
+  return join;
 }
 
 const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[] =>

@@ -5,6 +5,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Cryptography } from '@relevo/base/ports';
 import { contextOf, qualified, referencesIn } from '@relevo/base/schema-contexts';
+import type { Work } from '@relevo/base/thread-budget';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type {
   SchemaReference,
@@ -27,7 +28,6 @@ import type { Finding, Schema } from '@relevo/schema/schema';
 import { canonicalJson, meansSame, withVersion } from './contracts.ts';
 import { parseWithImports } from './parsed-schemas.ts';
 import type { ParsedSchemas } from './parsed-schemas.ts';
-import type { Work } from './time-slices.ts';
 
 const FINDINGS_MAX = 100;
 const REASON_LENGTH_MAX = 400;

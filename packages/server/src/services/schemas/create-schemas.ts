@@ -6,7 +6,6 @@ import { PayloadChecks } from './payload-checks.ts';
 import { SchemaChanges } from './schema-changes.ts';
 import type { SchemaChangesDeps } from './schema-changes.ts';
 import { Schemas } from './schemas.ts';
-import { TimeSlices } from './time-slices.ts';
 import { Violations } from './violations.ts';
 import type { ViolationsDeps } from './violations.ts';
 
@@ -14,20 +13,17 @@ export interface SchemaServices {
   readonly schemas: Schemas;
   readonly schemaChanges: SchemaChanges;
   readonly violations: Violations;
-  readonly slices: TimeSlices;
 }
 
 export function createSchemas(
-  given: Omit<SchemaChangesDeps, 'schemas' | 'parsed' | 'slices'> & ViolationsDeps,
+  given: Omit<SchemaChangesDeps, 'schemas' | 'parsed'> & ViolationsDeps,
 ): SchemaServices & { readonly payloadChecks: PayloadChecks; readonly component: Component } {
-  const slices = new TimeSlices(given);
-  const deps = { ...given, slices, parsed: new ParsedSchemas() };
+  const deps = { ...given, parsed: new ParsedSchemas() };
   const schemas = new Schemas(deps);
   const violations = new Violations(deps);
   return {
     schemas,
     violations,
-    slices,
     schemaChanges: new SchemaChanges({ ...deps, schemas }),
     payloadChecks: new PayloadChecks({ ...deps, violations }),
     component: { name: 'schemas', routes: () => [violationsRoute((id) => violations.local(id))] },

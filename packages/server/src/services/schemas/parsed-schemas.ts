@@ -95,7 +95,7 @@ export class ParsedSchemas {
 
   /**
    * Returns the parsed schema, from the cache if possible. Parsing may be slow, so run this call as
-   * a separate step of `TimeSlices`, which limits the schema work per event-loop turn.
+   * a separate step of `ThreadBudget`, which limits the schema work per event-loop turn.
    */
   get(state: SchemasState, stored: StoredSchema): Schema {
     const parsed = this.#cache.get(stored.digest) ?? parseWithImports(state, stored);

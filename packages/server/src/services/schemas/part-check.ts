@@ -4,6 +4,7 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { CONTEXT_SETTING, unqualified } from '@relevo/base/schema-contexts';
+import type { Work } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   contextOfRecord,
@@ -18,7 +19,6 @@ import { PayloadError, findingText } from '@relevo/schema/schema';
 import type { Payload, Schema } from '@relevo/schema/schema';
 import type { RecordSource } from '@relevo/replicas/partition-io';
 import type { ParsedSchemas } from './parsed-schemas.ts';
-import type { Work } from './time-slices.ts';
 
 /**
  * A JSON payload without a schema id is tried against this many of the subject's latest versions.

@@ -6,6 +6,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
+import type { Work } from '@relevo/base/thread-budget';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type {
@@ -24,7 +25,6 @@ import { loadFormats } from './parsed-schemas.ts';
 import { PartCheck } from './part-check.ts';
 import type { PartRule } from './part-check.ts';
 import type { SchemasDeps } from './schemas.ts';
-import type { Work } from './time-slices.ts';
 import type { Violations } from './violations.ts';
 
 const RECORD_ERRORS_MAX = 10_000;
@@ -91,14 +91,14 @@ export class PayloadChecks {
     open: () => RecordSource,
     catchUp: () => Promise<void>,
   ): Promise<PreAppendCheck | undefined> {
-    const { slices, violations } = this.#deps;
+    const { threadBudget, violations } = this.#deps;
     const rules = this.#rulesOf(topic);
     await loadFormats();
     try {
-      let found = await slices.run(this.#scan(rules, open(), false));
+      let found = await threadBudget.run(caller, 'payload check', this.#scan(rules, open(), false));
       if (found === undefined) {
         await catchUp();
-        found = await slices.run(this.#scan(rules, open(), true));
+        found = await threadBudget.run(caller, 'payload check', this.#scan(rules, open(), true));
       }
       if (found === undefined || found.count === 0) return undefined;
       const { count, lastMessage, refused } = found;

@@ -127,15 +127,19 @@ export class SchemaChanges {
     request: NewSchema,
     candidate: Candidate,
   ): Promise<VersionedSchema | undefined> {
-    const { slices, parsed, cryptography } = this.#deps;
+    const { threadBudget, parsed, cryptography } = this.#deps;
     const { subject, id } = request;
     const { state } = candidate;
     const known = candidate.registered();
     if (known !== undefined) return versioned(state, known);
     checkMode(state, subject, id);
     if (id === 0) {
-      await slices.step(() => candidate.checkStrictly(request.text));
-      const found = await slices.run(candidate.incompatibilities(parsed));
+      await threadBudget.step(caller, 'schema check', () => candidate.checkStrictly(request.text));
+      const found = await threadBudget.run(
+        caller,
+        'schema check',
+        candidate.incompatibilities(parsed),
+      );
       if (found.length > 0) {
         throw new RegistryError(
           'incompatible',

@@ -10,6 +10,8 @@ import {
   referencesIn,
   unqualified,
 } from '@relevo/base/schema-contexts';
+import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
@@ -41,12 +43,11 @@ import { Candidate } from './candidate.ts';
 import type { NewSchema, Search } from './candidate.ts';
 import { importsOf, loadFormats } from './parsed-schemas.ts';
 import type { ParsedSchemas } from './parsed-schemas.ts';
-import type { TimeSlices } from './time-slices.ts';
 
 export interface SchemasDeps extends Known {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly parsed: ParsedSchemas;
-  readonly slices: TimeSlices;
+  readonly threadBudget: ThreadBudget;
 }
 
 /**
@@ -150,7 +151,7 @@ export class Schemas {
 
   /**
    * Returns a parsed schema, for decoding and encoding in the broker. Run that work in
-   * `TimeSlices`.
+   * `ThreadBudget`.
    */
   async parsed(
     caller: Caller,
@@ -206,7 +207,7 @@ export class Schemas {
   }
 
   async checkSchema(caller: Caller, request: NewSchema): Promise<Verdict> {
-    const { slices, parsed } = this.#deps;
+    const { threadBudget, parsed } = this.#deps;
     const { subject, version } = request;
     const candidate = await this.candidate(caller, { ...request, id: 0, guid: '', version: 0 });
     const { state } = candidate;
@@ -214,16 +215,19 @@ export class Schemas {
     const isFirst = version === LATEST && versionsOf(state, subject).length === 0;
     const only = version === 0 || isFirst ? undefined : existingVersion(state, request);
     const isNew = candidate.registered() === undefined;
-    if (isNew) await slices.step(() => candidate.checkStrictly(request.text));
+    if (isNew)
+      await threadBudget.step(caller, 'schema check', () => candidate.checkStrictly(request.text));
     // A schema that is already registered counts as compatible, because registering it again would
     // return its existing version without a check. It is checked anyway if the request names a
     // version to compare with.
     const incompatibilities =
-      isNew || only ? await slices.run(candidate.incompatibilities(parsed, only)) : [];
+      isNew || only
+        ? await threadBudget.run(caller, 'schema check', candidate.incompatibilities(parsed, only))
+        : [];
     return {
       compatibility,
       incompatibilities,
-      warnings: await slices.run(candidate.warnings(parsed, only)),
+      warnings: await threadBudget.run(caller, 'schema check', candidate.warnings(parsed, only)),
     };
   }
 
@@ -247,7 +251,7 @@ export class Schemas {
    * means the latest schema of its subject.
    */
   async candidate(caller: Caller, given: NewSchema, search: Search = {}): Promise<Candidate> {
-    const { access, slices, parsed } = this.#deps;
+    const { access, threadBudget, parsed } = this.#deps;
     const state = await this.#readable(caller, given.subject);
     const latest =
       given.text === '' &&
@@ -258,8 +262,12 @@ export class Schemas {
     for (const { subject } of referencesIn(contextOf(given.subject), references))
       access.check(caller, 'readSchemas', 'subject', subject);
     await loadFormats();
-    const candidate = await slices.step(() => new Candidate(state, request));
-    await slices.run(candidate.findEquivalent(parsed, search));
+    const candidate = await threadBudget.step(
+      caller,
+      'schema check',
+      () => new Candidate(state, request),
+    );
+    await threadBudget.run(caller, 'schema check', candidate.findEquivalent(parsed, search));
     candidate.checkUsable(search);
     return candidate;
   }
@@ -313,7 +321,9 @@ export class Schemas {
 
   async #parse(state: SchemasState, stored: StoredSchema): Promise<Schema> {
     await loadFormats();
-    return this.#deps.slices.step(() => this.#deps.parsed.get(state, stored));
+    return this.#deps.threadBudget.step(NO_CLIENT, 'schema parsing', () =>
+      this.#deps.parsed.get(state, stored),
+    );
   }
 
   #mayRead(caller: Caller, subject: string): boolean {

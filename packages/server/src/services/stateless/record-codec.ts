@@ -7,6 +7,7 @@ import { isUtf8 } from 'node:buffer';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
+import type { ThreadBudget, Work } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import { usesOf } from '@relevo/controller/schemas/lookups';
 import { SCHEMA_ID_HEADERS, framed, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
@@ -21,7 +22,6 @@ import type { FetchBudget } from '../core/fetch-budget.ts';
 import type { Reservation } from '../core/memory-pool.ts';
 import type { PlainRecord } from '../relay/records.ts';
 import type { Schemas } from '../schemas/schemas.ts';
-import type { TimeSlices, Work } from '../schemas/time-slices.ts';
 
 const PARTS = ['key', 'value'] as const;
 /**
@@ -102,7 +102,7 @@ interface PageState {
 export interface RecordCodecDeps extends Pick<Ports, 'clock'> {
   readonly access: Access;
   readonly image: () => ClusterImage;
-  readonly slices: TimeSlices;
+  readonly threadBudget: ThreadBudget;
   readonly schemas: Schemas;
   readonly fetchBudget: FetchBudget;
 }
@@ -125,7 +125,7 @@ export class RecordCodec {
     options: Decoding,
   ): Promise<readonly DecodedRecord[]> {
     if (!options.decode) return records;
-    const { clock, slices } = this.#deps;
+    const { clock, threadBudget } = this.#deps;
     const endMs = clock.monotonicMs() + PAGE_MS;
     const page: PageState = {
       records: [],
@@ -135,7 +135,11 @@ export class RecordCodec {
       workMs: 0,
     };
     for (;;) {
-      const missing = await slices.run(this.#fill(page, records, options));
+      const missing = await threadBudget.run(
+        caller,
+        'record conversion',
+        this.#fill(page, records, options),
+      );
       if (missing === undefined || (page.records.length > 0 && clock.monotonicMs() >= endMs))
         return page.records;
       const [part, id] = missing;
@@ -165,7 +169,11 @@ export class RecordCodec {
       const id = options.ids[part];
       if (id === undefined) continue;
       const writer = await this.#writer(caller, id, options.topic, part);
-      await this.#deps.slices.run(this.#encodeInPlace(encoded, part, writer, options));
+      await this.#deps.threadBudget.run(
+        caller,
+        'record conversion',
+        this.#encodeInPlace(encoded, part, writer, options),
+      );
     }
     return encoded;
   }

@@ -141,7 +141,7 @@ class Produced {
       batch: records,
     } as const;
     this.#deps.workarounds.observeBatch(records);
-    produces.produce(caller, request, done);
+    produces.produce(caller, request, done, this.#call.client.outlet);
   }
 
   /** Returns why a partition's batch must be refused, or undefined if it may be passed on. */

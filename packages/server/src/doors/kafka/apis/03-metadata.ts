@@ -1,17 +1,20 @@
 /** Metadata: the brokers, and the partitions of topics with their leaders. */
+import { Buffer } from 'node:buffer';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { MetadataApi } from '@relevo/kafka/gen/apis';
-import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+import type { MetadataRequest, MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import {
   metadataResponse,
   metadataResponseBroker,
   metadataResponseTopic,
 } from '@relevo/kafka/gen/metadata-response';
+import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
 import { checkCount } from '../../../services/core/request-limits.ts';
-import type { WantedTopic } from '../../../services/core/topics.ts';
+import { SharedAnswers } from '../../../services/core/shared-answers.ts';
+import type { Metadata, WantedTopic } from '../../../services/core/topics.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
-import type { Endpoint, KafkaApi } from '../api.ts';
+import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
@@ -19,52 +22,34 @@ import { partitionViews } from '../partition-view.ts';
 /** The version from which clients say whether missing topics may be created. */
 const ASKS_TO_CREATE_FROM = 4;
 
-export const metadata = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+export function metadata(deps: ApiDeps): KafkaApi {
+  const shared = new SharedAnswers<MetadataResponse>();
+  const codec = MetadataApi.response;
+  return api(deps, {
     ...MetadataApi,
+    response: {
+      ...codec,
+      encodeParts: (room, response: MetadataResponse, version) => {
+        const bytes = shared.bytesOf(response, () =>
+          Buffer.concat(codec.encodeParts(0, response, version)),
+        );
+        return bytes === undefined
+          ? codec.encodeParts(room, response, version)
+          : [new Uint8Array(room), bytes];
+      },
+    },
     isUrgent: true,
-    handle: async (request, { caller, client, version }) => {
+    handle: async (request, call) => {
+      const { caller, client, version } = call;
       const asked = request.topics && wantedIn(request.topics);
       // In version 0 an empty list asks for all topics.
       const isAll = asked === null || (version === 0 && asked.length === 0);
       const create = version < ASKS_TO_CREATE_FROM || request.allowAutoTopicCreation;
       const found = await deps.topics.describe(caller, isAll ? undefined : asked, { create });
-      const brokers = deps.endpoints.all(client);
-      const viewOf = partitionViews(deps.endpoints, client);
-      const topics = found.topics.map((topic) => {
-        const isRefused =
-          'error' in topic &&
-          (topic.id !== undefined || topic.error === 'TOPIC_AUTHORIZATION_FAILED');
-        const topicAuthorizedOperations =
-          request.includeTopicAuthorizedOperations && !isRefused
-            ? authorizedOperations(deps.topics, caller, 'topic', topic.name)
-            : NOT_ASKED;
-        if ('error' in topic) {
-          const name = nameIn(version, topic.id === undefined ? topic.name : null);
-          return metadataResponseTopic({
-            errorCode: errorNumber(topic.error),
-            name,
-            topicId: topic.id ?? ZERO_UUID,
-            topicAuthorizedOperations,
-          });
-        }
-        return metadataResponseTopic({
-          name: topic.name,
-          topicId: topic.id,
-          isInternal: topic.internal,
-          topicAuthorizedOperations,
-          partitions: topic.partitions.map(viewOf),
-        });
-      });
-      return metadataResponse({
-        brokers: brokers.map((endpoint) => metadataResponseBroker(endpoint)),
-        clusterId: found.clusterId,
-        controllerId: controllerAmong(brokers, deps),
-        topics,
-        clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
-          ? authorizedOperations(deps.topics, caller, 'cluster')
-          : NOT_ASKED,
-      });
+      const build = (): MetadataResponse => responseOf(found, request, call, deps);
+      if (request.includeTopicAuthorizedOperations || request.includeClusterAuthorizedOperations)
+        return build();
+      return shared.get(found, build, [version, deps.endpoints.all(client), client.onlyBroker]);
     },
     refuse: ({ errorCode }, { topics }, { version, client }) => {
       // Clients reliably check only the errors of topics. With no topic to carry the error they
@@ -78,6 +63,50 @@ export const metadata = (deps: ApiDeps): KafkaApi =>
       });
     },
   });
+}
+
+function responseOf(
+  found: Metadata,
+  request: MetadataRequest,
+  { caller, client, version }: KafkaCall,
+  deps: ApiDeps,
+): MetadataResponse {
+  const brokers = deps.endpoints.all(client);
+  const viewOf = partitionViews(deps.endpoints, client);
+  const topics = found.topics.map((topic) => {
+    const isRefused =
+      'error' in topic && (topic.id !== undefined || topic.error === 'TOPIC_AUTHORIZATION_FAILED');
+    const topicAuthorizedOperations =
+      request.includeTopicAuthorizedOperations && !isRefused
+        ? authorizedOperations(deps.topics, caller, 'topic', topic.name)
+        : NOT_ASKED;
+    if ('error' in topic) {
+      const name = nameIn(version, topic.id === undefined ? topic.name : null);
+      return metadataResponseTopic({
+        errorCode: errorNumber(topic.error),
+        name,
+        topicId: topic.id ?? ZERO_UUID,
+        topicAuthorizedOperations,
+      });
+    }
+    return metadataResponseTopic({
+      name: topic.name,
+      topicId: topic.id,
+      isInternal: topic.internal,
+      topicAuthorizedOperations,
+      partitions: topic.partitions.map(viewOf),
+    });
+  });
+  return metadataResponse({
+    brokers: brokers.map((endpoint) => metadataResponseBroker(endpoint)),
+    clusterId: found.clusterId,
+    controllerId: controllerAmong(brokers, deps),
+    topics,
+    clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
+      ? authorizedOperations(deps.topics, caller, 'cluster')
+      : NOT_ASKED,
+  });
+}
 
 /**
  * Picks the broker to report as the controller, to which clients send changes of topics. Any broker

@@ -85,7 +85,8 @@ export class Forwarding {
         isWanted = false;
       };
     }
-    const release = this.#deps.produces.passOn(message.length);
+    const from = api.isPipelined === true ? call.client.outlet : undefined;
+    const release = this.#deps.produces.passOn(message.length, from);
     const { version, caller, client } = call;
     const { clientId, address: clientAddress } = caller;
     const facts = { apiKey: api.key, version, clientId, clientAddress, message };

@@ -1,4 +1,4 @@
-import { Allowance } from '@relevo/runtime/delivery-turn';
+import { Allowance } from '@relevo/runtime/stream-allowance';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 test('a stream that has used up its allowance continues in the next turn; others are not delayed', async () => {

@@ -1,0 +1,236 @@
+/**
+ * Limits the time that a broker's thread spends on clients in one turn of the event loop. Raft, heartbeats and
+ * replication do not ask, so they run in every turn, however much work the clients bring.
+ *
+ * A request starts at once if the turn's slice has time left and nobody waits. Otherwise it waits in a `FairQueue`.
+ * That divides the time among users, a user's time among the kinds of requests, and that among client ids and hosts.
+ * So more connections give an application no more time.
+ *
+ * Much of a request's work follows its start, in promises. So its time is measured until those have run.
+ */
+import { FairQueue } from './fair-queue.ts';
+import { ANONYMOUS } from './ports.ts';
+import type { Clock, Timers } from './ports.ts';
+import { ThreadUsage, userName } from './thread-usage.ts';
+import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
+
+/**
+ * A write needs several turns, so they are short while clients wait. But a slice is as long as the rest of the
+ * turn before it, up to the maximum, so that the cluster's own work cannot starve the clients.
+ */
+const SLICE_MIN_MS = 2;
+const SLICE_MAX_MS = 10;
+/** So many tasks may start before the promises of the first have run, and shown what it costs. */
+const UNMEASURED_MAX = 8;
+/**
+ * A step of `run` cannot be interrupted, and the costliest take hundreds of milliseconds. A call to another node would
+ * time out if each of its turns had one. So after a step this long, no other runs for half of its time.
+ */
+const LONG_STEP_MS = 50;
+/** Limit for the pause after a long step. A step also seems long if the process was suspended during it. */
+const PAUSE_MAX_MS = 250;
+
+/** The client of work that the broker does for itself, or once for all. */
+export const NO_CLIENT: ThreadClient = { principal: ANONYMOUS, clientId: '' };
+
+/** Work that `ThreadBudget.run` can interrupt: a generator that yields after each step. */
+export type Work<Result> = Generator<void, Result, void>;
+
+/** Says whether the next request of one connection may start now. See `ThreadBudget.turnstile`. */
+export type Turnstile = (client: ThreadClient, request: string) => boolean;
+
+export interface ThreadBudgetDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  /** Calls `run` when the pending promises have run, before the next event. */
+  readonly afterPromises: (run: () => void) => void;
+}
+
+/** One or more requests of the same kind, which a client runs in a row. */
+interface Task {
+  readonly client: ThreadClient;
+  readonly request: string;
+  /** Continues the client's work after a wait. */
+  readonly resume: () => void;
+  /** When the task began to wait, and later when it began to run. */
+  sinceMs: number;
+  count: number;
+}
+
+export class ThreadBudget {
+  readonly usage: ThreadUsage;
+  readonly #deps: ThreadBudgetDeps;
+  /** A connection or call has one task here at a time, so their limits bound the queue. */
+  #queue = new FairQueue<Task>();
+  #running: Task | undefined;
+  #unmeasured = 0;
+  /** What is left of this turn's slice, before the running task. */
+  #leftMs = SLICE_MAX_MS;
+  #turn: 'idle' | 'scheduled' | 'serving' = 'idle';
+  /** When the last slice ended, if tasks were still waiting then. */
+  #yieldedMs: number | undefined;
+  #pauseEndMs = -Infinity;
+
+  constructor(deps: ThreadBudgetDeps) {
+    this.#deps = deps;
+    this.usage = new ThreadUsage(deps.clock);
+  }
+
+  load(): ThreadLoad {
+    return this.usage.load();
+  }
+
+  /**
+   * Makes the check that a connection passes before each request. After a refusal, the connection keeps its
+   * requests until `onTurn` is called. Within that call, at least one is admitted.
+   */
+  turnstile(onTurn: () => void): Turnstile {
+    let state: 'free' | 'waiting' | 'granted' = 'free';
+    const resume = (): void => {
+      state = 'granted';
+      onTurn();
+      if (state === 'granted') state = 'free';
+    };
+    return (client, request) => {
+      if (state === 'waiting') return false;
+      state = state === 'granted' || this.#admit(client, request, resume) ? 'free' : 'waiting';
+      return state === 'free';
+    };
+  }
+
+  /** Calls `start` when it is the client's turn, possibly within this call. */
+  start(client: ThreadClient, request: string, start: () => void): void {
+    if (this.#admit(client, request, start)) start();
+  }
+
+  /** Resolves when it is the client's turn. The code that follows counts as the request's work. */
+  turn(client: ThreadClient, request: string): Promise<void> {
+    return new Promise((resolve) => this.start(client, request, resolve));
+  }
+
+  /** Runs long work, in as many turns as it needs. */
+  run<Result>(
+    client: ThreadClient,
+    request: string,
+    work: Iterator<void, Result, void>,
+  ): Promise<Result> {
+    const { clock, timers } = this.#deps;
+    return new Promise((resolve, reject: (error: unknown) => void) => {
+      const wait = (): void => this.#enqueue(client, request, resume);
+      const resume = (): void => {
+        const fromMs = clock.monotonicMs();
+        if (fromMs < this.#pauseEndMs) return void timers.after(this.#pauseEndMs - fromMs, wait);
+        try {
+          let next = work.next();
+          while (next.done !== true && this.#hasTime()) next = work.next();
+          if (next.done === true) resolve(next.value);
+          else wait();
+        } catch (error) {
+          reject(error);
+        }
+        const tookMs = clock.monotonicMs() - fromMs;
+        if (tookMs >= LONG_STEP_MS)
+          this.#pauseEndMs = fromMs + tookMs + Math.min(tookMs / 2, PAUSE_MAX_MS);
+      };
+      wait();
+    });
+  }
+
+  /** Like `run`, for long work that cannot be interrupted. */
+  step<Result>(client: ThreadClient, request: string, work: () => Result): Promise<Result> {
+    return this.run(client, request, { next: () => ({ done: true, value: work() }) });
+  }
+
+  /** Returns whether a request may start now. If not, `resume` is called in its turn. */
+  #admit(client: ThreadClient, request: string, resume: () => void): boolean {
+    const running = this.#running;
+    if (this.#hasTime()) {
+      if (running?.resume === resume && running.request === request) {
+        running.count++;
+        return true;
+      }
+      if (this.#queue.size === 0 && this.#turn !== 'serving' && this.#unmeasured < UNMEASURED_MAX) {
+        this.#endTask();
+        const sinceMs = this.#deps.clock.monotonicMs();
+        this.#running = { client, request, resume, sinceMs, count: 1 };
+        if (this.#unmeasured++ === 0) this.#deps.afterPromises(this.#measure);
+        return true;
+      }
+    }
+    this.#enqueue(client, request, resume);
+    return false;
+  }
+
+  #hasTime(): boolean {
+    const task = this.#running;
+    return this.#leftMs > (task === undefined ? 0 : this.#deps.clock.monotonicMs() - task.sinceMs);
+  }
+
+  #enqueue(client: ThreadClient, request: string, resume: () => void): void {
+    const task = { client, request, resume, sinceMs: this.#deps.clock.monotonicMs(), count: 1 };
+    this.#queue.push([userName(client), request, client.clientId, client.host ?? ''], task);
+    this.usage.waitBegan();
+    this.#scheduleTurn();
+  }
+
+  readonly #measure = (): void => {
+    this.#unmeasured = 0;
+    if (this.#turn !== 'serving') this.#endTask();
+  };
+
+  #endTask(): void {
+    const task = this.#running;
+    if (task === undefined) return;
+    this.#running = undefined;
+    const tookMs = this.#deps.clock.monotonicMs() - task.sinceMs;
+    if (tookMs === 0) return;
+    this.#leftMs -= tookMs;
+    this.usage.spent(task.client, task.request, tookMs, task.count);
+    if (this.#turn === 'serving') this.#queue.charge(tookMs);
+    this.#scheduleTurn();
+  }
+
+  #scheduleTurn(): void {
+    if (this.#turn !== 'idle') return;
+    this.#turn = 'scheduled';
+    this.#deps.timers.soon(this.#beginTurn);
+  }
+
+  readonly #beginTurn = (): void => {
+    this.#endTask();
+    if (this.#yieldedMs !== undefined) {
+      const othersMs = this.#deps.clock.monotonicMs() - this.#yieldedMs;
+      this.#leftMs = Math.min(Math.max(othersMs, SLICE_MIN_MS), SLICE_MAX_MS);
+    }
+    this.#turn = 'serving';
+    this.#serveNext();
+  };
+
+  readonly #serveNext = (): void => {
+    this.#endTask();
+    const task = this.#leftMs > 0 ? this.#queue.shift() : undefined;
+    if (task === undefined) return this.#endTurn();
+    const nowMs = this.#deps.clock.monotonicMs();
+    this.usage.waitEnded(nowMs - task.sinceMs);
+    task.sinceMs = nowMs;
+    this.#running = task;
+    try {
+      task.resume();
+    } finally {
+      this.#deps.afterPromises(this.#serveNext);
+    }
+  };
+
+  #endTurn(): void {
+    this.#turn = 'idle';
+    this.#leftMs = SLICE_MAX_MS;
+    if (this.#queue.size > 0) {
+      this.#yieldedMs = this.#deps.clock.monotonicMs();
+      this.#scheduleTurn();
+    } else if (this.#yieldedMs !== undefined) {
+      this.#yieldedMs = undefined;
+      // What clients have used during this backlog does not count against them in the next.
+      this.#queue = new FairQueue();
+    }
+  }
+}

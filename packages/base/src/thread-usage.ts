@@ -1,0 +1,138 @@
+/** Records which clients and requests a broker's thread works for, and how long their work waits. */
+import type { Clock, Principal } from './ports.ts';
+import { ANONYMOUS_NAME } from './rights.ts';
+
+/** The figures cover the current period and the one before it. */
+const PERIOD_MS = 10_000;
+/** At this many rows in a period, the cheaper half is folded into one row for each kind of request. */
+const ROWS_MAX = 256;
+const TOP_ROWS = 20;
+const SEVERAL = '*';
+
+/** The client for which the thread works. */
+export interface ThreadClient {
+  readonly principal: Principal;
+  readonly clientId: string;
+  readonly host?: string;
+}
+
+/** What one client's requests of one kind have cost. In a row for several clients, fields that differ are `*`. */
+export interface ClientLoad {
+  user: string;
+  clientId: string;
+  host: string;
+  request: string;
+  busyMs: number;
+  count: number;
+}
+
+export interface ThreadLoad {
+  /** The recent time that the figures cover. */
+  readonly windowMs: number;
+  readonly busyMs: number;
+  /** For how long any work was waiting: for the thread, or as a paused producer. */
+  readonly backlogMs: number;
+  /** Only work that had to wait counts towards the mean. */
+  readonly waitMeanMs: number;
+  readonly waitMaxMs: number;
+  /** How many connections and calls wait now. */
+  readonly waiting: number;
+  /** The costliest rows, in falling order. */
+  readonly top: readonly Readonly<ClientLoad>[];
+}
+
+export const userName = ({ principal }: ThreadClient): string =>
+  principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
+
+class Period {
+  readonly rows = new Map<string, ClientLoad>();
+  lengthMs = 0;
+  backlogMs = 0;
+  waits = 0;
+  waitedMs = 0;
+  waitMaxMs = 0;
+}
+
+export class ThreadUsage {
+  readonly #clock: Clock;
+  #previous = new Period();
+  #current = new Period();
+  #seenMs: number;
+  #waiting = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#seenMs = clock.monotonicMs();
+  }
+
+  spent(client: ThreadClient, request: string, busyMs: number, count: number): void {
+    const { rows } = this.#advance();
+    const { clientId, host = '' } = client;
+    const user = userName(client);
+    const row = { user, clientId, host, request, busyMs, count };
+    addRow(rows, `${request}\n${host}\n${user}\n${clientId}`, row);
+    if (rows.size < ROWS_MAX) return;
+    const cheapestFirst = [...rows].sort(([, one], [, other]) => one.busyMs - other.busyMs);
+    for (const [key, cheap] of cheapestFirst.slice(0, ROWS_MAX / 2)) {
+      rows.delete(key);
+      addRow(rows, cheap.request, cheap);
+    }
+  }
+
+  waitBegan(): void {
+    this.#advance();
+    this.#waiting++;
+  }
+
+  waitEnded(waitedMs: number): void {
+    const period = this.#advance();
+    this.#waiting--;
+    period.waits++;
+    period.waitedMs += waitedMs;
+    period.waitMaxMs = Math.max(period.waitMaxMs, waitedMs);
+  }
+
+  load(): ThreadLoad {
+    const current = this.#advance();
+    const previous = this.#previous;
+    const merged = new Map<string, ClientLoad>();
+    for (const [key, row] of [...previous.rows, ...current.rows]) addRow(merged, key, { ...row });
+    const rows = [...merged.values()].sort((one, other) => other.busyMs - one.busyMs);
+    return {
+      windowMs: previous.lengthMs + current.lengthMs,
+      busyMs: rows.reduce((sum, { busyMs }) => sum + busyMs, 0),
+      backlogMs: previous.backlogMs + current.backlogMs,
+      waitMeanMs: (previous.waitedMs + current.waitedMs) / (previous.waits + current.waits || 1),
+      waitMaxMs: Math.max(previous.waitMaxMs, current.waitMaxMs),
+      waiting: this.#waiting,
+      top: rows.slice(0, TOP_ROWS),
+    };
+  }
+
+  /** Adds the time since the last call to the periods, and returns the current one. */
+  #advance(): Period {
+    const nowMs = this.#clock.monotonicMs();
+    let leftMs = Math.min(nowMs - this.#seenMs, 3 * PERIOD_MS);
+    this.#seenMs = nowMs;
+    for (;;) {
+      const period = this.#current;
+      const addedMs = Math.min(leftMs, PERIOD_MS - period.lengthMs);
+      period.lengthMs += addedMs;
+      if (this.#waiting > 0) period.backlogMs += addedMs;
+      leftMs -= addedMs;
+      if (leftMs <= 0) return period;
+      this.#previous = period;
+      this.#current = new Period();
+    }
+  }
+}
+
+function addRow(rows: Map<string, ClientLoad>, key: string, row: ClientLoad): void {
+  const known = rows.get(key);
+  if (known === undefined) return void rows.set(key, row);
+  known.busyMs += row.busyMs;
+  known.count += row.count;
+  if (known.user !== row.user) known.user = SEVERAL;
+  if (known.clientId !== row.clientId) known.clientId = SEVERAL;
+  if (known.host !== row.host) known.host = SEVERAL;
+}

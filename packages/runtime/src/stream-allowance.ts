@@ -1,0 +1,64 @@
+/**
+ * Limits how long a stream delivers messages in one event-loop turn. A peer may send thousands of messages at
+ * once, and handling each takes a fraction of a millisecond. Delivered in one turn, they would delay timers
+ * and other streams, including heartbeats, for seconds.
+ *
+ * All streams share the time of a turn. A stream that has used little of it may still go on, so the few cheap
+ * messages of the controller quorum and of broker sessions never wait behind those of replication.
+ *
+ * This is for the streams between nodes, and for those of the SDK. A broker serves its clients within the `ThreadBudget`.
+ */
+
+const TURN_MS = 10;
+const GUARANTEED_MS = 1;
+
+let turn = 0;
+/** What all streams together have used of this turn. */
+let usedMs = 0;
+let isTurning = false;
+let resting: (() => void)[] = [];
+
+export class Allowance {
+  readonly #goOn: () => void;
+  #turn = -1;
+  #usedMs = 0;
+
+  /** `goOn` is called in the next turn after the allowance was used up. */
+  constructor(goOn: () => void) {
+    this.#goOn = goOn;
+  }
+
+  /** Delivers one message. False: the allowance is used up, wait for `goOn`. */
+  use(handOn: () => void): boolean {
+    if (this.#turn !== currentTurn()) {
+      this.#turn = turn;
+      this.#usedMs = 0;
+    }
+    const fromMs = performance.now();
+    handOn();
+    const tookMs = performance.now() - fromMs;
+    this.#usedMs += tookMs;
+    usedMs += tookMs;
+    if (usedMs < TURN_MS || this.#usedMs < GUARANTEED_MS) return true;
+    resting.push(this.#goOn);
+    return false;
+  }
+}
+
+/** Turns are counted only while somebody asks for them. */
+function currentTurn(): number {
+  if (!isTurning) {
+    isTurning = true;
+    setImmediate(nextTurn);
+  }
+  return turn;
+}
+
+function nextTurn(): void {
+  turn++;
+  usedMs = 0;
+  isTurning = false;
+  const woken = resting;
+  resting = [];
+  for (const goOn of woken) goOn();
+}

@@ -1,0 +1,140 @@
+/**
+ * Back-pressure for producers: those who fill the queues of replication and disks are the ones who wait.
+ *
+ * A connection is *heavy* if it has recently had many unanswered bytes. The heavy ones are paused while the unanswered
+ * bytes of all connections exceed the `ProduceWindow`. Only at the limit of memory is everybody paused, until half of
+ * the memory is free.
+ */
+import type { Clock } from '@relevo/base/ports';
+import type { ThreadUsage } from '@relevo/base/thread-usage';
+import { ProduceWindow } from './produce-window.ts';
+
+/** Memory overhead of a waiting batch. */
+const OVERHEAD_BYTES = 256;
+/** A connection becomes heavy with more unanswered bytes than this, or than its share of the window. */
+const LIGHT_BYTES_MAX = 64 * 1024;
+/** A heavy connection is light again after it has kept below that for this long. */
+const HEAVY_MS = 1_000;
+/** The window leaves the rest of the memory to the light connections. */
+const WINDOW_SHARE_MAX = 0.75;
+
+/** A producer's connection or stream. */
+export interface ProducerOutlet {
+  /** Stop reading from the producer: the broker has too many unanswered bytes. */
+  hold(): void;
+  release(): void;
+}
+
+interface Sender {
+  readonly outlet: ProducerOutlet;
+  bytes: number;
+  heavyUntilMs: number;
+  isHeld: boolean;
+}
+
+export class ProducerGate {
+  readonly #bytesMax: number;
+  readonly #clock: Clock;
+  readonly #usage: ThreadUsage | undefined;
+  readonly #window: ProduceWindow;
+  readonly #senders = new Map<ProducerOutlet, Sender>();
+  /** The one that has sent last comes last. */
+  readonly #heavy = new Set<Sender>();
+  #bytes = 0;
+  /** The part of `#bytes` that came from known connections, and how many of those have any. */
+  #windowBytes = 0;
+  #activeSenders = 0;
+  #paused: 'nobody' | 'heavy' | 'all' = 'nobody';
+  #pausedMs = 0;
+
+  /** Pauses are reported to `usage`. */
+  constructor(bytesMax: number, clock: Clock, usage?: ThreadUsage) {
+    this.#bytesMax = bytesMax;
+    this.#clock = clock;
+    this.#usage = usage;
+    this.#window = new ProduceWindow(WINDOW_SHARE_MAX * bytesMax);
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  attach(outlet: ProducerOutlet): () => void {
+    const sender = { outlet, bytes: 0, heavyUntilMs: -Infinity, isHeld: false };
+    this.#senders.set(outlet, sender);
+    this.#tell(sender);
+    return () => {
+      this.#senders.delete(outlet);
+      this.#heavy.delete(sender);
+    };
+  }
+
+  /** Counts a batch as unanswered. Call the result once, when the batch is answered. */
+  take(batchBytes: number, from?: ProducerOutlet): (isReplicated?: boolean) => void {
+    const bytes = batchBytes + OVERHEAD_BYTES;
+    const sender = from && this.#senders.get(from);
+    const fromMs = this.#clock.monotonicMs();
+    const aheadBytes = this.#windowBytes;
+    this.#count(sender, bytes);
+    if (sender !== undefined) this.#weigh(sender, fromMs);
+    this.#review(fromMs);
+    return (isReplicated = false) => {
+      const nowMs = this.#clock.monotonicMs();
+      if (isReplicated && sender !== undefined && !this.#heavy.has(sender))
+        this.#window.observe({ fromMs, nowMs, aheadBytes });
+      this.#count(sender, -bytes);
+      this.#review(nowMs);
+      if (sender !== undefined) this.#tell(sender);
+    };
+  }
+
+  #count(sender: Sender | undefined, bytes: number): void {
+    this.#bytes += bytes;
+    if (sender === undefined) return;
+    if (sender.bytes === 0) this.#activeSenders++;
+    sender.bytes += bytes;
+    if (sender.bytes === 0) this.#activeSenders--;
+    this.#windowBytes += bytes;
+  }
+
+  /** Decides whether a connection that has just sent a batch is heavy. */
+  #weigh(sender: Sender, nowMs: number): void {
+    const shareBytes = this.#window.bytesAt(nowMs) / this.#activeSenders;
+    if (sender.bytes > Math.min(LIGHT_BYTES_MAX, shareBytes))
+      sender.heavyUntilMs = nowMs + HEAVY_MS;
+    this.#heavy.delete(sender);
+    if (nowMs < sender.heavyUntilMs) this.#heavy.add(sender);
+    this.#tell(sender);
+  }
+
+  #review(nowMs: number): void {
+    const before = this.#paused;
+    if (this.#bytes > this.#bytesMax / (before === 'all' ? 2 : 1)) this.#paused = 'all';
+    else this.#paused = this.#windowBytes > this.#window.bytesAt(nowMs) ? 'heavy' : 'nobody';
+    if (this.#paused === before) return;
+    if (before === 'nobody') {
+      this.#pausedMs = nowMs;
+      this.#usage?.waitBegan();
+    } else if (this.#paused === 'nobody') this.#usage?.waitEnded(nowMs - this.#pausedMs);
+    const concernsAll = before === 'all' || this.#paused === 'all';
+    // A resumed producer may fill the window again with its buffered batches. Those behind it then stay paused.
+    for (const sender of [...(concernsAll ? this.#senders.values() : this.#heavy)])
+      this.#tell(sender);
+  }
+
+  #tell(sender: Sender): void {
+    const { outlet } = sender;
+    // One connection whose partitions are stuck must not take the whole window.
+    const isHeld =
+      sender.bytes > this.#bytesMax / 2 ||
+      this.#paused === 'all' ||
+      (this.#paused === 'heavy' && this.#heavy.has(sender));
+    if (isHeld === sender.isHeld || !this.#senders.has(outlet)) return;
+    sender.isHeld = isHeld;
+    if (isHeld) return outlet.hold();
+    // A resumed producer moves to the end, so that those still paused come first next time.
+    this.#senders.delete(outlet);
+    this.#senders.set(outlet, sender);
+    outlet.release();
+  }
+}
