@@ -56,3 +56,71 @@ test('a broker is not held back by what this one has passed on, so two never wai
   appended[0]?.({ kind: 'refused', code: 'THROTTLED', message: '', written: 'no' });
   expect(events).toEqual(['release broker', 'release client']);
 });
+
+/** Greedy producers and a canary write for 30 s through one link of 20 MB/s. The last 15 s are measured. */
+function throughOneLink({ roundTripMs = 5, greedy = 12, batchBytes = 250_000, canaryFromMs = 0 }) {
+  let [nowMs, freeMs, sentBytes] = [0, 0, 0];
+  const link: { dueMs: number; done: (outcome: unknown) => void }[] = [];
+  const produces = new Produces({
+    clock: { monotonicMs: () => nowMs },
+    metrics: new SimulatedMetrics(),
+    access: new Access(),
+    topics: { refusal: () => undefined },
+    partitions: {
+      append: (_, batch, __, done) => {
+        freeMs = Math.max(freeMs, nowMs) + batch.length / 20_000;
+        link.push({ dueMs: freeMs + roundTripMs, done });
+      },
+    },
+  });
+  const connect = (bytes: number, isGreedy: boolean) => {
+    const request = { acks: -1, timeoutMs: 0, batch: new Uint8Array(bytes) };
+    const tookMs: number[] = [];
+    let isHeld = false;
+    const send = (): void => {
+      const fromMs = nowMs;
+      const done = (): void => {
+        if (nowMs < 15_000) return;
+        tookMs.push(nowMs - fromMs);
+        sentBytes += bytes;
+      };
+      if (!isHeld) produces.produce(CLUSTER, request, done, outlet);
+    };
+    const release = (): void => {
+      isHeld = false;
+      if (isGreedy) send();
+    };
+    const outlet = { hold: () => void (isHeld = true), release };
+    produces.attach(outlet);
+    return { send, tookMs };
+  };
+  const canary = connect(100, false);
+  const others = Array.from({ length: greedy }, () => connect(batchBytes, true));
+  for (; nowMs < 30_000; nowMs += 2) {
+    while (link[0]?.dueMs <= nowMs) link.shift()?.done({ kind: 'appended' });
+    if (nowMs % 50 === 0 && nowMs >= canaryFromMs) canary.send();
+    if (nowMs >= 1000) for (const { send } of others) send();
+  }
+  const counts = others.map(({ tookMs }) => tookMs.length);
+  return {
+    canaryMs: canary.tookMs,
+    share: sentBytes / 300e6,
+    fairness: Math.min(...counts) / Math.max(...counts),
+  };
+}
+
+test.each([
+  ['near followers', {}, 150],
+  ['distant followers', { roundTripMs: 200 }, 450],
+  ['a canary that comes later', { canaryFromMs: 2000 }, 150],
+  ['many producers with small batches', { greedy: 40, batchBytes: 60_000 }, 150],
+])(
+  'greedy producers wait, share the whole rate, and let a light one pass: %s',
+  (_, options, maxMs) => {
+    const { canaryMs, share, fairness } = throughOneLink(options);
+    expect(Math.max(...canaryMs)).toBeLessThan(maxMs);
+    expect(canaryMs.length).toBeGreaterThan(290);
+    expect(share).toBeGreaterThan(0.95);
+    expect(fairness).toBeGreaterThan(0.8);
+  },
+);

@@ -40,3 +40,35 @@ test('a topic that a request repeats is in the response once', async () => {
     ['gone', 0],
   ]);
 });
+
+test('a large answer is encoded once, until the rights, the version or the metadata differ', async () => {
+  const imageOf = (index: number, length: number): ClusterImage => {
+    const partitions = Array.from({ length }, () => neverLed([BROKER]));
+    const topics = [
+      { ...ORDERS, partitions },
+      { ...ORDERS, id: `B${ID.slice(1)}`, name: 'wages', partitions },
+    ];
+    return { ...IMAGE, index, topicsById: new Map(topics.map((topic) => [topic.id, topic])) };
+  };
+  let image = imageOf(1, 100);
+  let hidden = '';
+  const access = { allows: (...asked: unknown[]) => asked.at(-1) !== hidden };
+  const known = { topics: knownTopics(() => image, access), brokerId: BROKER };
+  const endpoints = new Endpoints({ ...known, usesDialedHost: () => false });
+  const api = metadata({ ...known, logger: SILENT_LOGGER, endpoints });
+  const answer = async (version: number) => {
+    const call = { caller: { protocol: 'kafka' }, client: {}, version };
+    const response = await new Promise((respond) =>
+      api.serve(metadataRequest({ topics: null }), call, respond),
+    );
+    const bytes = api.response.encodeParts(0, response, version).at(-1);
+    const { topics } = api.response.decode(bytes, version) as MetadataResponse;
+    return { bytes, seen: topics.map(({ name, partitions }) => `${name} ${partitions.length}`) };
+  };
+  expect((await answer(12)).bytes).toBe((await answer(12)).bytes);
+  expect((await answer(4)).seen).toEqual(['orders 100', 'wages 100']);
+  hidden = 'wages';
+  expect((await answer(12)).seen).toEqual(['orders 100']);
+  image = imageOf(2, 101);
+  expect((await answer(12)).seen).toEqual(['orders 101']);
+});

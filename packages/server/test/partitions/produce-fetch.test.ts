@@ -206,8 +206,9 @@ describe('acknowledgements', () => {
 });
 
 test('producers are paused while there are too many unanswered bytes, and resume later', async () => {
+  // One connection may use half of the broker's limit.
   const limit = 1_000_000;
-  const world = new PartitionWorld(1, { inFlightBytesMax: limit });
+  const world = new PartitionWorld(1, { inFlightBytesMax: 2 * limit });
   await world.run(async () => {
     await world.boot(1, 2);
     world.createTopic('orders', [[1, 2]]);
