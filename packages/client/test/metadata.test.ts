@@ -165,7 +165,7 @@ describe('the admin', () => {
     const world = new World({ seed: 5, limitMs: 60_000 });
     await world.run(async () => {
       const client = await new ModelCluster(world).connect();
-      await client.admin.createTopic({ topic: 'new' });
+      await client.admin.createTopic({ topic: 'new', partitions: 1 });
       await client.close();
       const call = client.admin.listOffsets({ topic: 'new' });
       await world.within('the end', 1_000, expect(call).rejects.toMatchObject({ code: 'CLOSED' }));
