@@ -10,7 +10,28 @@
 import { limitedLogger } from './limited-logger.ts';
 import type { Logger, Ports } from './ports.ts';
 
-export type StateKind = 'producers' | 'transactional_ids';
+export type StateKind =
+  | 'producers'
+  | 'transactional_ids'
+  | 'groups'
+  | 'group_members'
+  | 'offsets'
+  | 'queues'
+  | 'job_results'
+  | 'fetch_sessions'
+  | 'share_sessions'
+  | 'mqtt_sessions'
+  | 'mqtt_subscriptions'
+  | 'mqtt_retained'
+  | 'idempotency_keys'
+  | 'http_leases'
+  | 'quota_accounts';
+
+/** Estimated bytes by kind. */
+export type StateSizes = Readonly<Partial<Record<StateKind, number>>>;
+
+/** Tells the budgets how much one holder has now. Kinds that are left out count as empty. */
+export type ReportSizes = (sizes: StateSizes) => void;
 
 interface KindFacts {
   /** The kind's name in a sentence. */
@@ -29,18 +50,73 @@ export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
   },
   transactional_ids: {
     noun: 'transactional ids',
-    share: 0.6,
+    share: 0.5,
     advice: 'reuse transactional ids, or lower transactional.id.expiration.ms',
   },
+  groups: {
+    noun: 'groups',
+    share: 0.5,
+    advice: 'reuse group ids, delete unused groups, or lower offsets.retention.minutes',
+  },
+  group_members: {
+    noun: 'members of groups',
+    share: 0.4,
+    advice: 'close the consumers that you no longer use',
+  },
+  offsets: {
+    noun: 'committed offsets',
+    share: 0.5,
+    advice: 'reuse group ids, delete unused groups, or lower offsets.retention.minutes',
+  },
+  queues: { noun: 'queues', share: 0.5, advice: 'delete unused queues' },
+  job_results: {
+    noun: 'results of jobs',
+    share: 0.5,
+    advice: 'lower share.coordinator.results.max.bytes',
+  },
+  fetch_sessions: {
+    noun: 'fetch sessions',
+    share: 0.3,
+    advice: 'close the consumers that you no longer use',
+  },
+  share_sessions: { noun: 'share sessions', share: 0.3, advice: 'subscribe to fewer topics' },
+  mqtt_sessions: {
+    noun: 'MQTT sessions',
+    share: 0.5,
+    advice: 'reuse client ids, or lower mqtt.session.expiry.max.ms',
+  },
+  mqtt_subscriptions: {
+    noun: 'MQTT subscriptions',
+    share: 0.4,
+    advice: 'use wildcards in place of many filters',
+  },
+  mqtt_retained: {
+    noun: 'retained MQTT messages',
+    share: 0.5,
+    advice: 'delete retained messages, or give them an expiry',
+  },
+  idempotency_keys: {
+    noun: 'idempotency keys',
+    share: 0.5,
+    advice: 'lower http.idempotency.retention.ms',
+  },
+  http_leases: {
+    noun: 'leases of HTTP consumers',
+    share: 0.2,
+    advice: 'commit what you take, or ask for shorter leases',
+  },
+  quota_accounts: { noun: 'quota accounts', share: 0.1, advice: 'reuse client ids' },
 };
 
 const MIB = 1024 * 1024;
 /** The heap that a broker needs without any client. */
 const OWN_BYTES = 48 * MIB;
-/** The share of all kinds together. The rest is for partitions, requests and garbage. */
-const TOTAL_SHARE = 0.7;
+/** The share of all kinds together. The rest is for requests, and for the state of a failed broker. */
+const TOTAL_SHARE = 0.6;
+/** State that exists may grow beyond its budget, until all kinds together have this share. */
+const GROWTH_SHARE = 0.85;
 /** Each kind gets this share whatever the others use, so that one careless application does not shut out all. */
-const SHARE_MIN = 0.01;
+const SHARE_MIN = 0.02;
 
 /** A broker has one instance. */
 export class StateBudgets {
@@ -81,6 +157,18 @@ export class StateBudgets {
     this.#totalBytes += bytes;
   }
 
+  /** An alternative to `add`, for a holder that knows its size rather than its changes. */
+  reporter(): ReportSizes {
+    let before: StateSizes = {};
+    return (sizes) => {
+      for (const kind of KINDS) {
+        const bytes = (sizes[kind] ?? 0) - (before[kind] ?? 0);
+        if (bytes !== 0) this.add(kind, bytes);
+      }
+      before = sizes;
+    };
+  }
+
   usedBytes(kind: StateKind): number {
     return this.#used.get(kind) ?? 0;
   }
@@ -108,6 +196,11 @@ export class StateBudgets {
     // Many of Kafka's responses have no room for a message, so the log must say it too.
     this.#logger?.warn(`refusing new ${noun}`, { why: message });
     return message;
+  }
+
+  /** Like `refusal`, for a client that adds to its state. It is refused only if the heap is in danger. */
+  growthRefusal(kind: StateKind): string | undefined {
+    return this.#totalBytes < this.#roomBytes * GROWTH_SHARE ? undefined : this.refusal(kind);
   }
 }
 

@@ -9,6 +9,7 @@
  * throws the shard away and loads a new one from the log.
  */
 import type { ErrorCode } from '@relevo/base/errors';
+import type { StateKind, StateSizes } from '@relevo/base/state-budgets';
 
 /** A record of the internal topic. A value of null is a tombstone: compaction removes the key. */
 export interface CoordinatorRecord {
@@ -85,6 +86,15 @@ export interface ReplayedAt {
   readonly producerEpoch: number;
 }
 
+/** The state that a call would create, which must fit into the broker's budgets. */
+export interface NewState {
+  readonly kinds: readonly StateKind[];
+  /** Whether the caller has state already, and adds to it. Default: it is a newcomer. */
+  readonly isGrowth?: boolean;
+  /** The code of a refusal. Default: COORDINATOR_LOAD_IN_PROGRESS, which all of Kafka's clients retry. */
+  readonly code?: ErrorCode;
+}
+
 export interface Shard<Request, Response, Notice> {
   /**
    * Decides about a call. Only `replay` may change what is in the log; sessions, timers and waiting calls are changed
@@ -101,6 +111,10 @@ export interface Shard<Request, Response, Notice> {
    * from then on, until the state is loaded again. Default: false.
    */
   needsAllWritten?(request: Request): boolean;
+  /** The estimated heap of the state that clients have created. It is asked for often. */
+  sizes?(): StateSizes;
+  /** Returns undefined for a call that only uses the state that exists. Such a call is never refused for memory. */
+  newState?(request: Request): NewState | undefined;
   /** Nobody waits for the reply any more. */
   forget(call: CallId): void;
   /** Called when `nextDeadlineMs` has passed. */

@@ -5,6 +5,7 @@
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { Component } from './component.ts';
@@ -73,6 +74,7 @@ import { localState } from './services/mirrors/local-state.ts';
  * member of the cluster.
  */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
+  readonly stateBudgets: StateBudgets;
   readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
   readonly publisher: MetadataPublisher;
@@ -98,7 +100,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
 /**
  * The dependencies that every service gets. All other dependencies are passed to a service by name.
  */
-type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image'>;
+type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'>;
 
 /** What every builder of a service or a door is given. */
 interface Wiring {
@@ -574,8 +576,9 @@ function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt'>) {
 
 function environmentOf(node: ClientServicesDeps): Environment {
   const { clock, timers, random, disk, transport, sockets, logger, metrics, memory } = node;
-  const { crc32c, hmacSha256, cryptography, threadBudget, codecs, image } = node;
+  const { crc32c, hmacSha256, cryptography, threadBudget, stateBudgets, codecs, image } = node;
   return {
+    stateBudgets,
     clock,
     timers,
     random,

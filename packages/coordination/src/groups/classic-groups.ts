@@ -40,6 +40,7 @@ import {
 } from './classic-records.ts';
 import type { GroupWait } from './classic-timers.ts';
 import { ClassicTimers } from './classic-timers.ts';
+import { GroupSizes, classicGroupSize } from './group-sizes.ts';
 import type { GroupTurn } from './group-turn.ts';
 import type { GroupSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
@@ -64,6 +65,7 @@ interface ClassicGroupsDeps extends AddedPartitionsDeps {
 
 export class ClassicGroups {
   readonly groups: Map<string, ClassicGroup> = new Map();
+  readonly sizes: GroupSizes<ClassicGroup> = new GroupSizes(this.groups, classicGroupSize);
   readonly sessions: MemberSessions;
   readonly #settings: GroupSettings;
   readonly #topics: TopicCatalog;
@@ -108,6 +110,7 @@ export class ClassicGroups {
       this.groups.set(group.id, group);
       turn.records.push(classicGroupRecord(group));
     }
+    this.sizes.changed(group.id);
     if (request.memberId === '') this.#joinWithoutId(group, request, call, turn);
     else this.#joinWithId(group, request, call, turn);
   }
@@ -433,6 +436,7 @@ export class ClassicGroups {
 
   /** Its calls get an answer, so that it asks again if it lives. */
   #remove(group: ClassicGroup, memberId: string, turn: GroupTurn): void {
+    this.sizes.changed(group.id);
     const member = group.members.get(memberId);
     if (member !== undefined) {
       this.#answerBoth(group, member, unknownClassicMember(group.id, memberId), turn);
@@ -547,6 +551,7 @@ export class ClassicGroups {
 
   /** A consumer group has become this one. */
   adopt(group: ClassicGroup, turn: GroupTurn): void {
+    this.sizes.changed(group.id);
     this.groups.set(group.id, group);
     group.history.startWith(ownersIn(group, this.#topics), turn.now.wallMs, KEPT_ACROSS_PROTOCOLS);
     for (const { id, sessionTimeoutMs } of group.members.values()) {
@@ -562,6 +567,7 @@ export class ClassicGroups {
   /** A group that this coordinator has is newer than its record. */
   replay(record: CoordinatorRecord, isLoading: boolean): void {
     const { id, group } = readClassicGroup(record);
+    this.sizes.changed(id);
     if (group === undefined) this.#forget(id);
     else if (isLoading || !this.groups.has(id)) this.groups.set(id, group);
   }

@@ -23,6 +23,10 @@ export class ClassicHistory {
   #startedMs = 0;
   #waits: RebalanceDescription['waits'] = [];
 
+  get counts(): { readonly rebalances: number; readonly partitions: number } {
+    return { rebalances: this.#rebalances.length, partitions: this.#owners.size };
+  }
+
   /** `owners`: the member that has each partition when the history begins. */
   startWith(owners: ReadonlyMap<string, string>, atMs: number, reason: string): void {
     this.#owners = new Map(

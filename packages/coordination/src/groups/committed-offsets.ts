@@ -32,6 +32,10 @@ export interface KnownOffset extends Omit<StoredOffset, 'origin'> {
 
 /** In `#offsets`. Nobody can commit it. */
 const NONE = -Infinity;
+/** About the heap of a group's topic, of a place in its arrays, and of a text without its characters. */
+const [TOPIC_BYTES, PARTITION_BYTES, TEXT_BYTES] = [1_800, 32, 60];
+/** V8 stores an array with larger gaps as a table of its entries. */
+const GAP_MAX = 1_024;
 
 export class TopicOffsets {
   /** The topic for which they were committed; zero: unknown. */
@@ -47,6 +51,14 @@ export class TopicOffsets {
   #origins: Map<number, OffsetOrigin> | undefined;
   #metadata: Map<number, string> | undefined;
   #expiresMs: Map<number, number> | undefined;
+  #metadataBytes = 0;
+
+  /** About the heap of these offsets. The arrays also have places for lower partitions without one. */
+  get bytes(): number {
+    const { length } = this.#offsets;
+    const places = length > GAP_MAX + 8 * this.count ? 8 * this.count : length;
+    return TOPIC_BYTES + PARTITION_BYTES * places + this.#metadataBytes;
+  }
 
   get(partition: number): KnownOffset | undefined {
     const offset = this.#offsets[partition] ?? NONE;
@@ -94,6 +106,7 @@ export class TopicOffsets {
     this.#committedMs[partition] = value.committedMs;
     if (value.origin !== 'client') (this.#origins ??= new Map()).set(partition, value.origin);
     else this.#origins?.delete(partition);
+    this.#metadataBytes += textBytes(value.metadata) - textBytes(this.#metadata?.get(partition));
     if (value.metadata !== '') (this.#metadata ??= new Map()).set(partition, value.metadata);
     else this.#metadata?.delete(partition);
     if (value.expiresMs >= 0) (this.#expiresMs ??= new Map()).set(partition, value.expiresMs);
@@ -109,6 +122,7 @@ export class TopicOffsets {
   delete(partition: number): void {
     if (!this.has(partition)) return;
     this.count--;
+    this.#metadataBytes -= textBytes(this.#metadata?.get(partition));
     this.#offsets[partition] = NONE;
     this.#origins?.delete(partition);
     this.#metadata?.delete(partition);
@@ -150,5 +164,7 @@ export class CommittedOffsets {
     if (topics.size === 0) this.#groups.delete(groupId);
   }
 }
+
+const textBytes = (text = ''): number => (text === '' ? 0 : TEXT_BYTES + text.length);
 
 const NO_TOPICS: ReadonlyMap<string, TopicOffsets> = new Map();

@@ -34,6 +34,7 @@ import type {
 } from './group-calls.ts';
 import { GroupChange } from './group-change.ts';
 import type { GroupSettings } from './group-settings.ts';
+import { GroupSizes, consumerGroupSize } from './group-sizes.ts';
 import { checkEpoch, checkHeartbeat, unknownGroup, unknownMember } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
 import type { Partitions } from './partitions.ts';
@@ -71,6 +72,7 @@ export interface ProtocolMove {
 
 export class ConsumerGroups {
   readonly groups: Map<string, ConsumerGroup> = new Map();
+  readonly sizes: GroupSizes<ConsumerGroup> = new GroupSizes(this.groups, consumerGroupSize);
   readonly sessions: MemberSessions;
   /** Groups in which nobody uses the consumer protocol any more. */
   readonly onlyClassic: Set<string> = new Set();
@@ -524,6 +526,7 @@ export class ConsumerGroups {
       this.groups.set(id, created);
       return created;
     });
+    if (group !== undefined) this.sizes.changed(group.id);
     if (record.value === null && group?.isDeleted === true) this.groups.delete(group.id);
     return true;
   }

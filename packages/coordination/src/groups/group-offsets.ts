@@ -43,6 +43,8 @@ import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Records of one commit: they go into one batch. */
 const COMMIT_BYTES_MAX = 1_000_000;
+/** Metadata of up to this length never counts as growth of a group's state. */
+const SHORT_METADATA = 64;
 const RECORD_OVERHEAD = 32;
 /** The only version of the record with a time at which the offset expires. Kafka writes it for the same commits. */
 const EXPIRING_VERSION = 1;
@@ -78,6 +80,7 @@ export class GroupOffsets {
   /** The time of the next regular check. The deletion of a topic adds an earlier sweep. */
   #nextCheckMs = 0;
   #nextSweepMs = 0;
+  #committedBytes = 0;
 
   constructor(settings: GroupSettings, deps: GroupOffsetsDeps) {
     this.#settings = settings;
@@ -88,6 +91,24 @@ export class GroupOffsets {
       committed: this.committed,
       pending: this.#pending,
       refusalOf: (offset) => this.#refusalOf(offset, () => undefined),
+    });
+  }
+
+  /** About the heap of all offsets. */
+  get bytes(): number {
+    return this.#committedBytes + this.#pending.bytes;
+  }
+
+  /** Whether a commit has a partition that is new to its group, or much more metadata than before. */
+  wouldGrow({ group, offsets }: CommitOffsets): boolean {
+    const topics = this.committed.topics(group);
+    return offsets.some(({ topic, partition, metadata }) => {
+      const stored = topics.get(storageNameOf(this.#topics, topic));
+      if (stored?.has(partition) !== true) return true;
+      return (
+        metadata.length > SHORT_METADATA &&
+        metadata.length > 2 * (stored.get(partition)?.metadata.length ?? 0)
+      );
     });
   }
 
@@ -409,12 +430,23 @@ export class GroupOffsets {
       return;
     }
     this.#pending.drop(key);
-    if (value === null) this.committed.delete(key.group, key.topic, key.partition);
-    else this.#store(key, value);
+    this.#apply(key, value);
   }
 
   replayMarker({ producerId, result }: ShardMarker): void {
-    for (const { key, value } of this.#pending.end(producerId, result)) this.#store(key, value);
+    for (const { key, value } of this.#pending.end(producerId, result)) this.#apply(key, value);
+  }
+
+  #apply(key: OffsetCommitKey, value: OffsetCommitValue | null): void {
+    this.#committedBytes -= this.#bytesAt(key);
+    if (value === null) this.committed.delete(key.group, key.topic, key.partition);
+    else this.#store(key, value);
+    this.#committedBytes += this.#bytesAt(key);
+  }
+
+  #bytesAt({ group, topic }: OffsetCommitKey): number {
+    const offsets = this.committed.topics(group).get(topic);
+    return offsets === undefined ? 0 : offsets.bytes + group.length;
   }
 
   #store({ group, topic, partition }: OffsetCommitKey, value: OffsetCommitValue): void {

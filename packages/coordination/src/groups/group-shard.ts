@@ -8,6 +8,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
+import type { StateSizes } from '@relevo/base/state-budgets';
 import { recordType } from '@relevo/kafka/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
 import type { Adoption } from '../carried/entries.ts';
@@ -17,6 +18,7 @@ import type {
   CallRefusal,
   CoordinatorRecord,
   Decision,
+  NewState,
   Now,
   ReplayedAt,
   RequestOf,
@@ -354,6 +356,48 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   }
 
   // ----------------------------------------------------------------------------------------------- state
+
+  sizes(): StateSizes {
+    const sizes = { groups: 0, group_members: 0, offsets: this.#offsets.bytes };
+    for (const ofType of [this.#consumers, this.#classic, this.#shares]) {
+      const { group, members } = ofType.sizes.total();
+      sizes.groups += group;
+      sizes.group_members += members;
+    }
+    return sizes;
+  }
+
+  newState({ kind, request }: GroupRequest): NewState | undefined {
+    if (kind === 'commitOffsets' || kind === 'commitInTransaction') {
+      if (!this.#offsets.wouldGrow(request)) return undefined;
+      return { kinds: ['offsets'], isGrowth: this.#exists(request.group) };
+    }
+    if (kind !== 'joinGroup' && kind !== 'consumerHeartbeat' && kind !== 'shareHeartbeat')
+      return undefined;
+    if (kind === 'joinGroup' ? request.memberId !== '' : request.memberEpoch !== 0)
+      return undefined;
+    // A new group waits before it reads, rather than process records and fail to commit them.
+    const progress = kind === 'shareHeartbeat' ? 'queues' : 'offsets';
+    if (!this.#exists(request.group)) return { kinds: ['groups', 'group_members', progress] };
+    const group =
+      this.#consumers.groups.get(request.group) ?? this.#classic.groups.get(request.group);
+    const isBack =
+      kind === 'shareHeartbeat'
+        ? this.#shares.hasMember(request.group, request.memberId)
+        : group?.members.has(request.memberId) === true ||
+          group?.withInstance(request.instanceId ?? '') !== undefined;
+    return isBack ? undefined : { kinds: ['group_members'] };
+  }
+
+  #exists(id: string): boolean {
+    const holders = [
+      this.#consumers.groups,
+      this.#classic.groups,
+      this.#shares,
+      this.#offsets.committed,
+    ];
+    return holders.some((groups) => groups.has(id));
+  }
 
   replay(record: CoordinatorRecord, at: ReplayedAt): void {
     if (at.producerId >= 0) this.#producers.wrote(at);

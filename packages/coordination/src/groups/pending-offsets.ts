@@ -7,6 +7,8 @@ import { isMutated } from '@relevo/base/mutations';
 import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 
+const OFFSET_BYTES = 600;
+
 export interface PendingOffset {
   readonly producerId: number;
   readonly key: OffsetCommitKey;
@@ -17,6 +19,12 @@ export class PendingOffsets {
   /** By group and partition name, in the order of the log. */
   readonly #groups = new Map<string, Map<string, PendingOffset[]>>();
   readonly #producers = new Map<number, Set<PendingOffset>>();
+  #bytes = 0;
+
+  /** About the heap of all pending offsets. */
+  get bytes(): number {
+    return this.#bytes;
+  }
 
   get all(): PendingOffset[] {
     return [...this.#producers.values()].flatMap((own) => [...own]);
@@ -38,6 +46,7 @@ export class PendingOffsets {
     this.#groups.set(key.group, partitions.set(nameOf(key), [...(this.at(key) ?? []), offset]));
     const own = this.#producers.get(producerId) ?? new Set();
     this.#producers.set(producerId, own.add(offset));
+    this.#bytes += bytesOf(offset);
   }
 
   /** Ends the producer's transaction. Returns the offsets that count from now on. */
@@ -58,7 +67,7 @@ export class PendingOffsets {
     for (const [index, offset] of (this.at(key) ?? []).entries()) {
       const own = this.#producers.get(offset.producerId);
       if (isDropped?.(offset, index) === false) kept.push(offset);
-      else own?.delete(offset);
+      else if (own?.delete(offset) === true) this.#bytes -= bytesOf(offset);
       if (own?.size === 0) this.#producers.delete(offset.producerId);
     }
     if (kept.length > 0) partitions.set(nameOf(key), kept);
@@ -70,5 +79,8 @@ export class PendingOffsets {
     return this.#groups.get(key.group)?.get(nameOf(key));
   }
 }
+
+const bytesOf = ({ key, value }: PendingOffset): number =>
+  OFFSET_BYTES + key.group.length + value.metadata.length;
 
 const nameOf = ({ topic, partition }: OffsetCommitKey): string => partitionName(topic, partition);

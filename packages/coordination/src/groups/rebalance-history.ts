@@ -30,6 +30,10 @@ export class RebalanceHistory {
     return this.#rebalances.keys();
   }
 
+  get lastMoves(): ReadonlyMap<string, ReadonlyMap<number, LastMove>> {
+    return this.#lastMoves;
+  }
+
   lastMove(topicId: string, partition: number): LastMove | undefined {
     return this.#lastMoves.get(topicId)?.get(partition);
   }

@@ -73,6 +73,7 @@ export function replayShareRecord(
   type: number,
   record: CoordinatorRecord,
   timestampMs: number,
+  onChange?: (groupId: string) => void,
 ): void {
   const on = <Key extends { readonly groupId: string }, Value>(
     kind: RecordKind<Key, Value>,
@@ -82,6 +83,7 @@ export function replayShareRecord(
     const key = decodeRecordKey(kind, record.key);
     const value = record.value === null ? undefined : decodeRecordValue(kind, record.value);
     const { groupId } = key;
+    onChange?.(groupId);
     if (value !== undefined && !groups.has(groupId)) groups.set(groupId, newShareGroup(groupId));
     const group = groups.get(groupId);
     if (group !== undefined) apply(group, value, key);

@@ -19,6 +19,7 @@ import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
 import { checkEmpty } from './group-deletions.ts';
 import type { GroupSettings } from './group-settings.ts';
+import { GroupSizes, shareGroupSize } from './group-sizes.ts';
 import {
   checkGroupId,
   checkMember,
@@ -72,6 +73,7 @@ export class ShareGroups {
   readonly #settings: GroupSettings;
   readonly #deps: ShareGroupsDeps;
   readonly #groups = new Map<string, ShareGroup>();
+  readonly sizes: GroupSizes<ShareGroup> = new GroupSizes(this.#groups, shareGroupSize);
   /** Each heartbeat passes the timeout of its group. */
   readonly #sessions = new MemberSessions({ sessionTimeoutMs: 0, disconnectGraceMs: 0 });
   /** The number of operators that keep members out, by group. */
@@ -96,6 +98,10 @@ export class ShareGroups {
 
   has(id: string): boolean {
     return this.#groups.has(id);
+  }
+
+  hasMember(id: string, memberId: string): boolean {
+    return this.#groups.get(id)?.members.has(memberId) === true;
   }
 
   /** Creates the groups of carried queues, so that operators find them before a worker joins. */
@@ -331,7 +337,7 @@ export class ShareGroups {
   // ----------------------------------------------------------------------------------------------- state
 
   replay(type: number, record: CoordinatorRecord, at: ReplayedAt): void {
-    replayShareRecord(this.#groups, type, record, at.timestampMs);
+    replayShareRecord(this.#groups, type, record, at.timestampMs, (id) => this.sizes.changed(id));
   }
 
   loaded({ monotonicMs }: Now): void {

@@ -3,11 +3,13 @@
  * of its records are UTF-8. A full shard refuses new keys: forgetting one early would allow a duplicate.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import type { StateSizes } from '@relevo/base/state-budgets';
 import { NOTHING } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
   Decision,
+  NewState,
   Now,
   ReplayedAt,
   RequestOf,
@@ -60,6 +62,16 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     }
     const records = [{ key: utf8Encode(key), value: utf8Encode(value) }];
     return { records, replies: [{ to, outcome: { response: value } }], notices: [] };
+  }
+
+  sizes(): StateSizes {
+    return { idempotency_keys: this.#bytes };
+  }
+
+  newState({ kind, request }: RequestOf<KeyCalls>): NewState | undefined {
+    const isNew =
+      kind === 'swap' && request.expected === undefined && !this.#entries.has(request.key);
+    return isNew ? { kinds: ['idempotency_keys'], code: 'THROTTLED' } : undefined;
   }
 
   replay(record: CoordinatorRecord, { timestampMs: changedMs }: ReplayedAt): void {

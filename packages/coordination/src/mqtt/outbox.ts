@@ -36,6 +36,10 @@ export class Outbox {
     this.#wills = wills;
   }
 
+  get heapBytes(): number {
+    return this.#entries.heapBytes;
+  }
+
   get bytes(): number {
     return this.#entries.bytes;
   }

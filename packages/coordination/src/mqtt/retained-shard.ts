@@ -7,6 +7,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { covers } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
+import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import type { Adoption } from '../carried/entries.ts';
 import { NOTHING } from '../shard.ts';
 import type {
@@ -28,6 +29,8 @@ const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
 /** Names that one call compares with its filter. */
 const PAGE_NAMES = 5_000;
+/** About the heap of a message that is not replayed yet. */
+const NEW_NAME_BYTES = 700;
 const DELETIONS_MAX = 250;
 /** With the rest of its decision, it must fit into a batch. */
 const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
@@ -89,11 +92,13 @@ export class RetainedShard implements Shard<
   readonly #expiries = new DeadlineQueue<string>();
   readonly #finds = new Waiters<RetainedQuery>();
   readonly #bytesMax: number;
+  readonly #budgets: StateBudgets;
   /** Sorted. Undefined: the shard is loading. */
   #names: string[] | undefined;
   #tickMs = 0;
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, budgets: StateBudgets) {
+    this.#budgets = budgets;
     this.#bytesMax = bytesMax;
   }
 
@@ -150,6 +155,10 @@ export class RetainedShard implements Shard<
     return this.#tickMs;
   }
 
+  sizes(): StateSizes {
+    return { mqtt_retained: this.#messages.heapBytes };
+  }
+
   replay({ key, value }: CoordinatorRecord): void {
     const name = utf8Decode(key);
     for (const table of [this.#messages, this.#topics, this.#stored]) table.replay(name, value);
@@ -203,11 +212,15 @@ export class RetainedShard implements Shard<
       return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
     }
     const dropped: string[] = [];
+    let addedBytes = 0;
     let room = this.#bytesMax - this.#messages.bytes;
     const records = [...changes].flatMap(([name, message]) => {
       const size = message?.bytes.length ?? 0;
       const growth = size - (this.#messages.rows.get(name)?.bytes.length ?? 0);
-      const fits = growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
+      const isNew = message !== undefined && !this.#messages.rows.has(name);
+      if (isNew) addedBytes += NEW_NAME_BYTES + name.length;
+      const isRefused = isNew && this.#budgets.refusal('mqtt_retained', addedBytes) !== undefined;
+      const fits = !isRefused && growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
       if (fits) room -= growth;
       else dropped.push(name);
       // No value is better than an outdated one.

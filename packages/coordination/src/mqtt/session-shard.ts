@@ -9,6 +9,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
+import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import type { Adoption } from '../carried/entries.ts';
 import { NOTHING } from '../shard.ts';
 import type {
@@ -16,6 +17,7 @@ import type {
   CallRefusal,
   CoordinatorRecord,
   Decision,
+  NewState,
   Now,
   RequestOf,
   ResponseOf,
@@ -108,6 +110,7 @@ export class SessionShard implements Shard<
   readonly #owners: SessionOwners;
   readonly #holdOn: HoldOn | undefined;
   readonly #mappedTopics: readonly string[];
+  readonly #budgets: StateBudgets | undefined;
   #tickMs = 0;
 
   constructor(
@@ -115,7 +118,9 @@ export class SessionShard implements Shard<
     users?: UserCatalog,
     holdOn?: HoldOn,
     mappedTopics: readonly string[] = [],
+    budgets?: StateBudgets,
   ) {
+    this.#budgets = budgets;
     this.#mappedTopics = mappedTopics;
     this.#holdOn = holdOn;
     this.#owners = new SessionOwners(users);
@@ -229,6 +234,18 @@ export class SessionShard implements Shard<
 
   nextDeadlineMs(): number | undefined {
     return this.#bytes === 0 ? undefined : this.#tickMs;
+  }
+
+  sizes(): StateSizes {
+    return { mqtt_sessions: this.#tables.reduce((sum, { heapBytes }) => sum + heapBytes, 0) };
+  }
+
+  newState({ kind, request }: RequestOf<SessionCalls>): NewState | undefined {
+    if (kind !== 'connect') return undefined;
+    const { clientId, expirySeconds } = request.client;
+    if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
+    // A session that ends with its connection leaves nothing behind, and its device may only be reconnecting.
+    return { kinds: ['mqtt_sessions'], isGrowth: expirySeconds === 0, code: 'THROTTLED' };
   }
 
   replay({ key, value }: CoordinatorRecord): void {
@@ -398,9 +415,13 @@ export class SessionShard implements Shard<
     for (const client of this.#owners.ofDeletedUsers(this.#clients.rows.values()))
       yield this.#leave(client, USER_DELETED, now);
     const ended = this.#ended;
+    // Ended sessions are kept only for operators, so they go when half of the budget is used.
+    const isTight =
+      this.#budgets?.hasRoom('mqtt_sessions', this.#budgets.usedBytes('mqtt_sessions')) === false;
+    const endedMax = isTight ? 0 : ENDED_MAX;
     for (
       let id;
-      (id = ended.take(ended.size > ENDED_MAX ? Number.MAX_VALUE : now.wallMs)) !== undefined;
+      (id = ended.take(ended.size > endedMax ? Number.MAX_VALUE : now.wallMs)) !== undefined;
     )
       yield { records: this.#clients.write(id, undefined) };
   }

@@ -10,6 +10,8 @@ import type { CoordinatorRecord } from '../shard.ts';
 const LINE_FEED = 0x0a;
 /** About the memory of a row without its value. */
 const ROW_BYTES = 300;
+/** The heap of an array of bytes, whatever its length. */
+const ARRAY_BYTES = 300;
 
 /** The field `bytes` is stored as it is, and the others as JSON. */
 export type Row = object & { readonly bytes?: Uint8Array };
@@ -40,6 +42,7 @@ export class Table<Value extends Row> {
   readonly #prefix: string;
   readonly #onReplay: OnReplay<Value> | undefined;
   #bytes = 0;
+  #heapBytes = 0;
 
   constructor(name: string, onReplay?: OnReplay<Value>) {
     this.#prefix = `${name}/`;
@@ -49,6 +52,11 @@ export class Table<Value extends Row> {
   /** About the memory of all rows. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** Like `bytes`, but with the ids, and without the payloads, which are outside the heap. */
+  get heapBytes(): number {
+    return this.#heapBytes;
   }
 
   /** The records that set the row, or delete it. It changes when they are replayed. */
@@ -62,6 +70,7 @@ export class Table<Value extends Row> {
     if (!key.startsWith(this.#prefix)) return;
     const id = key.slice(this.#prefix.length);
     const before = this.rows.get(id);
+    this.#heapBytes -= this.#heapOf(id);
     this.#bytes -= this.#sizes.get(id) ?? 0;
     if (value === null) {
       this.rows.delete(id);
@@ -72,6 +81,14 @@ export class Table<Value extends Row> {
       this.#sizes.set(id, ROW_BYTES + value.length);
       this.#bytes += ROW_BYTES + value.length;
     }
+    this.#heapBytes += this.#heapOf(id);
     this.#onReplay?.(id, this.rows.get(id), before);
+  }
+
+  #heapOf(id: string): number {
+    const size = this.#sizes.get(id);
+    if (size === undefined) return 0;
+    const payload = this.rows.get(id)?.bytes;
+    return size + id.length + (payload === undefined ? 0 : ARRAY_BYTES - payload.length);
   }
 }

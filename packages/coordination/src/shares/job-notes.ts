@@ -1,6 +1,7 @@
 /** Errors, progress and results of jobs, on the coordinator. Notes expire, and the oldest ones go when there are too many. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import { decodeRecordKey, recordType } from '@relevo/kafka/coordinator-record';
 import { shareJobNoteRecord } from '@relevo/kafka/gen/record-kinds';
 import type { ShareJobNoteKey } from '@relevo/kafka/gen/share-job-note-key';
@@ -24,6 +25,7 @@ const KINDS_OF_UNFINISHED = [KIND.firstError, KIND.lastError, KIND.rejected, KIN
 const UNFINISHED_MS = 2 * DELAY_MAX_MS;
 /** About the memory of a note besides its data. */
 const NOTE_BYTES = 512;
+const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
 const NO_DATA: Uint8Array = new Uint8Array(0);
 
@@ -45,9 +47,18 @@ export class JobNotes {
   /** Only the larger of the two loses notes. So many results do not displace the errors that dead letters need. */
   readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
+  readonly #budgets: StateBudgets | undefined;
+  /** While the broker's budget is full, the notes stay at this size: new ones displace the oldest. */
+  #frozenBytes: number | undefined;
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, budgets?: StateBudgets) {
     this.#bytesMax = bytesMax;
+    this.#budgets = budgets;
+  }
+
+  /** About the heap of all notes. Their data is outside it. */
+  get heapBytes(): number {
+    return NOTE_BYTES * (this.#ofUnfinished.notes.size + this.#ofFinished.notes.size);
   }
 
   historyOf(storeId: string, offset: number, wallMs: number): JobHistory {
@@ -132,7 +143,12 @@ export class JobNotes {
   #evictions(): CoordinatorRecord[] {
     const records: CoordinatorRecord[] = [];
     const [unfinished, finished] = [this.#ofUnfinished, this.#ofFinished];
-    let excess = unfinished.bytes + finished.bytes - this.#bytesMax;
+    const bytes = unfinished.bytes + finished.bytes;
+    const isFull = this.#budgets?.hasRoom('job_results') === false;
+    this.#frozenBytes = isFull
+      ? (this.#frozenBytes ?? Math.max(bytes, FROZEN_BYTES_MIN))
+      : undefined;
+    let excess = bytes - Math.min(this.#bytesMax, this.#frozenBytes ?? Infinity);
     if (excess <= 0) return records;
     const larger = unfinished.bytes > finished.bytes ? unfinished : finished;
     for (const note of larger.notes.values()) {

@@ -5,6 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
 import type { Adoption } from '../carried/entries.ts';
@@ -16,6 +17,7 @@ import type {
   CallId,
   CoordinatorRecord,
   Decision,
+  NewState,
   Now,
   RequestOf,
   ResponseOf,
@@ -47,6 +49,8 @@ import {
 import type { ShareState } from './share-states.ts';
 
 const SHARE_PARTITIONS_MAX = 100_000;
+/** About the heap of a stored share partition. */
+const STATE_BYTES = 1_000;
 const PAGES_PER_CALL_MAX = 2_000;
 /** How often expired notes are deleted, and how many records at a time. */
 const SWEEP_EVERY_MS = 60_000;
@@ -55,6 +59,7 @@ const SWEEP_RECORDS_MAX = 1_000;
 export interface ShareShardDeps {
   readonly topics: TopicCatalog;
   readonly newUuid: () => string;
+  readonly stateBudgets?: StateBudgets;
 }
 
 /** Notices say where a group now starts in a partition, so that retention learns of it soon. */
@@ -79,7 +84,7 @@ export class ShareShard implements Shard<
   /** `noteBytesMax`: the memory for errors, progress and results. */
   constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
     this.#deps = deps;
-    this.#notes = new JobNotes(options.noteBytesMax);
+    this.#notes = new JobNotes(options.noteBytesMax, deps.stateBudgets);
   }
 
   handle(call: RequestOf<ShareCalls>, to: CallId, now: Now): ShareDecision {
@@ -114,6 +119,17 @@ export class ShareShard implements Shard<
   topicsChanged(): ShareDecision {
     this.#sweepMs = 0;
     return NOTHING;
+  }
+
+  sizes(): StateSizes {
+    return { queues: this.#states.count * STATE_BYTES, job_results: this.#notes.heapBytes };
+  }
+
+  newState({ kind, request }: RequestOf<ShareCalls>): NewState | undefined {
+    if (kind !== 'open' && kind !== 'reset') return undefined;
+    if (kind === 'open' && (request.startOffset === undefined || this.#states.find(request)))
+      return undefined;
+    return { kinds: ['queues'], isGrowth: this.#states.hasGroup(request.group) };
   }
 
   replay(record: CoordinatorRecord): void {

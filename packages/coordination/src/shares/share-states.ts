@@ -53,6 +53,10 @@ export class ShareStates {
     return parts !== undefined && isWhole(parts) ? parts : undefined;
   }
 
+  hasGroup(group: string): boolean {
+    return this.#groups.has(group);
+  }
+
   ofGroup(group: string): ShareState[] {
     return [...(this.#groups.get(group)?.values() ?? [])].filter(isWhole);
   }

@@ -7,8 +7,9 @@
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
+import type { StateSizes } from '@relevo/base/state-budgets';
 import { NOTHING } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, Now, Reply, Shard } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, NewState, Now, Reply, Shard } from '../shard.ts';
 import { isOpen, isPrepared, isValidIdentity } from './transaction.ts';
 import type { TopicPartitions, Transaction } from './transaction.ts';
 import { checkTransactionalId } from './transaction-calls.ts';
@@ -115,6 +116,15 @@ export class TransactionShard implements Shard<
   constructor(settings: TransactionSettings, deps: TransactionShardDeps) {
     this.#settings = settings;
     this.#deps = deps;
+  }
+
+  sizes(): StateSizes {
+    return { transactional_ids: this.#table.bytes };
+  }
+
+  newState({ kind, request }: TransactionRequest): NewState | undefined {
+    const isNew = kind === 'initProducer' && !this.#table.all.has(request.transactionalId);
+    return isNew ? { kinds: ['transactional_ids'] } : undefined;
   }
 
   replay(record: CoordinatorRecord): void {

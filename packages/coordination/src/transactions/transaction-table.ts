@@ -14,6 +14,9 @@ import type { CoordinatorRecord } from '../shard.ts';
 import { BUMP_CAUSES, TRANSACTION_STATES, isOpen } from './transaction.ts';
 import type { FormerIdentity, Transaction } from './transaction.ts';
 
+/** About the heap of an id with its deadlines, and of a topic in its transaction. */
+const [ID_BYTES, TOPIC_BYTES] = [1_000, 200];
+
 /** What Kafka's record has. */
 export type LoggedTransaction = Omit<Transaction, 'former'>;
 
@@ -21,6 +24,12 @@ export class TransactionTable {
   readonly #all = new Map<string, LoggedTransaction>();
   readonly #open = new Map<string, LoggedTransaction>();
   readonly #formers = new Map<string, FormerIdentity>();
+  #bytes = 0;
+
+  /** About the heap of all ids. */
+  get bytes(): number {
+    return this.#bytes;
+  }
 
   get all(): ReadonlyMap<string, LoggedTransaction> {
     return this.#all;
@@ -59,6 +68,8 @@ export class TransactionTable {
     if (type === transactionLogRecord.type) {
       const { transactionalId } = decodeRecordKey(transactionLogRecord, key);
       const logged = value && decodeTransaction(transactionalId, value);
+      this.#bytes +=
+        bytesOf(transactionalId, logged) - bytesOf(transactionalId, this.#all.get(transactionalId));
       put(this.#all, transactionalId, logged);
       put(this.#open, transactionalId, logged !== null && isOpen(logged) ? logged : null);
     } else if (type === formerProducerRecord.type) {
@@ -67,6 +78,12 @@ export class TransactionTable {
     }
   }
 }
+
+const bytesOf = (id: string, logged: LoggedTransaction | null | undefined): number =>
+  logged?.topics.reduce(
+    (sum, { partitions }) => sum + TOPIC_BYTES + 8 * partitions.length,
+    ID_BYTES + 2 * id.length,
+  ) ?? 0;
 
 function put<Value>(map: Map<string, Value>, id: string, value: Value | null): void {
   if (value === null) map.delete(id);

@@ -1,5 +1,6 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import { shareSettingsOf } from '@relevo/controller/group-config';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -22,6 +23,7 @@ import { Groups } from './groups.ts';
 import { ImageCatalog } from './image-catalog.ts';
 
 export interface CreateGroupsDeps extends Ports {
+  readonly stateBudgets: StateBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;

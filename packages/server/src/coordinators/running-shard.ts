@@ -16,6 +16,7 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
+import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
 import type { Adopter, Adoption } from '@relevo/coordination/carried/entries';
 import type {
@@ -72,6 +73,7 @@ interface EarlyCall<Request, Response> {
 }
 
 export interface RunningShardDeps extends ShardLogDeps {
+  readonly stateBudgets: StateBudgets;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly crc32c: Crc32c;
@@ -92,6 +94,7 @@ export class RunningShard<Request, Response, Notice> {
   readonly #partition: HeldPartition;
   readonly #epoch: LeaderEpoch;
   readonly #deps: RunningShardDeps;
+  readonly #reportSizes: ReportSizes;
   readonly #events: ShardEvents<Notice>;
   readonly #batches: DecisionBatches;
   /**
@@ -144,6 +147,7 @@ export class RunningShard<Request, Response, Notice> {
     this.#appendedTo = logEndOffset;
     this.#highWatermark = highWatermark;
     this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
     this.#events = events;
     this.#batches = new DecisionBatches(deps);
   }
@@ -238,8 +242,30 @@ export class RunningShard<Request, Response, Notice> {
       void this.#deps.partitions.untilCertain().then(() => this.#serveIfLatest());
       return;
     }
+    const refusal = this.#budgetRefusal(request);
+    if (refusal !== undefined) {
+      answer({ refusal });
+      return;
+    }
     this.#callers.set(id, answer);
     this.#decide((now) => this.#shard.handle(request, id, now));
+  }
+
+  #budgetRefusal(request: Request): CallRefusal | undefined {
+    const wanted = this.#shard.newState?.(request);
+    if (wanted === undefined) return undefined;
+    const { kinds, isGrowth = false, code = 'COORDINATOR_LOAD_IN_PROGRESS' } = wanted;
+    const budgets = this.#deps.stateBudgets;
+    this.#measure();
+    for (const kind of kinds) {
+      const message = isGrowth ? budgets.growthRefusal(kind) : budgets.refusal(kind);
+      if (message !== undefined) return { code, message };
+    }
+    return undefined;
+  }
+
+  #measure(): void {
+    this.#reportSizes(this.#state === 'closed' ? {} : (this.#shard.sizes?.() ?? {}));
   }
 
   /** Writes the records, and resolves when they and all earlier ones are committed. */
@@ -319,6 +345,7 @@ export class RunningShard<Request, Response, Notice> {
    * regularly.
    */
   review(): void {
+    this.#measure();
     this.#isShort = this.#led?.shortage !== undefined;
     this.#serveIfLatest();
     this.#refuseEarly();
@@ -337,6 +364,7 @@ export class RunningShard<Request, Response, Notice> {
   close(refusal: CallRefusal): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
+    this.#measure();
     this.#timer?.cancel();
     const early = [...this.#early.values()].map(({ answer }) => answer);
     const callers = [...early, ...this.#callers.values()];

@@ -6,6 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { Adoption } from '@relevo/coordination/carried/entries';
 import type { CallId, CallRefusal, Shard } from '@relevo/coordination/shard';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -32,6 +33,7 @@ export interface ShardHostDeps extends Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics'
 > {
+  readonly stateBudgets: StateBudgets;
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly partitions: PartitionIo;

@@ -112,7 +112,8 @@ function createCoordinators(
     segmentBytes: config['share.coordinator.state.topic.segment.bytes'],
     topicConfig: { 'delete.retention.ms': String(TOMBSTONE_RETENTION_MS) },
     names: { feature: 'share groups', key: 'share group', replicationSetting },
-    newShard: () => new ShareShard({ noteBytesMax }, { topics, newUuid }),
+    newShard: () =>
+      new ShareShard({ noteBytesMax }, { topics, newUuid, stateBudgets: deps.stateBudgets }),
     notify: (start) => minOffsets.committed([start]),
     sizeOf,
   });

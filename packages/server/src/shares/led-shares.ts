@@ -1,5 +1,6 @@
 /** The share partitions of the partitions that this broker leads. Each is loaded when it is first used. */
 import type { TimerHandle } from '@relevo/base/ports';
+import type { ReportSizes } from '@relevo/base/state-budgets';
 import type { HeldPartition, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
 import { holdOn } from '../coordinators/held-topics.ts';
@@ -24,6 +25,9 @@ const STOPPING: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'this broker is stopping: refresh the metadata and ask the new leader',
 };
+/** About the heap of a share partition, and of one of its ranges or pages of jobs. */
+const [SHARE_BYTES, RANGE_BYTES] = [6_000, 150];
+
 const OVERLOADED: Refusal = {
   code: 'THROTTLED',
   message: `this broker serves at most ${SHARES_MAX} share partitions and ${ACQUISITIONS_MAX} waiting requests: try again later, or add brokers`,
@@ -31,6 +35,7 @@ const OVERLOADED: Refusal = {
 
 export class LedShares {
   readonly #deps: ShareDeps;
+  readonly #reportSizes: ReportSizes;
   /** The share partitions of the current leader epochs, by partition and group. */
   readonly #shares = new Map<HeldPartition, Map<string, RunningShare>>();
   /**
@@ -46,6 +51,7 @@ export class LedShares {
 
   constructor(deps: ShareDeps) {
     this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
     const unload = (held: HeldPartition): void => {
       const message = `the leader of ${held.name} has changed, or its topic was deleted: refresh the metadata`;
       const refusal: Refusal = { code: 'NOT_LEADER_OR_FOLLOWER', message };
@@ -202,6 +208,11 @@ export class LedShares {
     this.#timer ??= this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
+      // A leader cannot tell a new queue from a failover, so only coordinators refuse at the budget.
+      let queues = SHARE_BYTES * this.#all.size;
+      for (const { jobs } of this.#all)
+        if (jobs) queues += RANGE_BYTES * (jobs.window.ranges.length + jobs.delayed.pageCount);
+      this.#reportSizes({ queues });
       if (this.#all.size > 0) this.#reviewLater();
     });
   }

@@ -1,5 +1,6 @@
 /** The dependencies that all share partitions of one broker use. */
 import type { Ports } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Now } from '@relevo/coordination/shard';
@@ -18,6 +19,7 @@ export interface ShareDeps extends Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'memory' | 'crc32c'
 > {
+  readonly stateBudgets: StateBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;

@@ -1,5 +1,6 @@
 /** Brokers that run a small coordinator on the topic `orders`. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import type {
   CallId,
   CoordinatorRecord,
@@ -112,7 +113,12 @@ export class ShardWorld extends PartitionWorld {
       this.hosts.set(
         id,
         new ShardHost(
-          { ...ports, partitions, codecs: simulatedCodecs },
+          {
+            ...ports,
+            partitions,
+            stateBudgets: new StateBudgets(Infinity),
+            codecs: simulatedCodecs,
+          },
           {
             topic: 'orders',
             newShard: () => new TableShard(),

@@ -1,3 +1,4 @@
+import { StateBudgets } from '@relevo/base/state-budgets';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import {
@@ -15,6 +16,7 @@ function sessionsAt(clock: { nowMs: number }): {
 } {
   let next = 0;
   const sessions = new FetchSessions({
+    stateBudgets: new StateBudgets(Infinity),
     clock: { monotonicMs: () => clock.nowMs, wallMs: () => clock.nowMs },
     random: { float: () => (next += 1e-6), bytes: (length) => new Uint8Array(length) },
     topics: knownTopics(() => EMPTY_IMAGE),

@@ -1,4 +1,5 @@
 import { ThreadBudget } from '@relevo/base/thread-budget';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { securityOf } from '#compiled/config/listener-security';
@@ -26,6 +27,7 @@ export function withoutSecurity() {
     clock: { monotonicMs: () => 0 },
     metrics: new PromMetrics(),
     access: new Access(),
+    stateBudgets: new StateBudgets(Infinity),
     image: () => EMPTY_IMAGE,
   };
   return {

@@ -1,5 +1,6 @@
 /** What Relevo adds to Kafka's ACLs and quotas. The differential test compares the rest with Kafka. */
 import { ApiError } from '@relevo/base/errors';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { replay } from '@relevo/controller/replay';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
@@ -82,7 +83,12 @@ test('only a rule that names the audit log opens it', () => {
 
 function quotasWith(records, clock = { monotonicMs: () => 0 }) {
   const image = imageOf(records);
-  return new Quotas({ image: () => image, clock, metrics: new PromMetrics() });
+  return new Quotas({
+    stateBudgets: new StateBudgets(Infinity),
+    image: () => image,
+    clock,
+    metrics: new PromMetrics(),
+  });
 }
 
 test("the first quota in Kafka's order counts", () => {

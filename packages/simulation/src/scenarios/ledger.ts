@@ -8,6 +8,7 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import { RelevoError } from '@relevo/client';
 import { NOTHING } from '@relevo/coordination/shard';
 import type { CallId, CoordinatorRecord, Decision, Shard } from '@relevo/coordination/shard';
@@ -86,7 +87,12 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
   const answered = new Map<string, number[]>();
   const rig = await start({
     components: (id, ports, { partitions }) => {
-      const deps = { ...ports, partitions, codecs: simulatedCodecs };
+      const deps = {
+        ...ports,
+        partitions,
+        stateBudgets: new StateBudgets(Infinity),
+        codecs: simulatedCodecs,
+      };
       const ledger = new ShardHost(deps, { topic: TOPIC, newShard: () => new LedgerShard() });
       ledgers.set(id, ledger);
       return [{ name: 'ledger', stop: () => ledger.stop() }];

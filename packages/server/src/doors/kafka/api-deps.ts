@@ -1,5 +1,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
 import type { Admin } from '../../services/core/admin.ts';
@@ -19,6 +20,7 @@ import type { Workarounds } from './workarounds.ts';
 
 /** Dependencies of the Kafka API handlers for records, topics, settings and the cluster. */
 export interface ApiDeps extends SecurityServices {
+  readonly stateBudgets: StateBudgets;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;

@@ -13,6 +13,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Random } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
 import type { FetchTarget } from '../../services/core/fetches.ts';
 import type { Topics } from '../../services/core/topics.ts';
@@ -26,6 +27,8 @@ export const SESSIONS_MAX = 1_000;
 export const SESSION_PARTITIONS_MAX = 500_000;
 /** A fetch session must be idle for this long before it is evicted for a new one. */
 export const KEPT_MS = 120_000;
+/** About the heap of a partition in a session, and of a topic without its name. */
+const [PARTITION_BYTES, TOPIC_BYTES] = [150, 250];
 const EPOCH_MAX = 2 ** 31 - 1;
 const NO_SESSION = 0;
 const FIRST_EPOCH = 0;
@@ -84,6 +87,7 @@ class Session {
   epoch = 1;
   usedMs: number;
   size = 0;
+  bytes = 0;
 
   constructor(id: number, usesIds: boolean, usedMs: number) {
     this.id = id;
@@ -100,7 +104,11 @@ class Session {
     const key = this.usesIds ? read.topicId : read.topic;
     let ofTopic = this.#byTopic.get(key);
     if (ofTopic === undefined) this.#byTopic.set(key, (ofTopic = new Map()));
-    if (!ofTopic.has(read.partition)) this.size += 1;
+    if (ofTopic.size === 0) this.bytes += TOPIC_BYTES + key.length;
+    if (!ofTopic.has(read.partition)) {
+      this.size += 1;
+      this.bytes += PARTITION_BYTES;
+    }
     ofTopic.set(read.partition, read);
     this.#all = undefined;
   }
@@ -114,6 +122,7 @@ class Session {
     if (ofTopic?.delete(partition) !== true) return;
     if (ofTopic.size === 0) this.#byTopic.delete(key);
     this.size -= 1;
+    this.bytes -= PARTITION_BYTES + (ofTopic.size === 0 ? TOPIC_BYTES + key.length : 0);
     this.#all = undefined;
   }
 
@@ -146,6 +155,7 @@ export interface FetchAsked {
 }
 
 export interface FetchSessionsDeps {
+  readonly stateBudgets: StateBudgets;
   readonly clock: Clock;
   readonly random: Random;
   readonly topics: Pick<Topics, 'named' | 'stamp'>;
@@ -203,7 +213,7 @@ export class FetchSessions {
     session.usedMs = this.#deps.clock.monotonicMs();
     this.#sessions.delete(sessionId);
     this.#sessions.set(sessionId, session);
-    const before = session.size;
+    const { size, bytes } = session;
     session.lookUp(this.#deps.topics);
     for (const { topic, topicId, partitions } of topics) {
       const key = usesIds ? topicId : topic;
@@ -219,9 +229,14 @@ export class FetchSessions {
     for (const { topic, topicId, partitions } of forgottenTopicsData) {
       for (const partition of partitions) session.forget(usesIds ? topicId : topic, partition);
     }
-    this.#size += session.size - before;
+    this.#size += session.size - size;
+    const budgets = this.#deps.stateBudgets;
+    budgets.add('fetch_sessions', session.bytes - bytes);
+    const isFull =
+      this.#size > SESSION_PARTITIONS_MAX ||
+      (session.bytes > bytes && !budgets.hasRoom('fetch_sessions', 0));
     const { partitions } = session;
-    if (partitions.length === 0 || this.#size > SESSION_PARTITIONS_MAX) this.#remove(sessionId);
+    if (partitions.length === 0 || isFull) this.#remove(sessionId);
     // Check that the session still exists when responding: the client may have replaced it while
     // this fetch waited for records.
     const id = (): number => (this.#sessions.get(sessionId) === session ? sessionId : NO_SESSION);
@@ -233,7 +248,8 @@ export class FetchSessions {
     const nowMs = this.#deps.clock.monotonicMs();
     while (
       this.#sessions.size >= SESSIONS_MAX ||
-      this.#size + partitions.length > SESSION_PARTITIONS_MAX
+      this.#size + partitions.length > SESSION_PARTITIONS_MAX ||
+      !this.#deps.stateBudgets.hasRoom('fetch_sessions', PARTITION_BYTES * partitions.length)
     ) {
       const [oldest] = this.#sessions.values();
       if (oldest === undefined || nowMs - oldest.usedMs < KEPT_MS) return NO_SESSION;
@@ -243,6 +259,7 @@ export class FetchSessions {
     for (const read of partitions) session.add(read);
     this.#sessions.set(session.id, session);
     this.#size += session.size;
+    this.#deps.stateBudgets.add('fetch_sessions', session.bytes);
     return session.id;
   }
 
@@ -254,7 +271,9 @@ export class FetchSessions {
   }
 
   #remove(id: number): void {
-    this.#size -= this.#sessions.get(id)?.size ?? 0;
+    const { size = 0, bytes = 0 } = this.#sessions.get(id) ?? {};
+    this.#size -= size;
+    this.#deps.stateBudgets.add('fetch_sessions', -bytes);
     this.#sessions.delete(id);
   }
 }

@@ -79,6 +79,7 @@ export function createMqtt(
         userCatalog(node.image),
         (topic) => sessionHold(node.image(), topic),
         mapping.topics,
+        node.stateBudgets,
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
@@ -89,7 +90,7 @@ export function createMqtt(
     names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
     newShard: (): RetainedShard => {
       retainedMessages.stop();
-      return new RetainedShard(config['mqtt.retained.max.bytes']);
+      return new RetainedShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
     },
     notify: (followed): void => retainedMessages.follow(followed),
     adopted: (): void => retainedMessages.stop(),

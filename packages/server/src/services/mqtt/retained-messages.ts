@@ -146,7 +146,7 @@ export class RetainedMessages {
       this.#dropped.add(dropped.length);
       logger.warn('retained MQTT messages are not kept', {
         name: dropped[0],
-        do: 'raise mqtt.retained.max.bytes',
+        do: 'raise mqtt.retained.max.bytes, or the heap if its budget for them is full',
       });
     }
   }

@@ -64,7 +64,8 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
   const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
   return retrying(
     deps,
-    () => clock.monotonicMs() < endMs,
+    // A full budget does not pass within seconds, so the device waits for it with its own backoff.
+    ({ code }) => (kind !== 'connect' || code !== 'THROTTLED') && clock.monotonicMs() < endMs,
     () => coordinators.call(clientId, kind, request),
     RETRY,
   );

@@ -365,7 +365,7 @@ export class Session implements DeviceSession {
   async #close(farewell: Farewell): Promise<void> {
     this.#deliveries.close();
     await this.#working;
-    this.#subscriptions.leaveShares();
+    this.#subscriptions.close();
     if (this.#isPersistent) await Promise.allSettled([this.#store.save()]);
     this.inbox.close();
     await Promise.allSettled([

@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { parseSubscription } from '@relevo/base/mqtt-names';
+import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
 import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { Qos } from '../../peers/calls/mqtt.ts';
 import type { Access } from '../core/access.ts';
@@ -16,6 +17,8 @@ import type { ShareMemberDeps } from './share-member.ts';
 export const SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;
 const SHARED_MAX = 100;
+/** About the heap of a subscription, and of each level of its filter in the trees of filters. */
+const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
 /**
  * The size of a SUBSCRIBE with all filters that a session may have: three bytes for each character,
  * and a few for each filter.
@@ -23,6 +26,7 @@ const SHARED_MAX = 100;
 export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
 
 export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {
+  readonly stateBudgets: StateBudgets;
   readonly access: Access;
 }
 
@@ -31,11 +35,13 @@ export const isShared = (filter: string): boolean => filter.startsWith('$share/'
 export class Subscriptions {
   readonly #owner: DeliveriesOwner;
   readonly #deps: SubscriptionsDeps;
+  readonly #reportSizes: ReportSizes;
   #members: readonly ShareMember[] = [];
 
   constructor(owner: DeliveriesOwner, deps: SubscriptionsDeps) {
     this.#owner = owner;
     this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
   }
 
   get count(): number {
@@ -55,6 +61,7 @@ export class Subscriptions {
     this.#owner.inbox.resume({ subscriptions, progress }, ends);
     for (const options of all)
       if (isShared(options.filter) && !this.#refusal(options)) this.#join(options);
+    this.#measure(this.#filters());
   }
 
   async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
@@ -81,6 +88,7 @@ export class Subscriptions {
       return true;
     });
     inbox.follow();
+    this.#measure(this.#filters());
     return existed;
   }
 
@@ -88,19 +96,32 @@ export class Subscriptions {
    * Stops receiving from all shared subscriptions, which stay stored in the session. Other members
    * get what the device has not acknowledged.
    */
-  leaveShares(): void {
+  close(): void {
     for (const member of this.#members) member.leave();
+    this.#reportSizes({});
   }
 
-  #admit(requests: readonly SubscribeRequest[]): (SubscribeRequest | ApiError)[] {
-    const filters = new Set([
+  #filters(): Set<string> {
+    return new Set([
       ...this.#owner.inbox.subscriptions.keys(),
       ...this.#members.map(({ options }) => options.filter),
     ]);
+  }
+
+  #measure(filters: Iterable<string>): void {
+    let bytes = 0;
+    for (const filter of filters) bytes += bytesOf(filter);
+    this.#reportSizes({ mqtt_subscriptions: bytes });
+  }
+
+  #admit(requests: readonly SubscribeRequest[]): (SubscribeRequest | ApiError)[] {
+    const filters = this.#filters();
+    const budgets = this.#deps.stateBudgets;
     let length = [...filters].reduce((sum, filter) => sum + filter.length, 0);
+    let addedBytes = 0;
     let tooMany: ApiError | undefined;
     let shared = this.#members.length;
-    return requests.map((request) => {
+    const outcomes = requests.map((request): SubscribeRequest | ApiError => {
       const { filter, qos } = request;
       const refusal = this.#refusal(request);
       if (refusal !== undefined) return refusal;
@@ -111,6 +132,11 @@ export class Subscriptions {
           const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
           return (tooMany ??= new ApiError('POLICY_VIOLATION', message));
         }
+        addedBytes += bytesOf(filter);
+        const noRoom =
+          budgets.refusal('mqtt_subscriptions', addedBytes) ??
+          budgets.growthRefusal('mqtt_sessions');
+        if (noRoom !== undefined) return (tooMany ??= new ApiError('POLICY_VIOLATION', noRoom));
         filters.add(filter);
         length += filter.length;
       }
@@ -118,6 +144,8 @@ export class Subscriptions {
       // cannot move to another member.
       return isShared(filter) && qos === 2 ? { ...request, qos: 1 } : request;
     });
+    this.#measure(filters);
+    return outcomes;
   }
 
   #refusal(request: { readonly filter: string }): ApiError | undefined {
@@ -145,3 +173,6 @@ export class Subscriptions {
     return new Set(subscriptions.flatMap(({ filter }) => this.#deps.mapping.topicsOf(filter)));
   }
 }
+
+const bytesOf = (filter: string): number =>
+  SUBSCRIPTION_BYTES + 2 * filter.length + LEVEL_BYTES * filter.split('/').length;

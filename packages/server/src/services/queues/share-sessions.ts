@@ -13,6 +13,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import { checkGroupId, checkLength } from '@relevo/coordination/groups/heartbeat-checks';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
@@ -43,6 +44,8 @@ const CLOSE_EPOCH = -1;
 const EPOCH_MAX = 2 ** 31 - 1;
 /** Limit for the partitions in all share sessions of this broker together. */
 const PARTITIONS_MAX = 500_000;
+/** About the heap of a partition in a session. */
+const PARTITION_BYTES = 200;
 /**
  * Limit for the wait of a ShareFetch that has a strict record limit, if its topics also have
  * partitions on other brokers. With such a record limit, Kafka's consumer asks one broker at a
@@ -87,6 +90,7 @@ export interface ShareOutcome extends AcquireOutcome {
 }
 
 export interface ShareSessionsDeps extends ShareLevelDeps {
+  readonly stateBudgets: StateBudgets;
   readonly timers: Timers;
   readonly access: Access;
   readonly fetchBudget: FetchBudget;
@@ -263,6 +267,8 @@ export class ShareSessions {
       const message = `this broker already has ${this.#sessions.size} share sessions: close a consumer, or raise group.share.max.share.sessions`;
       throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
     }
+    const refusal = old ? undefined : this.#deps.stateBudgets.refusal('share_sessions');
+    if (refusal !== undefined) throw new ApiError('SHARE_SESSION_LIMIT_REACHED', refusal);
     // A share session that this broker proxies to other leaders locks its records under a unique
     // name. Otherwise the end of the member's old session could reach a leader late, and release
     // the new session's records.
@@ -315,6 +321,7 @@ export class ShareSessions {
     for (const { at } of added) partitions.set(partitionKey(at), at);
     for (const at of forgotten) partitions.delete(partitionKey(at));
     this.#partitions += partitions.size - before;
+    this.#deps.stateBudgets.add('share_sessions', PARTITION_BYTES * (partitions.size - before));
     if (partitions.size <= ENTRIES_MAX && this.#partitions <= PARTITIONS_MAX) return;
     this.#close(session);
     const message = `a share session may have ${ENTRIES_MAX} partitions, and all sessions of a broker ${PARTITIONS_MAX}: subscribe to fewer topics`;
@@ -330,6 +337,7 @@ export class ShareSessions {
     this.#sessions.delete(session.key);
     this.#byConnection.get(session.connection)?.delete(session);
     this.#partitions -= session.partitions.size;
+    this.#deps.stateBudgets.add('share_sessions', -PARTITION_BYTES * session.partitions.size);
     session.source.releaseAll(session.holder);
   }
 }

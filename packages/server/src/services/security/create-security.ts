@@ -2,6 +2,7 @@
 import { isMutated } from '@relevo/base/mutations';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import { isUnused } from '@relevo/controller/restore-commands';
 import type { Component } from '../../component.ts';
 import {
@@ -39,6 +40,7 @@ export interface SecurityServices {
 
 export interface SecurityDeps
   extends NodeDeps, Pick<AuditWriterDeps, 'image' | 'brokerCalls' | 'partitions'> {
+  readonly stateBudgets: StateBudgets;
   readonly settings: NodeSettings;
   readonly freshness: MetadataFreshness;
   readonly topicsOfMqttFilter: (filter: string) => readonly string[];

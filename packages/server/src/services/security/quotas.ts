@@ -5,6 +5,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Counter, Ports } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { Quota, QuotaName, SecurityState } from '@relevo/controller/parts/security';
 import { userOf } from '../core/caller.ts';
@@ -24,10 +25,13 @@ const CONNECTION_DELAY_MAX_MS = 1000;
  * forgotten.
  */
 const ACCOUNTS_MAX = 100_000;
+/** About the heap of an account without its key. */
+const ACCOUNT_BYTES = 150;
 /** Client ids that agree in this many leading characters share one default quota. */
 const CLIENT_ID_MAX = 256;
 
 export interface QuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
+  readonly stateBudgets: StateBudgets;
   readonly image: () => SecurityState;
 }
 
@@ -71,12 +75,20 @@ export class Quotas {
     const idleMs = nowMs - (name === 'controller_mutation_rate' ? MUTATION_BURST_MS : BURST_MS);
     const fromMs = Math.max(this.#paidUntilMs.get(key) ?? idleMs, idleMs);
     const untilMs = Math.min(fromMs + (1000 * amount) / Number(rate), nowMs + DELAY_MAX_MS);
-    this.#paidUntilMs.delete(key);
+    if (!this.#paidUntilMs.delete(key)) this.#makeRoomFor(key);
     this.#paidUntilMs.set(key, untilMs);
-    if (this.#paidUntilMs.size > ACCOUNTS_MAX)
-      this.#paidUntilMs.delete(this.#paidUntilMs.keys().next().value ?? key);
     if (amount > 0 && untilMs > nowMs) this.#throttled.add(1);
     return Math.max(0, Math.round(untilMs - nowMs));
+  }
+
+  #makeRoomFor(key: string): void {
+    const budgets = this.#deps.stateBudgets;
+    budgets.add('quota_accounts', ACCOUNT_BYTES + key.length);
+    for (const oldest of this.#paidUntilMs.keys()) {
+      if (this.#paidUntilMs.size < ACCOUNTS_MAX && budgets.hasRoom('quota_accounts', 0)) return;
+      this.#paidUntilMs.delete(oldest);
+      budgets.add('quota_accounts', -ACCOUNT_BYTES - oldest.length);
+    }
   }
 
   /** How long the caller must still wait. Throws THROTTLING_QUOTA_EXCEEDED if that is above `maxMs`. */

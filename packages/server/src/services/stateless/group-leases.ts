@@ -8,6 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
+import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type {
   Committed,
@@ -18,7 +19,11 @@ import type {
 } from '../../peers/calls/stateless.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
 
+/** About the heap of a lease with its timer. */
+const LEASE_BYTES = 700;
+
 export interface GroupLeasesDeps {
+  readonly stateBudgets: StateBudgets;
   readonly timers: Timers;
   readonly groups: Pick<GroupHost, 'callHere'>;
 }
@@ -27,6 +32,7 @@ type Offsets = ReadonlyMap<number, Committed & { readonly metadata: string }>;
 
 export class GroupLeases {
   readonly #deps: GroupLeasesDeps;
+  readonly #reportSizes: ReportSizes;
   /**
    * The leases that reserve a partition's next records for one client. The key includes the group's
    * committed offset, so a lease no longer applies after an offset reset. A lease has no expiry
@@ -39,6 +45,7 @@ export class GroupLeases {
 
   constructor(deps: GroupLeasesDeps) {
     this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
   }
 
   async progress(where: InGroup): Promise<GroupProgress> {
@@ -54,6 +61,9 @@ export class GroupLeases {
    * gives them back.
    */
   async acquire(taken: Taken, leaseMs: number): Promise<readonly Span[]> {
+    const isNew = leaseMs > 0 && !taken.spans.every((span) => this.#leases.has(keyOf(taken, span)));
+    const refusal = isNew ? this.#deps.stateBudgets.refusal('http_leases') : undefined;
+    if (refusal !== undefined) throw new ApiError('THROTTLED', refusal);
     const free = this.#hold(taken, leaseMs);
     let granted: readonly Span[] = [];
     try {
@@ -119,8 +129,9 @@ export class GroupLeases {
       const timer =
         leaseMs === undefined
           ? undefined
-          : this.#deps.timers.after(leaseMs, () => void this.#leases.delete(key));
+          : this.#deps.timers.after(leaseMs, () => this.#delete(key));
       this.#leases.set(key, { id: taken.id, timer });
+      this.#reportSizes({ http_leases: LEASE_BYTES * this.#leases.size });
       return true;
     });
   }
@@ -129,7 +140,12 @@ export class GroupLeases {
     const lease = this.#leases.get(keyOf(taken, span));
     if (lease?.id !== taken.id) return;
     lease.timer?.cancel();
-    this.#leases.delete(keyOf(taken, span));
+    this.#delete(keyOf(taken, span));
+  }
+
+  #delete(key: string): void {
+    this.#leases.delete(key);
+    this.#reportSizes({ http_leases: LEASE_BYTES * this.#leases.size });
   }
 
   async #committed({ group, topic }: InGroup): Promise<Offsets> {
