@@ -190,6 +190,7 @@ const FULL: readonly Job[] = [
   tests('long-blocked-loops', [125, 0.3], 'long test/cluster/blocked/'),
   tests('long-services', [170, 1], 'long test/cluster/services/', { needs: ['postgresql'], covers: ALL, occupies: 'the tarballs' }),
   tests('long-slow-links', [180, 0.3], 'long test/cluster/{narrow-link,slow}'),
+  tests('long-producers', [240, 2], 'long test/cluster/short-lived-producers'),
   tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
   withFreshSeeds(tests('long-kafka-chart', [240, 0.6], 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),
   tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),

@@ -133,6 +133,11 @@ export type Mutation =
   | 'producer-id-given-twice'
   | 'producer-id-to-come-taken'
   | 'producer-ids-guessable'
+  | 'young-producer-forgotten'
+  | 'open-transaction-forgotten'
+  | 'lasting-producer-forgotten'
+  | 'shed-producer-trusted'
+  | 'ages-outlive-truncation'
   | 'producers-expire-by-record-time'
   | 'quorum-among-partitions'
   | 'quorum-counts-unsynced'
@@ -368,6 +373,11 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a leader accepts batches with producer ids that were not assigned yet',
   'producer-ids-guessable':
     'producer ids are consecutive, so anybody who guesses the next one can write as that producer',
+  'young-producer-forgotten': 'a full budget forgets producers before their minimum age',
+  'open-transaction-forgotten': 'a full budget forgets a producer whose transaction is open',
+  'lasting-producer-forgotten': 'a full budget forgets the producer of an idempotency key',
+  'shed-producer-trusted': 'a log that had to shed young producers takes their repeats for new',
+  'ages-outlive-truncation': 'new batches get the ages of the truncated ones at their offsets',
   'producers-expire-by-record-time':
     'a producer expires when its records are older than those of other producers',
   'quorum-among-partitions':

@@ -144,7 +144,13 @@ export class Appends {
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
       const isReady = !needsWork(header, options) && partition.log.acceptsNow(batch.length);
       if (isReady && !this.#lanes.isBusy(partition)) {
-        this.#producers.enforce(partition, roleOf(partition).replica.leaderEpoch, header, decision);
+        this.#producers.enforce(
+          partition,
+          roleOf(partition).replica.leaderEpoch,
+          header,
+          decision,
+          options.producerKind,
+        );
         this.#append(partition, batch, header, options, deadlineMs, done);
         return;
       }
@@ -287,7 +293,13 @@ export class Appends {
       checkWritable(this.#deps.image(), led);
       const decision = this.#producers.decide(led, header, options.producerKind);
       if (!isRepeated(decision)) this.#checkTakesNew(led, options, header);
-      this.#producers.enforce(led, roleOf(led).replica.leaderEpoch, header, decision);
+      this.#producers.enforce(
+        led,
+        roleOf(led).replica.leaderEpoch,
+        header,
+        decision,
+        options.producerKind,
+      );
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
       // The leader may have re-encoded the batch and made it larger. The extra bytes do not count

@@ -64,15 +64,17 @@ export class ProducerChecks {
 
   /**
    * Applies the result of `decide` for a producer's batch, right before the append. Throws an
-   * ApiError if the producer must start a new epoch after a restore, or must first send its earlier
-   * batches.
+   * ApiError if the producer must start a new epoch after a restore, must first send its earlier
+   * batches, or must wait for memory.
    */
   enforce(
-    { name, log }: Partition,
+    partition: Partition,
     leaderEpoch: LeaderEpoch,
     header: BatchHeader,
     decision: BatchDecision,
+    kind: ProducerKind = 'sdk',
   ): void {
+    const { name, log } = partition;
     const { producerId, baseSequence } = header;
     const reason = decision.kind === 'refused' ? decision.reason : undefined;
     if (reason === 'repeatAcrossRestore' || reason === 'gapAcrossRestore') {
@@ -86,7 +88,18 @@ export class ProducerChecks {
       const message = `the transaction of producer ${producerId} must start at sequence 0, not ${baseSequence}: send its earlier batches, or abort it`;
       throw new LogError('outOfOrderSequence', message);
     }
-    if (decision.kind !== 'resumed') return;
+    if (decision.kind !== 'new' && decision.kind !== 'resumed') return;
+    const shortage = log.producers.refusal(header);
+    if (shortage !== undefined) {
+      this.expectRetry(partition, leaderEpoch, header, kind);
+      // All of Kafka's clients retry this code, and conclude from it that nothing was written.
+      const code = isKafkaClient(kind) ? 'NOT_ENOUGH_REPLICAS' : 'THROTTLED';
+      throw new ApiError(code, `${name}: ${shortage}`);
+    }
+    if (decision.kind === 'new') {
+      if (isKafkaClient(kind)) this.#returning.accepted(name, header);
+      return;
+    }
     const nowMs = this.#deps.clock.monotonicMs();
     if (baseSequence > 0 && !this.#returning.mayResume(name, leaderEpoch, header, nowMs)) {
       const message =

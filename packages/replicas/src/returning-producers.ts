@@ -56,6 +56,13 @@ export class ReturningProducers {
     return true;
   }
 
+  /** Stops waiting for this batch. Otherwise its producer could not resume once it is forgotten. */
+  accepted(partition: string, header: BatchHeader): void {
+    if (this.#seen.size === 0) return;
+    const key = keyOf(partition, header);
+    if (this.#seen.get(key)?.sequence === header.baseSequence) this.#seen.delete(key);
+  }
+
   /**
    * Notes that the batch was refused, and will be retried. Returns the producer's oldest refused
    * batch.

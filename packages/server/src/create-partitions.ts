@@ -1,5 +1,7 @@
 import { brokerId } from '@relevo/base/ids';
+import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { ProducerBudget } from '@relevo/log/producers/producer-budget';
 import { ArchiveControllerService } from '@relevo/rpc/gen/cluster/archive';
 import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { Component } from './component.ts';
@@ -20,6 +22,7 @@ type OfTheNode =
   'commitPointers' | 'alterPartitions' | 'reportReplicas' | 'brokerEpoch' | 'lease' | 'synced';
 
 export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
+  readonly stateBudgets: StateBudgets;
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
   readonly settings: NodeSettings;
@@ -33,6 +36,7 @@ export function createPartitions(
   topicDefaults: TopicSettings,
 ): PartitionManager {
   const { client, lifecycle, settings, freshness, diskHealthCheck } = deps;
+  deps.directory.limitProducers(new ProducerBudget(config['producer.id.min.age.ms'], deps));
   return new PartitionManager(
     {
       ...deps,

@@ -225,3 +225,11 @@ test.each(CONFIG_KEYS)('a wrong value of %s is refused with what is valid', (key
     expect(text).not.toMatch(/invalid|expected|too (small|big)|received/i);
   }
 });
+
+test('an explicit expiration of producers is their minimum age too', () => {
+  const ageWith = (given: object): number =>
+    resolveConfig({ file: { ...minimal, ...given } })['producer.id.min.age.ms'];
+  const short = { 'producer.id.min.age.ms': 5000 };
+  const both = { ...short, 'producer.id.expiration.ms': 86_400_000 };
+  expect([{}, short, both].map(ageWith)).toEqual([900_000, 5000, 86_400_000]);
+});

@@ -24,6 +24,7 @@ import { numberedSendsRun } from './scenarios/numbered-sends.ts';
 import { olderDiskRun } from './scenarios/older-disk.ts';
 import { overloadRun } from './scenarios/overload.ts';
 import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
+import { producerBudgetRun } from './scenarios/producer-budget.ts';
 import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
@@ -66,6 +67,7 @@ export type ScenarioName =
   | 'older-disk'
   | 'overload'
   | 'planned-restarts'
+  | 'producer-budget'
   | 'queues'
   | 'quiet-damage'
   | 'slow-groups'
@@ -101,6 +103,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'older-disk': olderDiskRun,
   overload: overloadRun,
   'planned-restarts': plannedRestartsRun,
+  'producer-budget': producerBudgetRun,
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
   'slow-groups': slowGroupsRun,

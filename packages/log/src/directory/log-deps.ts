@@ -6,8 +6,10 @@ import type { Offset } from '@relevo/base/ids';
 import type { LogError } from '../files/log-error.ts';
 import type { Step } from '../files/steps.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
+import type { RecoveryDeps } from '../recovery/recovery.ts';
 import type { LogJournal, PartitionLogDeps } from '../segment/log-types.ts';
 import type { DirectoryParts } from './directory-parts.ts';
+import type { ProducerAges } from './producer-ages.ts';
 
 /** The replica that uses a log, and is told of its faults. */
 export interface LogOwner {
@@ -37,9 +39,10 @@ export interface SharedLogDeps
     >,
     Pick<LogJournal, 'onJournalBacked'> {
   readonly parts: DirectoryParts;
+  producerAges?: ProducerAges;
 }
 
-export class LogDeps implements PartitionLogDeps {
+export class LogDeps implements PartitionLogDeps, RecoveryDeps {
   readonly journal: LogJournal;
   readonly #shared: SharedLogDeps;
   readonly #owner: LogOwner | undefined;
@@ -62,6 +65,12 @@ export class LogDeps implements PartitionLogDeps {
   }
   get clock(): Deps['clock'] {
     return this.#shared.clock;
+  }
+  get producerLimits(): RecoveryDeps['producerLimits'] {
+    return this.#shared.producerAges;
+  }
+  get producerHistory(): RecoveryDeps['producerHistory'] {
+    return this.#shared.producerAges?.histories.get(this.journal.account.log.name);
   }
   get cache(): Deps['cache'] {
     return this.#shared.cache;

@@ -10,6 +10,7 @@
  *     log-start-offset-checkpoint       log start offsets
  *     durable-logs                      logs that have records: if one is missing, it was lost
  *     failed-logs                       logs with a failed write: they are not trusted
+ *     producer-ages                     how long the producers of each log have been idle
  *     journal.N                         synced records that the logs' own files may lack
  *     quorum                            the controller's files; not used here
  *
@@ -51,6 +52,8 @@ import type { PartitionOffsets } from './offset-checkpoint.ts';
 import { metadataIn, statedTopic } from '../files/partition-directory.ts';
 import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
+import { ProducerAges } from './producer-ages.ts';
+import type { ProducerBudget } from '../producers/producer-budget.ts';
 import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
@@ -239,6 +242,11 @@ export class LogDirectory {
       syncParent: () => this.#namesSync.request(),
       onJournalBacked: (name) => this.#journalCheckpoints.journalBackedLogBegan(name),
     };
+  }
+
+  /** Keeps the producer state of all logs within a budget. Call it before any log is opened. */
+  limitProducers(budget: ProducerBudget): void {
+    this.#logDeps.producerAges = new ProducerAges(this.root, budget, this.#deps);
   }
 
   #rewriteJournalBacked(): void {
@@ -551,6 +559,7 @@ export class LogDirectory {
   flushSome(pace?: Pace, idleSteps?: number): void {
     void this.#journal.tails.step(this.space.isLow, pace);
     this.#journalCheckpoints.step(this.space.isLow, idleSteps);
+    this.#logDeps.producerAges?.step(this.#logs, (name) => this.#found.has(name));
   }
 
   /**

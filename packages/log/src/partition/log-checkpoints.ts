@@ -154,6 +154,7 @@ export class LogCheckpoints {
     this.#highWatermark = Math.min(this.#highWatermark, end) as Offset;
     this.#start = undefined;
     this.#log.starts.truncateTo(end);
+    this.#log.producers.endsAt(end);
   }
 
   /**
@@ -163,6 +164,7 @@ export class LogCheckpoints {
   emptied(): void {
     this.#log.snapshots.clear();
     this.#log.producers.clear();
+    this.#log.producers.endsAt(ZERO);
     this.dropAbortedBelow(ZERO);
     this.#log.starts.clear();
     this.#highWatermark = ZERO;

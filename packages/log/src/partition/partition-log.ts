@@ -44,6 +44,7 @@ import { encodeSnapshot, snapshotBelow } from '../producers/producer-snapshot.ts
 import { duplicateOf } from '../producers/producer-state.ts';
 import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
+import type { RecoveredLog, RecoveryDeps } from '../recovery/recovery.ts';
 import { QuietFiles } from './quiet-files.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import { runNow, syncStep } from '../files/steps.ts';
@@ -102,13 +103,18 @@ export class PartitionLog {
   }
 
   /** Like `open`, but in steps, so that a long recovery need not block the event loop. */
-  static *openSteps(options: PartitionLogOptions, deps: PartitionLogDeps): Steps<PartitionLog> {
+  static *openSteps(
+    options: PartitionLogOptions,
+    deps: PartitionLogDeps & RecoveryDeps,
+  ): Steps<PartitionLog> {
+    let recovered: RecoveredLog | undefined;
     try {
-      const recovered = yield* recoverLog(options, deps);
+      recovered = yield* recoverLog(options, deps);
       if (deps.journal !== undefined)
         yield* settleJournal(deps.journal.account, recovered.segments);
       return new PartitionLog(options, new LogParts(options, deps, recovered));
     } catch (error) {
+      recovered?.producers.release();
       if (isDiskError(error, 'FULL')) deps.space?.exhausted(0);
       throw error instanceof DiskError ? cannotOpen(options.directory, error) : error;
     }
@@ -596,6 +602,7 @@ export class PartitionLog {
    */
   async close(writes: ClosingFiles = 'all'): Promise<boolean> {
     const { segments, health, durability, commit, recoveryPoint, files } = this.#parts;
+    this.#parts.producers.release();
     if (health.state !== 'online') {
       await commit.idle();
       segments.close();
@@ -629,6 +636,7 @@ export class PartitionLog {
    * durably renamed for deletion, before the files are deleted.
    */
   delete(renamed: () => Promise<void> = () => Promise.resolve()): Promise<void> {
+    this.#parts.producers.release();
     this.#parts.health.close();
     this.#parts.files.close();
     const idle = async (): Promise<void> => {

@@ -41,3 +41,11 @@ export type ProducerBatchHeader = Pick<
 /** Markers have no sequence numbers, and neither have the transactional batches of coordinators. */
 export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
   baseSequence !== NO_SEQUENCE;
+
+/** The heap that an entry with one batch takes, with its place in the map. */
+export const ENTRY_BYTES = 320;
+/** The heap that each further batch or a marker takes. */
+const BATCH_BYTES = 96;
+
+export const bytesOf = ({ batches, marker }: ProducerEntry): number =>
+  ENTRY_BYTES + BATCH_BYTES * (batches.length - (marker === undefined ? 1 : 0));

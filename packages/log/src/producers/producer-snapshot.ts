@@ -18,7 +18,7 @@
  * Kafka remembers one batch per producer across a restart; with the tail it is five. Older versions
  * wrote the mark "RLV1", followed by an int64, and an int64 before each count. Both are skipped.
  *
- * Append times are not stored. A producer's expiration starts again when the snapshot is read.
+ * Append times are not stored. `producer-ages.ts` keeps them.
  */
 import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
@@ -37,6 +37,8 @@ import type { EndedTransaction } from './transaction-state.ts';
 const VERSION = 1;
 const CRC_AT = 2;
 const BODY_AT = 6;
+const KAFKA_ENTRY_BYTES = 46;
+const BATCH_BYTES = 32;
 const TAIL_MARK = 0x524c5632;
 /**
  * The magic number ("RLV1") with which older versions began Relevo's extension of Kafka's producer
@@ -56,6 +58,11 @@ export interface Snapshot {
   readonly entries: readonly SnapshotEntry[];
   readonly ended: readonly EndedTransaction[];
   readonly indexes: readonly ListedIndex[];
+}
+
+/** A checked snapshot. Its entries are decoded one by one, because they may not all fit into the heap. */
+export interface StoredSnapshot extends Omit<Snapshot, 'entries'> {
+  readonly entries: Iterable<SnapshotEntry>;
 }
 
 /**
@@ -101,39 +108,44 @@ export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<
 /**
  * Decodes the producers of a snapshot. Undefined if the bytes are damaged or have another version.
  */
-export const decodeSnapshot = (
+export function decodeSnapshot(
   bytes: Uint8Array,
   crc32c: Crc32c,
-): readonly SnapshotEntry[] | undefined => runNow(decodeSnapshotSteps(bytes, crc32c))?.entries;
+): readonly SnapshotEntry[] | undefined {
+  const snapshot = runNow(decodeSnapshotSteps(bytes, crc32c));
+  return snapshot && [...snapshot.entries];
+}
 
 export function* decodeSnapshotSteps(
   bytes: Uint8Array,
   crc32c: Crc32c,
-): Steps<Snapshot | undefined> {
+): Steps<StoredSnapshot | undefined> {
   try {
     const reader = new ByteReader(bytes);
     if (reader.int16() !== VERSION) return undefined;
     if (reader.uint32() !== crc32c(bytes.subarray(BODY_AT))) return undefined;
     const count = reader.int32();
-    const last: KafkaEntry[] = [];
-    for (let index = 0; index < count; index++) {
-      if (index % PAUSE_ENTRIES === 0) yield PAUSE;
-      last.push(readEntry(reader));
+    const fork = (): ByteReader => new ByteReader(bytes.subarray(bytes.length - reader.remaining));
+    const last = fork();
+    for (let at = 0; at < count; at++) {
+      if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+      reader.skip(KAFKA_ENTRY_BYTES);
     }
     const mark = reader.uint32();
     if (mark !== TAIL_MARK && mark !== OLD_TAIL_MARK) return undefined;
     const timeBytes = mark === OLD_TAIL_MARK ? 8 : 0;
     reader.skip(timeBytes);
-    for (const [at, { entry }] of last.entries()) {
+    const older = fork();
+    for (let at = 0; at < count; at++) {
       if (at % PAUSE_ENTRIES === 0) yield PAUSE;
       reader.skip(timeBytes);
       const olderCount = reader.int8();
       if (olderCount < 0 || olderCount >= REMEMBERED_BATCHES) return undefined;
-      const older = Array.from({ length: olderCount }, () => readBatch(reader));
-      entry.batches.unshift(...older);
+      reader.skip(olderCount * BATCH_BYTES);
     }
-    const snapshot = yield* readTransactions(reader, last);
-    return reader.remaining === 0 ? snapshot : undefined;
+    const entries = readEntries({ count, timeBytes, last, older, markers: fork() });
+    const transactions = yield* readTransactions(reader, count);
+    return reader.remaining === 0 ? { entries, ...transactions } : undefined;
   } catch (error) {
     if (error instanceof BytesError) return undefined;
     throw error;
@@ -180,12 +192,35 @@ function* writeTransactions(
 
 // The casts below are safe, because the CRC was checked.
 
-function* readTransactions(reader: ByteReader, read: readonly KafkaEntry[]): Steps<Snapshot> {
-  const entries = read.map(({ entry }) => entry);
-  if (reader.remaining === 0) return { entries, ended: [], indexes: [] };
-  for (const [at, { entry, coordinatorEpoch }] of read.entries()) {
+/** Each producer has a part in three sections of the file, and each section has its own reader. */
+interface Sections extends Record<'last' | 'older' | 'markers', ByteReader> {
+  readonly count: number;
+  readonly timeBytes: number;
+}
+
+function* readEntries({
+  count,
+  timeBytes,
+  last,
+  older,
+  markers,
+}: Sections): Generator<SnapshotEntry> {
+  for (let at = 0; at < count; at++) {
+    const { entry, coordinatorEpoch } = readEntry(last);
+    older.skip(timeBytes);
+    entry.batches = Array.from({ length: older.int8() }, () => readBatch(older)).concat(
+      entry.batches,
+    );
+    if (markers.remaining > 0) entry.marker = readMarker(markers, coordinatorEpoch);
+    yield entry;
+  }
+}
+
+function* readTransactions(reader: ByteReader, count: number): Steps<Omit<Snapshot, 'entries'>> {
+  if (reader.remaining === 0) return { ended: [], indexes: [] };
+  for (let at = 0; at < count; at++) {
     if (at % PAUSE_ENTRIES === 0) yield PAUSE;
-    entry.marker = readMarker(reader, coordinatorEpoch);
+    readMarker(reader, NO_COORDINATOR_EPOCH);
   }
   const ended = Array.from({ length: reader.int32() }, () => ({
     firstOffset: reader.int64() as Offset,
@@ -197,7 +232,7 @@ function* readTransactions(reader: ByteReader, read: readonly KafkaEntry[]): Ste
     count: reader.int32(),
     crc: reader.uint32(),
   }));
-  return { entries, ended, indexes };
+  return { ended, indexes };
 }
 
 function readMarker(reader: ByteReader, coordinatorEpoch: number): LastMarker | undefined {

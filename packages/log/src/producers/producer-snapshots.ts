@@ -9,7 +9,7 @@ import { replaceFile } from '../files/checkpoint-file.ts';
 import { SNAPSHOT_SUFFIX, offsetFileName } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
 import { decodeSnapshotSteps, encodeSnapshotSteps } from './producer-snapshot.ts';
-import type { Snapshot } from './producer-snapshot.ts';
+import type { StoredSnapshot } from './producer-snapshot.ts';
 import { WHOLE_LOG } from './producer-state.ts';
 import type { ProducerState, ReplayStart } from './producer-state.ts';
 import type { Segment } from '../segment/segment.ts';
@@ -159,7 +159,7 @@ export class ProducerSnapshots {
   *#use(
     state: ProducerState,
     { baseOffset, gaps }: FirstSegment,
-    { entries, ended, indexes }: Snapshot,
+    { entries, ended, indexes }: StoredSnapshot,
     at: Offset,
   ): Steps<ReplayStart> {
     const { transactions } = state;

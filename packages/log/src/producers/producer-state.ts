@@ -8,11 +8,13 @@
  * the monotonic clock of this process. Record timestamps are not used: producers choose them, and
  * one may copy records that are days old while another sends new ones. A replica that did not see
  * the append (a follower, or a log that was opened again) counts from the moment when it read the
- * batch. So it never forgets a producer earlier than the leader that accepted the batch.
+ * batch, unless its `ProducerHistory` knows better. So no producer looks older than it is. When
+ * memory is short, the broker's `ProducerBudget` has producers forgotten before they expire.
  * Markers count as batches, and a producer with an open transaction never expires.
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerId } from '@relevo/base/ids';
+import { isLastingId } from '@relevo/base/lasting-ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
@@ -24,8 +26,12 @@ import { PAUSE, runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { decideBatch, isRepeated } from './batch-decision.ts';
 import type { BatchDecision, RefusalReason } from './batch-decision.ts';
-import { hasSequence } from './producer-entry.ts';
+import type { BudgetMember, ProducerBudget } from './producer-budget.ts';
+import { bytesOf, hasSequence } from './producer-entry.ts';
 import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
+import { ProducerHistory } from './producer-history.ts';
+import type { OffsetAge } from './producer-history.ts';
+import { SUMMARY_ID, mayRepeat, summaryWith } from './shed-producers.ts';
 import { TransactionState } from './transaction-state.ts';
 import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
 
@@ -62,7 +68,18 @@ export type LogProducers = Pick<
   | 'isNew'
   | 'knows'
   | 'isAdmitted'
+  | 'refusal'
+  | 'size'
+  | 'history'
+  | 'ages'
+  | 'learnAges'
 >;
+
+/** What the logs of a broker share to limit their producer state; see `ProducerAges`. */
+export interface ProducerLimits {
+  readonly budget: ProducerBudget;
+  discardFile(): void;
+}
 
 /** From which offsets on the batches must be replayed after a snapshot was restored. */
 export interface ReplayStart {
@@ -76,16 +93,27 @@ export interface ReplayStart {
 
 export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 as Offset };
 
-export class ProducerState {
+export class ProducerState implements BudgetMember {
   readonly transactions: TransactionState = new TransactionState();
+  /** Only a log with many producers has a history. */
+  history: ProducerHistory | undefined;
   readonly #expirationMs: number;
   readonly #clock: Pick<Clock, 'monotonicMs'> | undefined;
   /** The producers. A quiet log keeps them in a list, which is much smaller than a map. */
   #stored: Map<ProducerId, ProducerEntry> | readonly ProducerEntry[] = [];
   #admitted: ProducerBatchHeader | undefined;
+  #limits: ProducerLimits | undefined;
+  #bytes = 0;
+  readonly #minAgeMs: number;
+  /** The summary of the producers that were forgotten before their minimum age. */
+  #shed: ProducerEntry | undefined;
+  /** The producers with an open transaction in the snapshot. `transactions` lacks them while it is rebuilt. */
+  #openAtSnapshot: Set<ProducerId> | undefined;
 
   /** Without a clock, producers never expire. */
-  constructor(expirationMs: number, clock?: Pick<Clock, 'monotonicMs'>) {
+  constructor(expirationMs: number, clock?: Pick<Clock, 'monotonicMs'>, limits?: ProducerLimits) {
+    this.#limits = limits;
+    this.#minAgeMs = limits?.budget.minAgeMs ?? 0;
     this.#expirationMs = expirationMs;
     this.#clock = clock;
   }
@@ -108,7 +136,7 @@ export class ProducerState {
 
   /** Number of entries. Includes expired ones until the next sweep. */
   get size(): number {
-    return this.#entries.size;
+    return this.#stored instanceof Map ? this.#stored.size : this.#stored.length;
   }
 
   /** Producers that have not expired, least recently appended first. */
@@ -122,7 +150,8 @@ export class ProducerState {
    * transaction below that offset.
    */
   entriesBelow(offset: number): SnapshotEntry[] {
-    return this.entries().flatMap(({ producerId, epoch, batches: all, marker: last }) => {
+    const entries = this.entries().concat(this.#youngShed ?? []);
+    return entries.flatMap(({ producerId, epoch, batches: all, marker: last }) => {
       const batches = all.filter(({ lastOffset }) => lastOffset < offset);
       const marker = last !== undefined && last.offset < offset ? last : undefined;
       const first = this.transactions.open.get(producerId)?.firstOffset;
@@ -161,24 +190,101 @@ export class ProducerState {
     runNow(this.restoreSteps(entries, []));
   }
 
-  *restoreSteps(
-    entries: readonly SnapshotEntry[],
-    ended: readonly EndedTransaction[],
-  ): Steps<void> {
+  *restoreSteps(entries: Iterable<SnapshotEntry>, ended: readonly EndedTransaction[]): Steps<void> {
     this.clear();
     const receivedMs = this.#monotonicMs();
     const open: [ProducerId, OpenTransaction][] = [];
-    for (const [at, { producerId, epoch, batches, marker, openFrom }] of entries.entries()) {
-      if (at % PAUSE_ENTRIES === 0) yield PAUSE;
-      this.#entries.set(producerId, { producerId, epoch, batches, marker, receivedMs });
-      if (openFrom !== undefined) open.push([producerId, { firstOffset: openFrom, receivedMs }]);
+    let count = 0;
+    for (const { producerId, epoch, batches, marker, openFrom } of entries) {
+      if (count++ % PAUSE_ENTRIES === 0) yield PAUSE;
+      const entry = { producerId, epoch, batches, marker, receivedMs };
+      if (producerId === SUMMARY_ID) {
+        this.#shed = summaryWith(this.#shed, entry);
+        continue;
+      }
+      this.#entries.set(producerId, entry);
+      if (openFrom !== undefined) {
+        open.push([producerId, { firstOffset: openFrom, receivedMs }]);
+        (this.#openAtSnapshot ??= new Set()).add(producerId);
+      }
+      this.#count(bytesOf(entry));
     }
     this.transactions.restore(open, ended);
   }
 
   clear(): void {
     this.#entries.clear();
+    this.#openAtSnapshot = this.#shed = undefined;
     this.transactions.clear();
+    this.#count(-this.#bytes);
+  }
+
+  /** Gives the memory of a closed log back to the budget. */
+  release(): void {
+    this.#limits?.budget.leave(this, this.#bytes);
+    this.#limits = undefined;
+  }
+
+  /** Call it before new batches get the offsets from `end` on. Throws a DiskError. */
+  endsAt(end: Offset): void {
+    if (isMutated('ages-outlive-truncation')) return;
+    if (this.history?.truncateTo(end) === true) this.#limits?.discardFile();
+  }
+
+  /** The known ages of the log's batches, for a follower that catches up. */
+  ages(): readonly OffsetAge[] {
+    return this.history?.ages(this.#monotonicMs()) ?? [];
+  }
+
+  /** Takes the leader's `ages` for the batches that are about to be appended. */
+  learnAges(ages: readonly OffsetAge[]): void {
+    if (ages.length > 0) (this.history ??= new ProducerHistory()).learn(ages, this.#monotonicMs());
+  }
+
+  /** Says why the memory budget keeps a leader from taking this batch now, if it does. */
+  refusal(batch: ProducerBatchHeader): string | undefined {
+    const { producerId } = batch;
+    if (producerId === NO_PRODUCER_ID || !hasSequence(batch) || this.#entries.has(producerId))
+      return undefined;
+    const shed = this.#youngShed;
+    if (shed !== undefined && mayRepeat(shed, batch) && !isMutated('shed-producer-trusted'))
+      return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; use a new producer, or give the brokers a larger heap`;
+    return this.#limits?.budget.refusal(this);
+  }
+
+  *forgettable(): Generator<ProducerEntry, undefined> {
+    for (const entry of this.#stored.values()) {
+      const id = entry.producerId;
+      const isOpen = this.transactions.open.has(id) || this.#openAtSnapshot?.has(id) === true;
+      if (isOpen && !isMutated('open-transaction-forgotten')) continue;
+      if (!isLastingId(id) || isMutated('lasting-producer-forgotten')) yield entry;
+    }
+  }
+
+  idleSinceMs({ receivedMs, batches, marker }: ProducerEntry): number {
+    const offset = Math.max(batches.at(-1)?.lastOffset ?? -1, marker?.offset ?? -1);
+    return Math.min(receivedMs, this.history?.writtenMs(offset) ?? Infinity);
+  }
+
+  forget(entry: ProducerEntry, isShed: boolean): void {
+    if (isShed) this.#shed = summaryWith(this.#youngShed, entry);
+    this.#remove(entry);
+  }
+
+  get #youngShed(): ProducerEntry | undefined {
+    const shed = this.#shed;
+    return shed && this.#monotonicMs() < this.idleSinceMs(shed) + this.#minAgeMs ? shed : undefined;
+  }
+
+  #remove(entry: ProducerEntry): void {
+    this.#entries.delete(entry.producerId);
+    this.#count(-bytesOf(entry));
+  }
+
+  #count(bytes: number): void {
+    if (bytes === 0) return;
+    this.#bytes += bytes;
+    this.#limits?.budget.add(this, bytes);
   }
 
   /**
@@ -291,7 +397,9 @@ export class ProducerState {
     if (producerId === NO_PRODUCER_ID || (batch.isControl && marker === undefined)) return;
     this.#admitted = undefined;
     const receivedMs = this.#monotonicMs();
-    const known = this.#live(producerId, receivedMs);
+    const stored = this.#entries.get(producerId);
+    const bytesBefore = stored === undefined ? 0 : bytesOf(stored);
+    const known = stored && !this.#isExpired(stored, receivedMs) ? stored : undefined;
     const entry: ProducerEntry =
       known?.epoch === epoch
         ? known
@@ -299,6 +407,7 @@ export class ProducerState {
     const isIgnored = isMutated('expiry-ignores-markers') && marker !== undefined;
     entry.receivedMs = isIgnored ? (known?.receivedMs ?? 0) : receivedMs;
     if (marker !== undefined) {
+      this.#openAtSnapshot?.delete(producerId);
       const before = entry.marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
       entry.marker = {
         result: marker.result,
@@ -314,20 +423,21 @@ export class ProducerState {
       const last = entry.batches.at(-1);
       if (last !== undefined && !isSequenceBefore(last.lastSequence, firstSequence))
         entry.batches.length = 0;
-      entry.batches.push({
-        firstSequence,
-        lastSequence,
-        firstOffset: baseOffset,
-        lastOffset,
-        timestamp,
-      });
-      if (entry.batches.length > REMEMBERED_BATCHES) entry.batches.shift();
+      const added = { firstSequence, lastSequence, firstOffset: baseOffset, lastOffset, timestamp };
+      // An array that grows by `push` reserves room for 17 batches.
+      if (entry.batches.length < REMEMBERED_BATCHES) entry.batches = entry.batches.concat(added);
+      else {
+        entry.batches.shift();
+        entry.batches.push(added);
+      }
     }
     this.transactions.note(batch, marker, receivedMs);
-    if (entry === known && this.#entries.size === 1 && !isIgnored) return;
-    this.#entries.delete(producerId);
-    this.#entries.set(producerId, entry);
-    this.#evict(receivedMs);
+    if (entry !== known || this.#entries.size > 1 || isIgnored) {
+      this.#entries.delete(producerId);
+      this.#entries.set(producerId, entry);
+      this.#evict(receivedMs);
+    }
+    this.#count(bytesOf(entry) - bytesBefore);
   }
 
   /**
@@ -343,13 +453,21 @@ export class ProducerState {
 
   /** Removes expired producers. Call it regularly, because otherwise only appends do this. */
   sweep(): void {
-    this.#evict(this.#monotonicMs());
+    const nowMs = this.#monotonicMs();
+    this.#evict(nowMs);
+    for (const entry of this.#entries.values()) {
+      if (this.transactions.open.has(entry.producerId)) continue;
+      if (this.idleSinceMs(entry) >= nowMs - this.#expirationMs) return;
+      this.#remove(entry);
+    }
   }
 
   /** How long until `sweep` has a producer to remove. */
   expiresInMs(): number {
     const [oldest] = this.#entries.values();
-    return (oldest?.receivedMs ?? Infinity) + this.#expirationMs - this.#monotonicMs();
+    return (
+      (oldest ? this.idleSinceMs(oldest) : Infinity) + this.#expirationMs - this.#monotonicMs()
+    );
   }
 
   #live(producerId: ProducerId, nowMs: number): ProducerEntry | undefined {
@@ -375,8 +493,10 @@ export class ProducerState {
    */
   #evict(nowMs: number): void {
     for (const [producerId, entry] of this.#entries) {
-      if (this.#entries.size <= PRODUCERS_MAX && !this.#isSilent(entry, nowMs)) return;
-      if (!this.transactions.open.has(producerId)) this.#entries.delete(producerId);
+      const isSilent = this.#isSilent(entry, nowMs);
+      if (this.#entries.size <= PRODUCERS_MAX && !isSilent) return;
+      if (this.transactions.open.has(producerId)) continue;
+      if (isSilent || !isLastingId(producerId)) this.#remove(entry);
     }
   }
 }

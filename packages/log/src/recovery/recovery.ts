@@ -40,9 +40,10 @@ import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { LogError } from '../files/log-error.ts';
 import type { RecoveryOptions } from '../segment/log-types.ts';
 import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
+import type { ProducerHistory } from '../producers/producer-history.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import { ProducerState, WHOLE_LOG } from '../producers/producer-state.ts';
-import type { ReplayStart } from '../producers/producer-state.ts';
+import type { ProducerLimits, ReplayStart } from '../producers/producer-state.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { RecoveryStarts } from '../files/recovery-start.ts';
 import { readTruncation } from './recovery-point.ts';
@@ -61,6 +62,9 @@ export interface RecoveryDeps {
   readonly crc32c: Crc32c;
   readonly logger: Logger;
   readonly cache?: SegmentCache;
+  /** Limits the producer state of all logs of a broker. Default: no limit. */
+  readonly producerLimits?: ProducerLimits | undefined;
+  readonly producerHistory?: ProducerHistory | undefined;
   /** The clock by which idempotent producers expire. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
   /**
@@ -134,7 +138,12 @@ class Recovery {
     this.#options = options;
     this.#deps = deps;
     this.#cache = deps.cache ?? new SegmentCache();
-    this.#producers = new ProducerState(options.config.producerIdExpirationMs, deps.clock);
+    this.#producers = new ProducerState(
+      options.config.producerIdExpirationMs,
+      deps.clock,
+      deps.producerLimits,
+    );
+    this.#producers.history = deps.producerHistory;
     this.#snapshots = new ProducerSnapshots(
       options.directory,
       { snapshots: [], indexes: [] },
@@ -145,6 +154,18 @@ class Recovery {
   }
 
   *run(): Steps<RecoveredLog> {
+    try {
+      const recovered = yield* this.#open();
+      this.#producers.endsAt(recovered.segments.at(-1)?.nextOffset ?? ZERO);
+      if (this.#producers.size > 0) this.#deps.producerLimits?.budget.opened();
+      return recovered;
+    } catch (error) {
+      this.#producers.release();
+      throw error;
+    }
+  }
+
+  *#open(): Steps<RecoveredLog> {
     const { directory, topicId, cleanShutdown, heldRecords, journalBacked } = this.#options;
     const { disk } = this.#deps;
     if (journalBacked !== undefined) return yield* this.#openJournalBacked(journalBacked);

@@ -13,7 +13,7 @@ import {
   offsetsOf,
 } from '../files/file-names.ts';
 import { decodeSnapshotSteps } from '../producers/producer-snapshot.ts';
-import type { Snapshot } from '../producers/producer-snapshot.ts';
+import type { StoredSnapshot } from '../producers/producer-snapshot.ts';
 import { decodeRecoveryStart } from '../files/recovery-start.ts';
 import { runNow } from '../files/steps.ts';
 
@@ -28,7 +28,7 @@ export function* validateHints(
 ): Generator<readonly [path: string, message: string]> {
   const pathOf = (at: number, suffix: string): string =>
     `${directory}/${offsetFileName(at, suffix)}`;
-  let latest: Snapshot | undefined;
+  let latest: StoredSnapshot | undefined;
   for (const at of offsetsOf(disk, directory, SNAPSHOT_SUFFIX)) {
     const path = pathOf(at, SNAPSHOT_SUFFIX);
     const bytes = readFile(disk, path);

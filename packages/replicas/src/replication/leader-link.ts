@@ -537,7 +537,14 @@ export class LeaderLink {
     const { partition, role } = followed;
     try {
       const { leaderEpoch } = role.replica;
-      appendFromLeader(partition.log, part.batches, this.#deps.clock.wallMs(), leaderEpoch);
+      const { log } = partition;
+      log.producers.learnAges(part.ages);
+      try {
+        appendFromLeader(log, part.batches, this.#deps.clock.wallMs(), leaderEpoch);
+      } finally {
+        // Another leader may give the later offsets to new batches.
+        if (part.ages.length > 0) log.producers.history?.truncateTo(log.logEndOffset);
+      }
       partition.groupCommit.request();
       this.#deps.followerReads?.appended(partition, role, part.batches.length);
       followed.isDiskFull = false;

@@ -59,6 +59,7 @@ export const SILENCE_MAX_MS: number = 3 * ALIVE_INTERVAL_MS;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 const NO_GAPS = 0;
+const NO_AGES: LeaderPart['ages'] = [];
 
 export interface SessionDeps extends PacedCopiesDeps {
   readonly stream: MessageStream<LeaderMessage>;
@@ -312,7 +313,12 @@ export class ReplicationSession {
    * Adds the batches and the partition's current offsets to the next message. Compaction may have
    * left gaps below `gapsBelow`; see `LeaderPart`.
    */
-  #queue(subscription: Subscription, batches: Uint8Array, gapsBelow = NO_GAPS): void {
+  #queue(
+    subscription: Subscription,
+    batches: Uint8Array,
+    gapsBelow = NO_GAPS,
+    ages = NO_AGES,
+  ): void {
     const { partition, handle, leaderEpoch } = subscription;
     const { highWatermark, localLogStartOffset } = partition;
     const { isVerified } = partition.state;
@@ -338,6 +344,7 @@ export class ReplicationSession {
         hasLess: false,
         isUnconfirmed: !isVerified,
         logEndOffset: isFirst ? partition.logEndOffset : undefined,
+        ages,
         batches,
       },
       batches.length,
@@ -422,11 +429,11 @@ export class ReplicationSession {
     subscription.isBehind = false;
     if (subscription.hasEnded || this.#closed) return;
     if (batches.length > 0) {
-      const { gapsBelow } = subscription.partition.log;
+      const { gapsBelow, producers } = subscription.partition.log;
       const mayHaveGaps = subscription.sent < gapsBelow;
       subscription.sent = endOfRun(batches);
       this.#deps.metrics.replicationReReads.add(batches.length);
-      this.#queue(subscription, batches, mayHaveGaps ? gapsBelow : NO_GAPS);
+      this.#queue(subscription, batches, mayHaveGaps ? gapsBelow : NO_GAPS, producers.ages());
     }
     const pace = this.copies.took(subscription, batches.length);
     if (pace > 0) this.#pace = pace;

@@ -540,7 +540,8 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
   });
   if (!parsed.success) mistakes.push(...wrongValues(parsed.error.issues, merged));
   if (mistakes.length === 0 && parsed.success) mistakes.push(...contradictions(parsed.data));
-  const config = mistakes.length === 0 && parsed.success ? withDerived(parsed.data) : undefined;
+  const config =
+    mistakes.length === 0 && parsed.success ? withDerived(parsed.data, merged) : undefined;
   if (config !== undefined) mistakes.push(...securityMistakes(config));
   if (mistakes.length > 0 || config === undefined) {
     const lines = mistakes.map((mistake) => `\n  - ${mistake}`).join('');
@@ -553,9 +554,13 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
   return config;
 }
 
-function withDerived(settings: Settings): NodeConfig {
+function withDerived(settings: Settings, given: Readonly<Record<string, unknown>>): NodeConfig {
   return {
     ...settings,
+    // Whoever sets an expiration relies on repeats being recognised for that long.
+    ...(given['producer.id.expiration.ms'] !== undefined && {
+      'producer.id.min.age.ms': settings['producer.id.expiration.ms'],
+    }),
     'advertised.grpc': advertised(settings),
     'offsets.topic.replication.factor':
       settings['offsets.topic.replication.factor'] ??

@@ -12,6 +12,7 @@ type Fields = Readonly<Record<Exclude<keyof TransactionConfig, Derived>, z.ZodTy
 
 export const transactionFields: Fields = {
   'producer.id.expiration.ms': integer(1000, INT32_MAX).default(86_400_000),
+  'producer.id.min.age.ms': integer(1000, INT32_MAX).default(900_000),
   'transaction.state.log.num.partitions': integer(1, PARTITIONS_PER_TOPIC_MAX).default(3),
   'transaction.state.log.replication.factor': integer(1, 32_767).optional(),
   'transaction.state.log.segment.bytes': integer(64 * KIB, 2 * GIB - 1).default(16 * MIB),
@@ -27,6 +28,11 @@ export interface TransactionConfig {
    * above the delivery timeout of all producers, or a repeated batch may be written twice. Default: 86,400,000.
    */
   readonly 'producer.id.expiration.ms': number;
+  /**
+   * When the memory budget for producers is full, a partition may forget those that have been idle this long. Keep it
+   * above their delivery timeout. If `producer.id.expiration.ms` is set, that value replaces this one. Default: 900,000.
+   */
+  readonly 'producer.id.min.age.ms': number;
   /**
    * Partitions of `__transaction_state`, the topic with the state of all transactions. Only used when
    * the topic is created. The transactions of a partition share their syncs, so one per broker is enough. Default: 3.

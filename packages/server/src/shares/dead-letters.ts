@@ -189,7 +189,12 @@ export class DeadLetters {
     const batch =
       last?.topicId === target.topicId && last.partition === target.partition
         ? { ...last, sequence: sequenceAfter(last.sequence, last.offsets.length), offsets }
-        : { ...target, producerId: (await this.#deps.producerIds.take()).id, sequence: 0, offsets };
+        : {
+            ...target,
+            producerId: (await this.#deps.producerIds.take({ isLasting: true })).id,
+            sequence: 0,
+            offsets,
+          };
     // The new batch now owns the next sequence numbers. Forget the previous batch, so that a later
     // attempt cannot derive the same numbers from it for different dead letters.
     this.#last = undefined;

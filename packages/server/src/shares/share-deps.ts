@@ -24,7 +24,7 @@ export interface ShareDeps extends Pick<
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly producerIds: { take(): Promise<{ readonly id: number }> };
+  readonly producerIds: { take(kind: { isLasting: true }): Promise<{ readonly id: number }> };
   readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;
   /**

@@ -43,6 +43,8 @@ import { violationsOf } from '@relevo/controller/invariants';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { ImageDelta, difference } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
+import { StateBudgets } from '@relevo/base/state-budgets';
+import { ProducerBudget } from '@relevo/log/producers/producer-budget';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { BatchOptions } from '@relevo/record/batch-builder';
@@ -110,6 +112,8 @@ export interface WorldOptions {
   readonly authorizer?: Authorizer;
   readonly inFlightBytesMax?: number;
   readonly throttleOf?: ThrottleOf;
+  /** Default: producers have no memory budget. */
+  readonly producers?: { readonly minAgeMs: number; heapBytesOf(id: number): number };
   /** Default: no scrubbing. */
   readonly scrub?: PartitionManagerOptions['scrub'];
   /** Default: compaction every second. */
@@ -307,6 +311,13 @@ export class PartitionWorld {
         },
         { ...ports, codecs },
       );
+      const { producers } = this.#options;
+      if (producers !== undefined) {
+        const stateBudgets = new StateBudgets(producers.heapBytesOf(id));
+        directory.limitProducers(
+          new ProducerBudget(producers.minAgeMs, { ...ports, stateBudgets }),
+        );
+      }
       const manager = new PartitionManager(
         {
           ...ports,

@@ -706,6 +706,10 @@ export interface LeaderPart {
    */
   readonly isUnconfirmed: boolean;
   /**
+   * With batches that were read from the log: how old they are, so that their producers do not look young.
+   */
+  readonly ages: readonly OffsetAge[];
+  /**
    * Whole batches, the first of which begins where the follower's log ends, or after a gap there.
    */
   readonly batches: Uint8Array;
@@ -725,6 +729,7 @@ export const leaderPart = (init: Partial<LeaderPart> = {}): LeaderPart => ({
   markersRemovedBelow: init.markersRemovedBelow ?? 0,
   logEndOffset: init.logEndOffset,
   isUnconfirmed: init.isUnconfirmed ?? false,
+  ages: init.ages ?? [],
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -749,6 +754,8 @@ function sizeLeaderPart(message: LeaderPart, encoder: Encoder): number {
   if (message.markersRemovedBelow !== 0) size += 1 + int64Size(message.markersRemovedBelow);
   if (message.logEndOffset !== undefined) size += 1 + int64Size(message.logEndOffset);
   if (message.isUnconfirmed) size += 1 + 1;
+  for (const item of message.ages)
+    size += 1 + encoder.close(encoder.open(), sizeOffsetAge(item, encoder));
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -803,6 +810,11 @@ function writeLeaderPart(message: LeaderPart, encoder: Encoder): void {
     encoder.byte(96);
     encoder.bool(message.isUnconfirmed);
   }
+  for (const item of message.ages) {
+    encoder.byte(114);
+    encoder.nested();
+    writeOffsetAge(item, encoder);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -822,6 +834,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
   let markersRemovedBelow: number = 0;
   let logEndOffset: number | undefined = undefined;
   let isUnconfirmed: boolean = false;
+  const ages: OffsetAge[] = [];
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -862,6 +875,9 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
       case 96:
         isUnconfirmed = decoder.bool();
         break;
+      case 114:
+        ages.push(readOffsetAge(decoder, decoder.end()));
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -883,8 +899,65 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
     markersRemovedBelow,
     logEndOffset,
     isUnconfirmed,
+    ages,
     batches,
   };
+}
+
+/** All batches below the offset were written at least this long ago. */
+export interface OffsetAge {
+  readonly offset: number;
+  readonly ageMs: number;
+}
+
+/** Creates a OffsetAge. Missing fields get proto3's default. */
+export const offsetAge = (init: Partial<OffsetAge> = {}): OffsetAge => ({
+  offset: init.offset ?? 0,
+  ageMs: init.ageMs ?? 0,
+});
+
+export const OffsetAgeCodec: MessageCodec<OffsetAge> = messageCodec(
+  sizeOffsetAge,
+  writeOffsetAge,
+  readOffsetAge,
+);
+
+function sizeOffsetAge(message: OffsetAge, _encoder: Encoder): number {
+  let size = 0;
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.ageMs !== 0) size += 1 + int64Size(message.ageMs);
+  return size;
+}
+
+function writeOffsetAge(message: OffsetAge, encoder: Encoder): void {
+  if (message.offset !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.offset);
+  }
+  if (message.ageMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.ageMs);
+  }
+}
+
+function readOffsetAge(decoder: Decoder, end: number): OffsetAge {
+  let offset: number = 0;
+  let ageMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        offset = decoder.int64();
+        break;
+      case 16:
+        ageMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { offset, ageMs };
 }
 
 export interface ReadBatchesRequest {

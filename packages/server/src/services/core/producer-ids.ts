@@ -9,6 +9,7 @@
  * older epochs.
  */
 import { ApiError } from '@relevo/base/errors';
+import { markedId } from '@relevo/base/lasting-ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -72,7 +73,7 @@ export class ProducerIds {
   }
 
   /** Returns an unused producer id and its first epoch. For other services: no right is checked. */
-  async take(): Promise<NewProducer> {
+  async take({ isLasting = false }: { readonly isLasting?: boolean } = {}): Promise<NewProducer> {
     const { restoredFrom = '' } = this.#deps.image().archive ?? {};
     if (restoredFrom !== this.#restoredFrom) this.#end = 0;
     this.#restoredFrom = restoredFrom;
@@ -86,7 +87,8 @@ export class ProducerIds {
     const isKnown =
       isTwice || isMutated('producer-ids-guessable') || isMutated('producer-id-to-come-taken');
     const serial = isTwice ? this.#next : this.#next++;
-    return { id: producerIdOf(serial, isKnown ? 0 : this.#deps.random.float()), epoch: 0 };
+    const id = producerIdOf(serial, isKnown ? 0 : this.#deps.random.float());
+    return { id: markedId(id, isLasting), epoch: 0 };
   }
 
   async #refill(): Promise<void> {

@@ -79,7 +79,7 @@ export class OutboxWriter {
       const producer =
         last && last.epoch < PRODUCER_EPOCH_MAX
           ? { id: last.id, epoch: last.epoch + 1 }
-          : await producerIds.take();
+          : await producerIds.take({ isLasting: true });
       const topic = await logs.open(lane.topic);
       const bytesMax =
         Math.min(BATCH_BYTES, relay.producer.layoutOf(topic).batchBytes) - BATCH_OVERHEAD;

@@ -143,7 +143,9 @@ export class KeyedSends {
     // If an earlier attempt is stored under the idempotency key, the records were valid then. The
     // send must be finished even if they no longer fit the schemas.
     if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
-    const own = this.#idle.pop() ?? (await withRetries(this.#deps, () => producerIds.take()));
+    const own =
+      this.#idle.pop() ??
+      (await withRetries(this.#deps, () => producerIds.take({ isLasting: true })));
     const wanted = withTrace(
       topic,
       { ...request, records },

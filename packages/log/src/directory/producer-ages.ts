@@ -1,0 +1,96 @@
+/**
+ * The file `producer-ages` carries the `ProducerHistory` of each log across restarts. It is a
+ * checkpoint with a line of JSON for each log. It holds ages and no dates, so a jump of the clock
+ * ages no producer, and neither does an outage, during which producers go on retrying.
+ *
+ * An outdated or lost file only makes producers look younger, so it is not synced. But a
+ * truncation gives its offsets to new batches, and so removes the file durably first.
+ */
+import { DiskError } from '@relevo/base/ports';
+import type { Clock, Disk, Logger } from '@relevo/base/ports';
+import {
+  decodeCheckpoint,
+  encodeCheckpoint,
+  readHint,
+  replaceFile,
+} from '../files/checkpoint-file.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+import { FEW_PRODUCERS } from '../producers/producer-budget.ts';
+import type { ProducerBudget } from '../producers/producer-budget.ts';
+import { ProducerHistory } from '../producers/producer-history.ts';
+import type { OffsetAge } from '../producers/producer-history.ts';
+
+const SAVES_PER_MIN_AGE = 15;
+const SAVE_INTERVAL_MAX_MS = 60_000;
+/** A broker with less producer state has nothing that is worth a file. */
+const STATE_BYTES_MIN = 256 * 1024;
+
+interface ProducerAgesDeps {
+  readonly disk: Disk;
+  readonly logger: Logger;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+}
+
+export class ProducerAges {
+  /** The histories by partition name, also of logs that are not open yet. */
+  readonly histories: Map<string, ProducerHistory> = new Map();
+  readonly budget: ProducerBudget;
+  readonly #root: string;
+  readonly #path: string;
+  readonly #deps: ProducerAgesDeps;
+  #dueMs = -Infinity;
+  #isDiscarded = false;
+
+  constructor(root: string, budget: ProducerBudget, deps: ProducerAgesDeps) {
+    this.budget = budget;
+    this.#root = root;
+    this.#path = `${root}/producer-ages`;
+    this.#deps = deps;
+    const bytes = deps.disk.exists(this.#path) ? readHint(deps.disk, this.#path) : undefined;
+    for (const line of (bytes && decodeCheckpoint(bytes)) ?? []) {
+      // The cast is safe, because the CRC was checked.
+      const [name, saved] = JSON.parse(line) as [string, OffsetAge[]];
+      this.histories.set(name, new ProducerHistory().learn(saved, deps.clock.monotonicMs()));
+    }
+  }
+
+  /** Notes where the logs end now and writes the file, if that is due. Call it every second. */
+  step(logs: ReadonlyMap<string, PartitionLog>, isStored: (name: string) => boolean): void {
+    const { disk, clock, logger } = this.#deps;
+    const { forgotten, minAgeMs, usedBytes } = this.budget;
+    const nowMs = clock.monotonicMs();
+    if (nowMs < this.#dueMs) return;
+    if (usedBytes < STATE_BYTES_MIN && forgotten.idle + forgotten.overflow === 0) return;
+    this.#dueMs = nowMs + Math.min(minAgeMs / SAVES_PER_MIN_AGE, SAVE_INTERVAL_MAX_MS);
+    for (const [name, { producers, logEndOffset }] of logs) {
+      if (producers.history === undefined && producers.size < FEW_PRODUCERS) continue;
+      producers.history ??= new ProducerHistory();
+      producers.history.mark(logEndOffset, nowMs);
+      producers.history.thin(nowMs);
+      this.histories.set(name, producers.history);
+    }
+    const gone = [...this.histories.keys()].filter((name) => !logs.has(name) && !isStored(name));
+    try {
+      // A new log of the same name must not find these ages after a power cut.
+      if (gone.length > 0) this.discardFile();
+      for (const name of gone) this.histories.delete(name);
+      const lines = [...this.histories].map(([name, one]) =>
+        JSON.stringify([name, one.ages(nowMs)]),
+      );
+      this.#isDiscarded = false;
+      replaceFile(disk, this.#path, encodeCheckpoint(lines));
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      logger.warn('could not save the ages of producers', { why: error.message });
+    }
+  }
+
+  /** Removes the file durably, until the next step. Throws a DiskError. */
+  discardFile(): void {
+    if (this.#isDiscarded) return;
+    this.#deps.disk.remove(this.#path);
+    this.#deps.disk.syncDirectoryNow(this.#root);
+    this.#isDiscarded = true;
+    this.#dueMs = -Infinity;
+  }
+}

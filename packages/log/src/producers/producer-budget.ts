@@ -1,0 +1,162 @@
+/**
+ * Keeps the producer state of all logs of a broker within its memory budget (invariant I4).
+ *
+ *     the state takes     what happens
+ *     ───────────────────────────────────────────────────────────────────────────────────────────
+ *     the budget          Producers that have been idle for the minimum age are forgotten, oldest
+ *                         first. If there are none, leaders make unknown producers wait.
+ *     1.5 times as much   Replication and recovery cannot wait, so younger producers are *shed*
+ *                         from the fullest logs. Until they would have reached the minimum age,
+ *                         those logs refuse each batch that may be a repeat of theirs.
+ *
+ * Producers with an open transaction always stay, and so do those with a lasting id.
+ */
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
+import { limitedLogger } from '@relevo/base/limited-logger';
+import { isMutated } from '@relevo/base/mutations';
+import type { Logger, Ports } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
+import { ENTRY_BYTES } from './producer-entry.ts';
+import type { ProducerEntry } from './producer-entry.ts';
+
+/** The multiple of the budget at which producers are shed. */
+const CEILING = 1.5;
+/** A log with few producers has not filled the budget, so it takes new ones up to this multiple. */
+const FEW_CEILING = 1.2;
+export const FEW_PRODUCERS = 8;
+/** The part of the budget that stays in use when overfilled logs have been opened. */
+const FILL_AFTER_OPENING = 0.75;
+/** A search visits every log, so it frees this much more than is needed. */
+const SLICE_SHARE = 1 / 32;
+const SLICE_BYTES_MAX = 2 * 2 ** 20;
+/** The pause after a search that has found too little. */
+const SEARCH_PAUSE_MS = 250;
+
+/** The producers of one log. */
+export interface BudgetMember {
+  readonly size: number;
+  /** The producers that may be forgotten, oldest first. */
+  forgettable(): Iterator<ProducerEntry, undefined>;
+  idleSinceMs(entry: ProducerEntry): number;
+  /** `isShed`: the producer may not have reached the minimum age. */
+  forget(entry: ProducerEntry, isShed: boolean): void;
+}
+
+export interface ProducerBudgetDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
+  readonly stateBudgets: StateBudgets;
+}
+
+type Reason = 'idle' | 'overflow';
+
+const EVENTS: Readonly<Record<Reason, string>> = {
+  idle: 'forgot idle producers, because their memory budget is full: reuse producers',
+  overflow:
+    'forgot producers before their minimum age, because the logs have more than fit: give this broker a larger heap',
+};
+
+interface Candidate {
+  readonly member: BudgetMember;
+  readonly entry: ProducerEntry;
+  readonly rest: Iterator<ProducerEntry, undefined>;
+}
+
+export class ProducerBudget {
+  readonly minAgeMs: number;
+  readonly forgotten: Record<Reason, number> = { idle: 0, overflow: 0 };
+  readonly #deps: ProducerBudgetDeps;
+  readonly #logger: Logger;
+  readonly #members = new Set<BudgetMember>();
+  /** The next search waits until this time, or until the state has grown to this size. */
+  #pause = { untilMs: -Infinity, bytes: 0 };
+  #shedMs = -Infinity;
+
+  constructor(minAgeMs: number, deps: ProducerBudgetDeps) {
+    this.minAgeMs = minAgeMs;
+    this.#deps = deps;
+    this.#logger = limitedLogger(deps);
+    deps.metrics.measure(
+      'relevo_producers_forgotten_total',
+      'Producers that a partition has forgotten to save memory',
+      () =>
+        Object.entries(this.forgotten).map(([reason, value]) => ({ labels: { reason }, value })),
+      'counter',
+    );
+  }
+
+  get usedBytes(): number {
+    return this.#deps.stateBudgets.usedBytes('producers');
+  }
+
+  /** Notes that a log's state has grown or shrunk. Growth may make any log forget producers. */
+  add(member: BudgetMember, bytes: number): void {
+    this.#deps.stateBudgets.add('producers', bytes);
+    if (member.size === 0) this.#members.delete(member);
+    else this.#members.add(member);
+    if (bytes > 0) this.#makeRoom();
+  }
+
+  leave(member: BudgetMember, bytes: number): void {
+    this.#deps.stateBudgets.add('producers', -bytes);
+    this.#members.delete(member);
+  }
+
+  /** Says why a leader cannot take an unknown producer now, if it cannot. */
+  refusal({ size }: BudgetMember): string | undefined {
+    const { stateBudgets } = this.#deps;
+    this.#makeRoom();
+    if (size < FEW_PRODUCERS && this.usedBytes < stateBudgets.limitBytes('producers') * FEW_CEILING)
+      return undefined;
+    return stateBudgets.refusal('producers', ENTRY_BYTES);
+  }
+
+  /** Call it after a log was opened. Overfilled logs would otherwise leave no room for new producers. */
+  opened(): void {
+    const { clock, stateBudgets } = this.#deps;
+    if (clock.monotonicMs() < this.#shedMs + this.minAgeMs)
+      this.#shrink('overflow', stateBudgets.limitBytes('producers') * FILL_AFTER_OPENING);
+  }
+
+  #makeRoom(): void {
+    const { clock, stateBudgets } = this.#deps;
+    if (stateBudgets.hasRoom('producers', ENTRY_BYTES)) return;
+    const nowMs = clock.monotonicMs();
+    if (nowMs < this.#pause.untilMs && this.usedBytes < this.#pause.bytes) return;
+    const limit = stateBudgets.limitBytes('producers');
+    const slice = ENTRY_BYTES + Math.min(limit * SLICE_SHARE, SLICE_BYTES_MAX);
+    this.#shrink('idle', limit - slice);
+    if (this.usedBytes > limit * CEILING) {
+      this.#shedMs = nowMs;
+      this.#shrink('overflow', limit * CEILING - slice);
+    }
+    if (this.usedBytes > limit - slice)
+      this.#pause = { untilMs: nowMs + SEARCH_PAUSE_MS, bytes: this.usedBytes + slice };
+  }
+
+  /**
+   * Forgets producers until the state takes `targetBytes`. An overflow takes them from the fullest
+   * logs, because its ages are often unknown, and the logs that were opened first would lose all.
+   */
+  #shrink(reason: Reason, targetBytes: number): void {
+    if (this.usedBytes <= targetBytes) return;
+    const minAgeMs = isMutated('young-producer-forgotten') ? 0 : this.minAgeMs;
+    const rankMax = reason === 'idle' ? this.#deps.clock.monotonicMs() - minAgeMs : 0;
+    const queue = new DeadlineQueue<Candidate>();
+    const offer = (member: BudgetMember, rest: Candidate['rest']): void => {
+      const entry = rest.next().value;
+      if (entry === undefined) return;
+      const rank = reason === 'idle' ? member.idleSinceMs(entry) : -member.size;
+      if (rank <= rankMax) queue.set({ member, entry, rest }, rank);
+    };
+    for (const member of this.#members) offer(member, member.forgettable());
+    let count = 0;
+    for (; this.usedBytes > targetBytes; count++) {
+      const next = queue.take(rankMax);
+      if (next === undefined) break;
+      const { member, entry, rest } = next;
+      member.forget(entry, reason === 'overflow');
+      offer(member, rest);
+    }
+    this.forgotten[reason] += count;
+    if (count > 0) this.#logger.warn(EVENTS[reason], { total: this.forgotten[reason], minAgeMs });
+  }
+}
