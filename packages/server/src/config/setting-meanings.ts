@@ -207,6 +207,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'The memory for results, progress and errors of jobs, per partition of `__share_group_state`. Each needs 512 bytes besides its data. Above this limit the oldest are deleted.',
   'producer.id.expiration.ms':
     'A partition forgets a producer this long after its last batch or marker, unless its transaction is open. Keep it above the delivery timeout of all producers, or a repeated batch may be written twice.',
+  'producer.id.min.age.ms':
+    'When the memory budget for producers is full, a partition may forget those that have been idle this long. Keep it above their delivery timeout. If `producer.id.expiration.ms` is set, that value replaces this one.',
   'transaction.state.log.num.partitions':
     'Partitions of `__transaction_state`, the topic with the state of all transactions. Only used when the topic is created. The transactions of a partition share their syncs, so one per broker is enough.',
   'transaction.state.log.replication.factor':
