@@ -112,6 +112,35 @@ tests:
         eval_time: 13m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: clients overload a broker's thread
+    interval: 1m
+    input_series:
+      - { series: 'relevo_overloaded{instance="a", resource="thread"}', values: '0 1x10 0x5' }
+      - series: 'relevo_thread_request_ratio{instance="a", request="Kafka Metadata"}'
+        values: '0.8x15'
+      - series: 'relevo_thread_request_ratio{instance="a", request="Kafka Fetch"}'
+        values: '0.1x15'
+    alert_rule_test:
+      - alertname: RelevoBrokerOverloaded
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, resource: thread }
+            exp_annotations:
+              summary: Clients overload a (thread)
+              description: >-
+                Clients wait for the broker. Its costliest request is Kafka Metadata. `relevo doctor`
+                and the console name the clients: slow them down, or add brokers.
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoBrokerOverloaded", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoBrokerOverloaded", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoBrokerOverloaded", alertstate="firing"}) or vector(0)
+        eval_time: 13m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a heap is nearly full
     interval: 1m
     input_series:

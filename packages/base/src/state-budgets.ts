@@ -40,6 +40,8 @@ interface KindFacts {
   readonly share: number;
   /** What to do at the budget, besides giving the brokers more memory. */
   readonly advice: string;
+  /** Whether clients do without this state, so that a full budget needs no operator. */
+  readonly isCache?: boolean;
 }
 
 export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
@@ -76,6 +78,7 @@ export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
   },
   fetch_sessions: {
     noun: 'fetch sessions',
+    isCache: true,
     share: 0.3,
     advice: 'close the consumers that you no longer use',
   },
@@ -105,7 +108,7 @@ export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
     share: 0.2,
     advice: 'commit what you take, or ask for shorter leases',
   },
-  quota_accounts: { noun: 'quota accounts', share: 0.1, advice: 'reuse client ids' },
+  quota_accounts: { noun: 'quota accounts', isCache: true, share: 0.1, advice: 'reuse client ids' },
 };
 
 const MIB = 1024 * 1024;
@@ -179,6 +182,15 @@ export class StateBudgets {
     return Math.floor(Math.max(room * SHARE_MIN, Math.min(room * STATE_KINDS[kind].share, left)));
   }
 
+  /** Names a budget for people, and says what to do when it is full. */
+  describe(kind: StateKind): { readonly name: string; readonly advice: string } {
+    const { noun, advice } = STATE_KINDS[kind];
+    return {
+      name: `memory budget for ${noun} (${(this.limitBytes(kind) / MIB).toFixed(1)} MiB)`,
+      advice: `${advice}, or give the brokers a larger heap`,
+    };
+  }
+
   hasRoom(kind: StateKind, bytes = 1): boolean {
     return this.usedBytes(kind) + bytes <= this.limitBytes(kind);
   }
@@ -190,11 +202,10 @@ export class StateBudgets {
   refusal(kind: StateKind, bytes = 1): string | undefined {
     if (this.hasRoom(kind, bytes)) return undefined;
     this.#refusals.set(kind, (this.#refusals.get(kind) ?? 0) + 1);
-    const { noun, advice } = STATE_KINDS[kind];
-    const size = `${(this.limitBytes(kind) / MIB).toFixed(1)} MiB`;
-    const message = `the broker's memory budget for ${noun} (${size}) is full, so new ones must wait; ${advice}, or give the brokers a larger heap`;
+    const { name, advice } = this.describe(kind);
+    const message = `the broker's ${name} is full, so new ones must wait; ${advice}`;
     // Many of Kafka's responses have no room for a message, so the log must say it too.
-    this.#logger?.warn(`refusing new ${noun}`, { why: message });
+    this.#logger?.warn(`refusing new ${STATE_KINDS[kind].noun}`, { why: message });
     return message;
   }
 
@@ -206,4 +217,4 @@ export class StateBudgets {
 
 const isStateKind = (name: string): name is StateKind => name in STATE_KINDS;
 
-const KINDS = Object.keys(STATE_KINDS).filter(isStateKind);
+export const KINDS: readonly StateKind[] = Object.keys(STATE_KINDS).filter(isStateKind);

@@ -78,6 +78,21 @@ const DEFAULT_LISTENER = { interBrokerListener: 'default', clusterListeners: ['d
 
 const cases: readonly (readonly [string, Change, Expected])[] = [
   [
+    'an overloaded node',
+    {
+      node: only(2, {
+        overloads: [{ resource: 'thread', problem: 'client \u001b[2J', advice: 'add brokers' }],
+      }),
+    },
+    {
+      check: 'load',
+      status: 'warn',
+      subject: 'node 2',
+      found: /client \\u001b\[2J/,
+      change: /add brokers/,
+    },
+  ],
+  [
     'TLS files that are not used',
     { node: only(2, { tlsRefusal: 'node.pem expired' }) },
     {

@@ -198,6 +198,10 @@ test('a new idempotency key is refused, and a repeat gets its receipt', () =>
     expect(answer).toMatch(
       /^THROTTLED: .*budget for idempotency keys.*http.idempotency.retention.ms/,
     );
+    const [{ overloads }] = (await cluster.parts(0).inspection.overview.resources(CALLER)).values();
+    expect(overloads).toMatchObject([
+      { resource: 'idempotency_keys', problem: expect.stringMatching(/10\d % full/) },
+    ]);
     expect(await send('n0')).toMatchObject([{ offset: 1 }]);
   }));
 

@@ -54,6 +54,20 @@ groups:
             whether clients send very small batches or plain records, and whether its host is
             overloaded. Otherwise add brokers.
 
+      - alert: RelevoBrokerOverloaded
+        expr: relevo_overloaded > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Clients overload {{ $labels.instance }} ({{ $labels.resource }})
+          description: >-
+            {{ if eq $labels.resource "thread" }}Clients wait for the broker.
+            {{ with printf "topk(1, relevo_thread_request_ratio{instance=%q})" $labels.instance | query }}Its
+            costliest request is {{ . | first | label "request" }}. {{ end }}`relevo doctor` and the
+            console name the clients: slow them down, or add brokers.{{ else }}The broker's memory
+            budget for {{ $labels.resource }} is nearly full, and new ones will have to wait.
+            `relevo doctor` and the console say how to free it; or raise the heap.{{ end }}
+
       - alert: RelevoMemoryNearLimit
         expr: >-
           process_resident_memory_bytes{job=~"relevo.*"} / process_memory_limit_bytes > 0.9

@@ -25,7 +25,7 @@ export function doctorCommand(host: Host): Command {
     new Command('doctor')
       .description(
         'Find out why a client on this machine cannot work with a cluster: checks names, connections, TLS, the login, ' +
-          'advertised addresses, versions, clocks, the controller quorum, partitions, and what the loss of a zone would do. Each line is ok, warn ' +
+          'advertised addresses, versions, clocks, the controller quorum, partitions, overload, and what the loss of a zone would do. Each line is ok, warn ' +
           'or FAIL, with what to change. Exit code 0: no FAIL; 1: at least one. Results come within 12 s, or later on a slow link; if ' +
           'name servers do not answer, the process may end later.',
       )

@@ -19,6 +19,7 @@ export type Check =
   | 'quorum'
   | 'controller'
   | 'partitions'
+  | 'load'
   | 'zones'
   | 'moves'
   | 'deleted-topics'

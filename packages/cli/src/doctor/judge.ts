@@ -5,6 +5,7 @@ import { judgeArchive } from './judge-archive.ts';
 import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from './judge-cluster.ts';
 import { judgeDeletedTopics } from './judge-deleted-topics.ts';
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
+import { judgeLoad } from './judge-load.ts';
 import { judgeMirrors } from './judge-mirrors.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
@@ -23,6 +24,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeQuorum(facts),
   ...judgeController(facts),
   ...judgePartitions(facts),
+  ...judgeLoad(facts),
   ...judgeZones(facts),
   ...judgeMoves(facts),
   ...judgeDeletedTopics(facts),

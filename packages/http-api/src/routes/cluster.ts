@@ -60,6 +60,9 @@ export const CLUSTER_ROUTES = {
           inSync: number,
           usedBytes: number.optional(),
           freeBytes: number.optional(),
+          overloads: z
+            .array(z.object({ resource: string, problem: string, advice: string }))
+            .optional(),
         }),
       ),
       topics: number,

@@ -2,7 +2,7 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Badge, Card, Page, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { Empty, Loaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { count, duration, plural, time } from '../../lib/format.ts';
 import { LiveMap } from './live-map.tsx';
@@ -23,6 +23,13 @@ export function Cluster(): VNode {
       <Loaded query={cluster}>
         {(data) => (
           <>
+            {data.brokers.flatMap(({ id, overloads = [] }) =>
+              overloads.map(({ problem, advice }) => (
+                <Notice tone="warning">
+                  Broker {id}: {problem}. <strong>What to do:</strong> {advice}.
+                </Notice>
+              )),
+            )}
             <Stats
               of={{
                 'Brokers up': `${data.brokers.filter(({ fenced }) => !fenced).length} of ${data.brokers.length}`,
@@ -67,6 +74,8 @@ function Health({
     );
   const isDegraded =
     underReplicated > 0 || ailing.length > 0 || brokers.some(({ fenced }) => fenced);
+  if (!isDegraded && brokers.some(({ overloads = [] }) => overloads.length > 0))
+    return <Badge tone="warning">Overloaded</Badge>;
   return isDegraded ? (
     <Badge tone="warning">Degraded, but available</Badge>
   ) : (

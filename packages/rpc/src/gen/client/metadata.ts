@@ -818,6 +818,8 @@ export interface NodeDescription {
   readonly disk: NodeDisk | undefined;
   /** The value of broker.rack. */
   readonly rack: string;
+  /** Empty if clients do not overload the node. */
+  readonly overloads: readonly NodeOverload[];
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -846,6 +848,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   securityTransition: init.securityTransition ?? '',
   disk: init.disk,
   rack: init.rack ?? '',
+  overloads: init.overloads ?? [],
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -884,6 +887,8 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   if (message.disk !== undefined)
     size += 2 + encoder.close(encoder.open(), sizeNodeDisk(message.disk, encoder));
   if (message.rack !== '') size += 2 + encoder.stringSize(message.rack);
+  for (const item of message.overloads)
+    size += 2 + encoder.close(encoder.open(), sizeNodeOverload(item, encoder));
   return size;
 }
 
@@ -987,6 +992,11 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.varint(210);
     encoder.string(message.rack);
   }
+  for (const item of message.overloads) {
+    encoder.varint(218);
+    encoder.nested();
+    writeNodeOverload(item, encoder);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -1014,6 +1024,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let securityTransition: string = '';
   let disk: NodeDisk | undefined = undefined;
   let rack: string = '';
+  const overloads: NodeOverload[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1089,6 +1100,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 210:
         rack = decoder.string();
         break;
+      case 218:
+        overloads.push(readNodeOverload(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1119,7 +1133,77 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     securityTransition,
     disk,
     rack,
+    overloads,
   };
+}
+
+export interface NodeOverload {
+  /** `thread`, or a kind of state whose memory budget is nearly full, such as `offsets`. */
+  readonly resource: string;
+  /** What is wrong, for people. It may quote the names that clients have chosen. */
+  readonly problem: string;
+  /** What to do about it. */
+  readonly advice: string;
+}
+
+/** Creates a NodeOverload. Missing fields get proto3's default. */
+export const nodeOverload = (init: Partial<NodeOverload> = {}): NodeOverload => ({
+  resource: init.resource ?? '',
+  problem: init.problem ?? '',
+  advice: init.advice ?? '',
+});
+
+export const NodeOverloadCodec: MessageCodec<NodeOverload> = messageCodec(
+  sizeNodeOverload,
+  writeNodeOverload,
+  readNodeOverload,
+);
+
+function sizeNodeOverload(message: NodeOverload, encoder: Encoder): number {
+  let size = 0;
+  if (message.resource !== '') size += 1 + encoder.stringSize(message.resource);
+  if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
+  if (message.advice !== '') size += 1 + encoder.stringSize(message.advice);
+  return size;
+}
+
+function writeNodeOverload(message: NodeOverload, encoder: Encoder): void {
+  if (message.resource !== '') {
+    encoder.byte(10);
+    encoder.string(message.resource);
+  }
+  if (message.problem !== '') {
+    encoder.byte(18);
+    encoder.string(message.problem);
+  }
+  if (message.advice !== '') {
+    encoder.byte(26);
+    encoder.string(message.advice);
+  }
+}
+
+function readNodeOverload(decoder: Decoder, end: number): NodeOverload {
+  let resource: string = '';
+  let problem: string = '';
+  let advice: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        resource = decoder.string();
+        break;
+      case 18:
+        problem = decoder.string();
+        break;
+      case 26:
+        advice = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { resource, problem, advice };
 }
 
 export interface NodeDisk {

@@ -79,9 +79,18 @@ export interface GroupLag
   readonly history: readonly LagPoint[];
 }
 
-export interface DiskUse {
+export interface Overload {
+  /** `thread`, or the kind of state whose budget is nearly full. */
+  readonly resource: string;
+  readonly problem: string;
+  readonly advice: string;
+}
+
+/** How much of its disk a broker uses, and what it is short of. Older brokers do not send `overloads`. */
+export interface ResourceUse {
   readonly usedBytes: number;
   readonly freeBytes: number;
+  readonly overloads?: readonly Overload[] | undefined;
 }
 
 export type GroupOffset = CommittedOffset & { readonly group: string };
@@ -144,10 +153,14 @@ export const OVERVIEW_LOGS: Call<readonly string[], readonly TopicLogs[]> = {
   response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
 };
 
-export const OVERVIEW_DISKS: Call<undefined, DiskUse> = {
+export const OVERVIEW_DISKS: Call<undefined, ResourceUse> = {
   name: 'overview.disks',
   request: nothing,
-  response: object({ usedBytes: number, freeBytes: number }),
+  response: object({
+    usedBytes: number,
+    freeBytes: number,
+    overloads: optional(array(object({ resource: string, problem: string, advice: string }))),
+  }),
 };
 
 const lag = { lag: number, maxLag: optional(number), lagMs: number };

@@ -18,6 +18,7 @@ import type { LogDirsDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
 import { Moves } from './moves.ts';
 import type { NodeState } from './node-description.ts';
+import { measureOverloads, overloadsOf, type OverloadDeps } from './overloads.ts';
 import { Topics } from './topics.ts';
 import { TopicUndo } from './topic-undo.ts';
 
@@ -25,8 +26,9 @@ export interface ClusterServicesDeps
   extends
     Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>,
     LogDirsDeps,
+    OverloadDeps,
     Pick<BackupsDeps, 'client'>,
-    Pick<NodeDeps, 'certificates' | 'tlsRefusal'> {
+    Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'metrics'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly freshness: MetadataFreshness;
@@ -74,9 +76,11 @@ export function createClusterServices(
       aclMode: deps.access.mode,
       offline: health.offline,
       disk: health.disk,
+      overloads: overloadsOf(deps),
       ...health.repairs,
     }),
   });
+  measureOverloads(deps);
   const brokerSettings = new BrokerSettings({ ...deps, admin });
   const creator = new AutoTopics({ image, admin });
   const autoTopics = (): AutoTopics | undefined =>

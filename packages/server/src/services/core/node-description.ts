@@ -3,6 +3,7 @@ import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { insecureListeners } from '../../config/listener-security.ts';
 import type { NodeConfig, Voter } from '../../config/node-config.ts';
+import type { Overload } from '../../peers/calls/inspection.ts';
 
 /** The parts of the description that change while the node runs. */
 export interface NodeState {
@@ -30,6 +31,7 @@ export interface NodeState {
   readonly certificates: readonly CertificateExpiry[];
   readonly tlsRefusal: string;
   readonly aclMode: string;
+  readonly overloads: readonly Overload[];
 }
 
 export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' | 'voters'> {
@@ -91,4 +93,5 @@ export const describeNode = (
   damagedReplicas: listed(state.damaged),
   repairedSegments: state.repairedSegments,
   disk: state.disk,
+  overloads: state.overloads,
 });

@@ -10,7 +10,12 @@ import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
-import type { DiskUse, GroupLag, GroupOffset, TopicLogs } from '../../peers/calls/inspection.ts';
+import type {
+  GroupLag,
+  GroupOffset,
+  ResourceUse,
+  TopicLogs,
+} from '../../peers/calls/inspection.ts';
 import {
   OVERVIEW_DISKS,
   OVERVIEW_LAGS,
@@ -26,6 +31,7 @@ import type { Caller } from '../core/caller.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
 import type { LagHistory } from '../groups/lag-history.ts';
 import type { LogDirs } from '../core/log-dirs.ts';
+import { overloadsOf, type OverloadDeps } from '../core/overloads.ts';
 
 const DEADLINE_MS = 1_500;
 
@@ -43,7 +49,7 @@ type AskAll<Request, Response> = (
   request: Request,
 ) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
 
-export interface OverviewDeps extends Known {
+export interface OverviewDeps extends Known, OverloadDeps {
   readonly brokerCalls: BrokerCalls;
   readonly brokerSettings: BrokerSettings;
   readonly threadBudget: ThreadBudget;
@@ -55,7 +61,7 @@ export interface OverviewDeps extends Known {
 export class Overview {
   readonly #deps: OverviewDeps;
   readonly #logs: AskAll<readonly string[], readonly TopicLogs[]>;
-  readonly #disks: AskAll<undefined, DiskUse>;
+  readonly #resources: AskAll<undefined, ResourceUse>;
   readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
   readonly #offsets: AskAll<string, readonly GroupOffset[]>;
   readonly #settings: BrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
@@ -63,7 +69,10 @@ export class Overview {
   constructor(deps: OverviewDeps) {
     this.#deps = deps;
     this.#logs = this.#define(OVERVIEW_LOGS, async (topics) => logsHere(deps, topics));
-    this.#disks = this.#define(OVERVIEW_DISKS, async () => diskHere(deps));
+    this.#resources = this.#define(OVERVIEW_DISKS, async () => ({
+      ...diskHere(deps),
+      overloads: overloadsOf(deps),
+    }));
     this.#lags = this.#define(OVERVIEW_LAGS, async (group) => lagsHere(deps, group));
     this.#offsets = this.#define(OVERVIEW_OFFSETS, (topic) => offsetsHere(deps, topic));
     this.#settings = deps.brokerCalls.define(OVERVIEW_SETTINGS, (id) =>
@@ -102,9 +111,9 @@ export class Overview {
     };
   }
 
-  async disks(caller: Caller): Promise<ReadonlyMap<number, DiskUse>> {
+  async resources(caller: Caller): Promise<ReadonlyMap<number, ResourceUse>> {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
-    return (await this.#disks(undefined)).answers;
+    return (await this.#resources(undefined)).answers;
   }
 
   /**
@@ -198,7 +207,7 @@ const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[
       ),
     ]);
 
-function diskHere({ logs }: OverviewDeps): DiskUse {
+function diskHere({ logs }: OverviewDeps): ResourceUse {
   const { freeBytes, topics } = logs.describe(CLUSTER, []);
   return {
     freeBytes,

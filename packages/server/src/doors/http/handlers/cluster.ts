@@ -12,14 +12,14 @@ export const clusterHandlers = ({
   overview,
 }: HttpDoorDeps): Handlers<typeof CLUSTER_ROUTES> => ({
   describeCluster: async (_, { caller }) => {
-    const [cluster, disks] = await Promise.all([
+    const [cluster, resources] = await Promise.all([
       admin.describeCluster(caller),
-      overview.disks(caller),
+      overview.resources(caller),
     ]);
     return {
       ...cluster,
       brokers: cluster.brokers
-        .map((broker) => ({ ...broker, ...disks.get(broker.id) }))
+        .map((broker) => ({ ...broker, ...resources.get(broker.id) }))
         .sort((a, b) => a.id - b.id),
     };
   },
