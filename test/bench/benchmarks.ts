@@ -23,6 +23,7 @@ export const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boo
   ['schemas', () => import('./schemas.ts')],
   ['mirror', () => import('./mirror.ts')],
   ['failover', () => import('./failover.ts')],
+  ['overload', () => import('./overload/overload.ts')],
   ['http', () => import('./http.ts')],
   ['mqtt', () => import('./mqtt/mqtt.ts')],
   ['connectors', () => import('./connectors/connectors.ts')],

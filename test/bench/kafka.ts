@@ -1,5 +1,5 @@
 /** Apache Kafka from Maven's packages: its libraries, its tools, and brokers that are also controllers. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { QUICK_JAVA, installed, librariesOf } from '../interop/install.ts';
@@ -31,6 +31,13 @@ export function kafkaClassPath(pom: 'kafka' | 'kafka-mirrors' = 'kafka'): string
   return found.command[0];
 }
 
+interface StartOptions {
+  /** One more listener for each broker, as `NAME://HOST:PORT`. */
+  readonly listeners?: readonly string[];
+  /** As for `LineProcess`. */
+  readonly sharesSession?: boolean;
+}
+
 /** Its brokers and files last at most as long as this process. */
 export class KafkaCluster {
   readonly #libraries = kafkaClassPath();
@@ -60,7 +67,10 @@ export class KafkaCluster {
     return `${classes}:${this.#libraries}`;
   }
 
-  async start(brokers: number): Promise<void> {
+  async start(
+    brokers: number,
+    { listeners = [], sharesSession = false }: StartOptions = {},
+  ): Promise<void> {
     const addresses = (await freePorts(2 * brokers)).map((port) => `127.0.0.1:${port}`);
     const controllers = addresses.splice(brokers);
     mkdirSync(this.#data);
@@ -70,13 +80,17 @@ export class KafkaCluster {
       const own = [
         `node.id=${at + 1}`,
         `log.dirs=${home}`,
-        `listeners=PLAINTEXT://${address},CONTROLLER://${controllers[at]}`,
+        [
+          `listeners=PLAINTEXT://${address}`,
+          `CONTROLLER://${controllers[at]}`,
+          ...listeners.slice(at, at + 1),
+        ].join(),
       ];
       writeFileSync(file, [...own, ...commonSettings(controllers), ...this.#settings].join('\n'));
       await this.#run('kafka.tools.StorageTool', 'format', '-t', CLUSTER_ID, '-c', file);
       const jvm = this.isQuick ? ['java', ...QUICK_JVM] : BROKER_JAVA;
       const java = [...jvm, LOGGING, `-Dbroker.log=${home}.log`, '-cp', this.#libraries];
-      return startDaemon([...java, 'kafka.Kafka', file], 'Kafka Server started');
+      return startDaemon([...java, 'kafka.Kafka', file], 'Kafka Server started', { sharesSession });
     });
     this.#brokers = await Promise.all(starts);
     this.#bootstrap = addresses.join(',');
@@ -85,6 +99,10 @@ export class KafkaCluster {
   /** The first broker is 1. */
   broker(id: number): Daemon {
     return this.#brokers[id - 1];
+  }
+
+  logText(id: number): string {
+    return readFileSync(join(this.#data, `${id}.log`), 'utf8');
   }
 
   /** Kills the brokers, and deletes their data. */

@@ -1,10 +1,18 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { ROOT } from '../lib/paths.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { output } from './programs.ts';
+
+/** The folder for `--before COMMIT|DIR`. A folder must be built already. */
+export async function workspaceOf(before: string | undefined): Promise<string | undefined> {
+  if (before === undefined) return undefined;
+  if (existsSync(resolve(before, 'packages/cli'))) return resolve(before);
+  console.log(`building ${before} …`);
+  return buildCommit(before);
+}
 
 /**
  * Builds a commit in a git worktree that is removed when this process ends. Returns its folder. It

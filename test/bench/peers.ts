@@ -12,13 +12,11 @@
  * that need it are skipped; with --required or CI=true this is a failure. A missed bar is only a
  * failure with --strict.
  */
-import { existsSync } from 'node:fs';
-import { resolve } from 'node:path';
 import { chosen } from '../lib/command.ts';
 import { compared, type Comparison } from './comparison.ts';
 import { assertRoom } from './disk.ts';
 import { installKafka } from './kafka.ts';
-import { buildCommit } from './other-commit.ts';
+import { workspaceOf } from './other-commit.ts';
 import { BEFORE_ROWS, TRANSACTION_ROWS } from './peers/before-rows.ts';
 import { JAVA_ROWS } from './peers/java-rows.ts';
 import { KAFKA_ROWS } from './peers/kafka-rows.ts';
@@ -69,13 +67,6 @@ export function run(): Promise<boolean> {
     const isSkipped = needsKafka && kafka === undefined;
     return !isSkipped || !(options.required || process.env['CI'] === 'true');
   });
-}
-
-async function workspaceOf(before: string | undefined): Promise<string | undefined> {
-  if (before === undefined) return undefined;
-  if (existsSync(resolve(before, 'packages/cli'))) return resolve(before);
-  console.log(`building ${before} …`);
-  return buildCommit(before);
 }
 
 /** One row after the other: during the other rows, the records to read would leave the page cache. */

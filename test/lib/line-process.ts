@@ -4,6 +4,11 @@ import { atExit } from './at-exit.ts';
 
 interface LineProcessOptions {
   readonly cwd?: string;
+  /**
+   * The program stays in this process's session, and signals reach only the program itself. Linux may share the CPU by
+   * session, and then priorities count only within one. Default: false.
+   */
+  readonly sharesSession?: boolean;
   /** Gets what it writes to stderr. Default: stderr of this process. */
   readonly onErrors?: (text: string) => void;
   /** Gets the lines that it prints without being asked. Default: they are printed. */
@@ -17,13 +22,15 @@ interface LineProcessOptions {
 export class LineProcess {
   readonly #child: ChildProcess;
   readonly #ended: Promise<void>;
+  readonly #hasOwnGroup: boolean;
   #isRunning = true;
   readonly #asked: ((line: string | undefined) => void)[] = [];
 
   constructor(program: string, args: readonly string[], options: LineProcessOptions = {}) {
+    this.#hasOwnGroup = options.sharesSession !== true;
     const child = spawn(program, args, {
       stdio: ['pipe', 'pipe', 'pipe'],
-      detached: true,
+      detached: this.#hasOwnGroup,
       cwd: options.cwd,
     });
     this.#child = child;
@@ -74,7 +81,7 @@ export class LineProcess {
   signal(signal: NodeJS.Signals): void {
     const { pid } = this.#child;
     // A negative id is the group of the process.
-    if (pid !== undefined && this.#isRunning) process.kill(-pid, signal);
+    if (pid !== undefined && this.#isRunning) process.kill(this.#hasOwnGroup ? -pid : pid, signal);
   }
 
   /** Resolves when the program has ended by itself, or by a signal. */

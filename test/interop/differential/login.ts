@@ -6,7 +6,8 @@ import { ADMIN } from '../../lib/secure-files.ts';
 
 const salt = Buffer.from('the salt of all users');
 const iterations = 4096;
-const saltedPassword = pbkdf2Sync('the password of all users', salt, iterations, 32, 'sha256');
+export const PASSWORD = 'the password of all users';
+const saltedPassword = pbkdf2Sync(PASSWORD, salt, iterations, 32, 'sha256');
 
 /** For AlterUserScramCredentials. */
 export const CREDENTIAL = { mechanism: 1, iterations, salt, saltedPassword };
@@ -20,7 +21,14 @@ export async function logIn(connection: KafkaConnection, user: string): Promise<
   };
   const isAdmin = user === ADMIN.username;
   await connection.call(SaslHandshakeApi, { mechanism: isAdmin ? 'PLAIN' : 'SCRAM-SHA-256' });
-  if (isAdmin) return void (await say(PLAIN_LOGIN));
+  await (isAdmin ? say(PLAIN_LOGIN) : exchangeScram(user, say));
+}
+
+/** The two steps of SCRAM-SHA-256, for a user with `CREDENTIAL`. `say` returns the broker's answer, or throws its refusal. */
+export async function exchangeScram(
+  user: string,
+  say: (text: string) => Promise<string>,
+): Promise<void> {
   const first = `n=${user},r=${randomUUID()}`;
   const challenge = await say(`n,,${first}`);
   const last = `c=biws,${challenge.split(',')[0]}`;
