@@ -4,30 +4,12 @@
  * files or sockets.
  */
 import type { GrpcStatus, ErrorCode } from './errors.ts';
-import type { BrokerId } from './ids.ts';
+import type { Principal } from './principal.ts';
 import type { ThreadBudget } from './thread-budget.ts';
+import type { Clock, TimerHandle, Timers } from './time-ports.ts';
 
-export interface Clock {
-  /** Milliseconds that never go back; may be fractional; the origin is arbitrary. */
-  monotonicMs(): number;
-  /** Milliseconds since 1970 UTC, an integer. May jump, so use it for timestamps only. */
-  wallMs(): number;
-}
-
-export interface TimerHandle {
-  /** Does nothing if the timer has fired. */
-  cancel(): void;
-}
-
-export interface Timers {
-  /** Calls `run` once after `delayMs` (≥ 0), never synchronously. */
-  after(delayMs: number, run: () => void): TimerHandle;
-  /**
-   * Calls `run` after the current work, before any later timer or message: one turn of the event
-   * loop.
-   */
-  soon(run: () => void): void;
-}
+export { ANONYMOUS } from './principal.ts';
+export type { Clock, Principal, TimerHandle, Timers };
 
 export interface Random {
   /** Uniform in [0, 1). */
@@ -334,21 +316,6 @@ export interface Channel {
   /** Ends all calls and streams with CANCELLED. */
   close(): void;
 }
-
-/** Who a caller has proved to be. */
-export type Principal =
-  | { readonly kind: 'anonymous' }
-  | { readonly kind: 'node'; readonly nodeId: BrokerId }
-  | {
-      readonly kind: 'user';
-      readonly name: string;
-      /** From the claim of a token. */
-      readonly roles?: readonly string[];
-      /** It has logged in with the password in the node's own file, and may do everything. */
-      readonly isAdmin?: boolean;
-    };
-
-export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
 /** The other side of a connection with TLS. Without a certificate, both fields are missing. */
 export interface TlsPeer {

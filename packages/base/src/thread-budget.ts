@@ -9,8 +9,8 @@
  * Much of a request's work follows its start, in promises. So its time is measured until those have run.
  */
 import { FairQueue } from './fair-queue.ts';
-import { ANONYMOUS } from './ports.ts';
-import type { Clock, Timers } from './ports.ts';
+import { ANONYMOUS } from './principal.ts';
+import type { Clock, Timers } from './time-ports.ts';
 import { ThreadUsage, userName } from './thread-usage.ts';
 import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
 

@@ -1,6 +1,7 @@
 /** Records which clients and requests a broker's thread works for, and how long their work waits. */
-import type { Clock, Principal } from './ports.ts';
+import type { Principal } from './principal.ts';
 import { ANONYMOUS_NAME } from './rights.ts';
+import type { Clock } from './time-ports.ts';
 
 /** The figures cover the current period and the one before it. */
 const PERIOD_MS = 10_000;
