@@ -82,6 +82,16 @@ export type Mutation =
   | 'learner-refuses-vote'
   | 'lease-has-no-end'
   | 'lease-proves-rights'
+  | 'any-epoch-confirmed'
+  | 'confirmations-never-expire'
+  | 'confirmed-before-request'
+  | 'eligible-leaders-unasked'
+  | 'joining-replica-unasked'
+  | 'extended-lease-takes-any-acks'
+  | 'later-epoch-ignored'
+  | 'lone-leader-extends-lease'
+  | 'one-follower-extends-lease'
+  | 'unclean-lease-extended'
   | 'listed-is-moved'
   | 'loaded-transactions-forgotten'
   | 'local-retention-before-upload'
@@ -324,6 +334,20 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a member of a group reads on though the coordinator has been silent for too long',
   'lease-proves-rights':
     'a broker trusts its users and rules while it has a lease, though it gets no metadata',
+  'any-epoch-confirmed': 'a replica confirms the epoch of a leader that it no longer follows',
+  'confirmations-never-expire':
+    'a leader without a controller serves on after its followers have fallen silent',
+  'confirmed-before-request':
+    'a coordinator without a controller relies on confirmations from before the heartbeat',
+  'eligible-leaders-unasked': 'a leader extends its lease without the eligible leaders',
+  'joining-replica-unasked':
+    'a leader extends its lease without a replica that it has proposed for the in-sync set',
+  'extended-lease-takes-any-acks': 'a lease that followers extend also covers writes with acks=1',
+  'later-epoch-ignored':
+    'a leader extends its lease though a replica that is out of sync knows a later epoch',
+  'lone-leader-extends-lease': 'a leader without in-sync followers extends its own lease',
+  'one-follower-extends-lease': 'one of several in-sync followers is enough to extend a lease',
+  'unclean-lease-extended': 'followers extend the lease of a topic that allows unclean elections',
   'listed-is-moved': 'a move ends before its new replicas are in sync',
   'loaded-transactions-forgotten':
     'a new coordinator neither times out nor completes the transactions that it has loaded',

@@ -306,6 +306,18 @@ export class LeaderReplica {
   }
 
   /**
+   * The other replicas that a clean election could choose, whatever the controller has decided
+   * unheard: the `peers`, and those in any proposed in-sync set.
+   */
+  get successors(): readonly BrokerId[] {
+    const elr = isMutated('eligible-leaders-unasked') ? [] : this.#elr;
+    if (isMutated('joining-replica-unasked')) return this.peers;
+    return this.#followers
+      .filter(({ brokerId, holdsBack }) => holdsBack || elr.includes(brokerId))
+      .map(({ brokerId }) => brokerId);
+  }
+
+  /**
    * Whether every other in-sync replica and eligible leader replica has reported its log end in
    * this leader epoch.
    */

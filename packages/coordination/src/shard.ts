@@ -107,6 +107,11 @@ export interface Shard<Request, Response, Notice> {
    */
   needsLatest?(request: Request): boolean;
   /**
+   * Whether the call is also handled while no controller answers. Its reply then waits until the followers have confirmed
+   * this coordinator. Default: false.
+   */
+  worksWithoutController?(request: Request): boolean;
+  /**
    * Whether the answer may depend on an earlier decision whose records could not be written. Such a call is refused
    * from then on, until the state is loaded again. Default: false.
    */

@@ -35,6 +35,7 @@ import { validateBatch } from '@relevo/record/validate';
 import type { RemoteReads } from './archive/remote-reads.ts';
 import { DecompressionLanes, needsWork } from './decompression-lanes.ts';
 import type { CheckedBatch } from './decompression-lanes.ts';
+import type { ExtendedLeases } from './extended-leases.ts';
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
 import { leaseRefusal } from './lease.ts';
 import type { Lease } from './lease.ts';
@@ -79,6 +80,7 @@ export interface AppendsDeps {
   readonly prioritize: (topicId: string, partition: number) => void;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly lease: Lease;
+  readonly extendedLeases: ExtendedLeases;
 }
 
 type Done = (outcome: AppendOutcome) => void;
@@ -341,7 +343,8 @@ export class Appends {
     }
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const { lease, image } = this.#deps;
-    const hasLease = lease.isValid() || (acks === -1 && this.#hasExtendedLease(partition));
+    const needsAll = acks === -1 || isMutated('extended-lease-takes-any-acks');
+    const hasLease = lease.isValid() || (needsAll && this.#hasExtendedLease(partition));
     const refusal = hasLease
       ? refusalOf(image(), at, leaderEpoch, partition, isMarker)
       : leaseRefusal(lease);
@@ -352,13 +355,14 @@ export class Appends {
   }
 
   /**
-   * Whether this broker may accept acks=all appends under its lease from the controller, counting
-   * the grace period that an overloaded broker gets after the lease expires. Always false if the
-   * topic allows unclean elections, because a replica outside the ISR could have become leader
-   * unnoticed.
+   * Whether this broker may accept acks=all appends under a lease that its followers or its own
+   * stalls have extended. Always false if the topic allows unclean elections, because a replica
+   * outside the ISR could have become leader unnoticed.
    */
   #hasExtendedLease(partition: Partition | undefined): boolean {
-    const { lease, image, settingsOf } = this.#deps;
+    const { lease, extendedLeases, image, settingsOf } = this.#deps;
+    // A mirror must not copy on without limit, because its topic may have been promoted unheard.
+    if (partition?.isMirrored === false && extendedLeases.covers(partition)) return true;
     const topic = partition && image().topicsById.get(partition.topicId);
     if (topic === undefined || settingsOf(topic).uncleanLeaderElectionEnable) return false;
     return lease.isValidOrExtended();

@@ -6,7 +6,8 @@
  *     up to 1/3 session   everything, including where its logs end: it cannot be fenced yet
  *     up to 1 session     reads of committed records, and writes
  *     up to 8 sessions    reads of committed records, and writes with acks=all (see below)
- *     later               nothing, because another broker may lead already
+ *     without limit       the same, in the partitions whose followers confirm it (`extended-leases.ts`)
+ *     otherwise           nothing, because another broker may lead already
  *
  * The third row applies only while this process often gets no CPU, so that its heartbeats are late.
  * Those two operations are safe even if another broker leads.
@@ -34,6 +35,11 @@ export interface Lease {
    * log's end, or call an offset out of range.
    */
   isCertain(): boolean;
+  /**
+   * The time until the lease ends, without any extension; negative once it has ended. Undefined if
+   * there is no lease to extend: the controller has fenced this broker, or has not confirmed it yet.
+   */
+  leftMs(): number | undefined;
   /** Asks the controller to confirm the lease. Resolves when `isCertain`, or after a timeout. */
   untilCertain(): Promise<void>;
   /** Why the lease is not valid, and what to do. */

@@ -15,6 +15,7 @@ import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { storedPartition } from '@relevo/controller/partition-image';
 import type { Appends } from './appends.ts';
+import type { ExtendedLeases } from './extended-leases.ts';
 import { reviewDisks } from './full-disks.ts';
 import type { FullDisksDeps } from './full-disks.ts';
 import type { BackgroundWork } from './quiescence.ts';
@@ -62,6 +63,7 @@ export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
   readonly appends: Appends;
+  readonly extendedLeases: ExtendedLeases;
   readonly deletions: RecordDeletions;
   readonly proposals: IsrProposals;
   readonly repairs: Repairs;
@@ -149,6 +151,7 @@ export class Maintenance implements BackgroundWork {
   // -------------------------------------------------------------------------------- every 500 ms
 
   #tick(): void {
+    this.#deps.extendedLeases.review();
     const { clock, table, appends, metrics, reviewIsr, directory } = this.#deps;
     const nowMs = clock.monotonicMs();
     appends.expire(nowMs);

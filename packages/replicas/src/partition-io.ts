@@ -457,9 +457,13 @@ export interface PartitionIo {
 
   /**
    * Whether this broker's lease is valid. If not, another broker may lead any of its partitions
-   * already, so nothing may be answered (see `Lease`).
+   * already, so nothing may be answered but under an extended lease (see `Lease`).
    */
   hasLease(): boolean;
+  /** Whether the partition's followers extend the lease, for committed reads and acks=all. */
+  hasExtendedLease(at: PartitionAddress): boolean;
+  /** Resolves with true if the followers confirm that no other broker led the partition before this call. */
+  confirmLeadership(at: PartitionAddress): Promise<boolean>;
 
   /**
    * Whether this broker leads the partition, and is sure that no newer leader has committed more

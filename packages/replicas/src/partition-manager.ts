@@ -49,6 +49,7 @@ import { Quiescence } from './quiescence.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
 import { MinOffsetReports } from './cleanup/min-offset-reports.ts';
+import { ExtendedLeases } from './extended-leases.ts';
 import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
 import type {
@@ -201,6 +202,7 @@ export class PartitionManager implements PartitionIo {
   readonly #turn: LoopTurn;
   #holds = 0;
   readonly #archive: BrokerArchive;
+  readonly #extendedLeases: ExtendedLeases;
   readonly #appends: Appends;
   readonly #damageChecks: DamageChecks;
   readonly #reader: PartitionReader;
@@ -269,8 +271,11 @@ export class PartitionManager implements PartitionIo {
         readableAt: (follower, led) => this.#server.readableAt(follower, led),
       });
     }
+    const leaseDeps = { ...deps, table, localId, clusterId, settingsOf };
+    this.#extendedLeases = new ExtendedLeases(options.sessionTimeoutMs, leaseDeps);
     const shared = {
       ...deps,
+      extendedLeases: this.#extendedLeases,
       turn,
       metrics,
       table,
@@ -381,6 +386,7 @@ export class PartitionManager implements PartitionIo {
       ...this.#server.routes(),
       ...this.#minOffsets.routes(),
       ...this.#archive.routes(),
+      this.#extendedLeases.route(),
       repairRoute(this.#table),
       compactionRoute(this.#table),
     ];
@@ -445,6 +451,14 @@ export class PartitionManager implements PartitionIo {
 
   hasLease(): boolean {
     return this.#deps.lease.isValid();
+  }
+
+  hasExtendedLease({ topicId, partition }: PartitionAddress): boolean {
+    return this.#extendedLeases.covers(this.#table.find(topicId, partition));
+  }
+
+  confirmLeadership({ topicId, partition }: PartitionAddress): Promise<boolean> {
+    return this.#extendedLeases.confirm(this.#table.find(topicId, partition));
   }
 
   holdWatermarks(): () => void {
@@ -617,6 +631,7 @@ export class PartitionManager implements PartitionIo {
     this.#deletions.close();
     this.#reconciler.close();
     this.#maintenance.close();
+    this.#extendedLeases.close();
     this.#strays.close();
     this.#scrubber.close();
     this.#cleaner.close();

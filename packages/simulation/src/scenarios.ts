@@ -17,6 +17,7 @@ import { largeLogsRun } from './scenarios/large-logs.ts';
 import { largeTopicsRun } from './scenarios/large-topics.ts';
 import { ledgerRun } from './scenarios/ledger.ts';
 import { UNSYNCED_TAILS, logInjuriesRun } from './scenarios/log-injuries.ts';
+import { lostQuorumRun } from './scenarios/lost-quorum.ts';
 import { lostSectorsRun } from './scenarios/lost-sectors.ts';
 import { namesRun } from './scenarios/names.ts';
 import { newVotersRun } from './scenarios/new-voters.ts';
@@ -27,6 +28,7 @@ import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
 import { producerBudgetRun } from './scenarios/producer-budget.ts';
 import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
+import { REPLACEMENTS, replacedLeadersRun } from './scenarios/replaced-leaders.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
 import { transactionsRun } from './scenarios/transactions.ts';
@@ -60,6 +62,7 @@ export type ScenarioName =
   | 'large-topics'
   | 'ledger'
   | 'log-injuries'
+  | 'lost-quorum'
   | 'lost-sectors'
   | 'names'
   | 'new-voters'
@@ -70,6 +73,7 @@ export type ScenarioName =
   | 'producer-budget'
   | 'queues'
   | 'quiet-damage'
+  | 'replaced-leaders'
   | 'slow-groups'
   | 'stale-reads'
   | 'swarm'
@@ -96,6 +100,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'large-topics': largeTopicsRun,
   ledger: ledgerRun,
   'log-injuries': logInjuriesRun,
+  'lost-quorum': lostQuorumRun,
   'lost-sectors': lostSectorsRun,
   names: namesRun,
   'new-voters': newVotersRun,
@@ -106,6 +111,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'producer-budget': producerBudgetRun,
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
+  'replaced-leaders': replacedLeadersRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,
   swarm: swarmRun,
@@ -117,6 +123,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
 export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
   drills: Object.keys(DRILLS),
   'log-injuries': [UNSYNCED_TAILS],
+  'replaced-leaders': Object.keys(REPLACEMENTS),
   swarm: Object.keys(PROFILES),
 };
 

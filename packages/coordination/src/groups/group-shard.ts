@@ -315,6 +315,12 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
   }
 
+  /** Nobody joins or leaves: the rebalance would take partitions from members, and their next owners could not read the offsets. */
+  worksWithoutController({ kind, request }: GroupRequest): boolean {
+    if (kind === 'consumerHeartbeat') return request.memberEpoch > 0;
+    return kind === 'classicHeartbeat' || kind === 'renewMembers' || kind === 'commitOffsets';
+  }
+
   /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */
   needsAllWritten({ kind }: GroupRequest): boolean {
     return kind === 'syncGroup' && !isMutated('assignment-unwritten');

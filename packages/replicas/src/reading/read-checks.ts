@@ -1,6 +1,6 @@
 /**
  * Decides whether this replica may answer a read (invariants P7 and P8). A leader needs a valid
- * lease from the controller. To answer about the ends of its log ("latest", "out of range",
+ * or extended lease. To answer about the ends of its log ("latest", "out of range",
  * "diverging"), it must also be certain that no other leader was elected: see `Lease`. A follower
  * returns only records, never such answers: see `follower-reads.ts`.
  */
@@ -16,6 +16,7 @@ import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { ExtendedLeases } from '../extended-leases.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { leaseRefusal } from '../lease.ts';
 import type { Lease } from '../lease.ts';
@@ -29,6 +30,7 @@ export interface ReadChecksDeps {
   readonly logger: Logger;
   readonly image: () => ClusterImage;
   readonly lease: Lease;
+  readonly extendedLeases: ExtendedLeases;
   readonly remote: RemoteReads;
   readonly followerReads: FollowerReads | undefined;
 }
@@ -57,8 +59,9 @@ export class ReadChecks {
     leaderEpoch: number,
     partition: Partition | undefined,
   ): Refusal | undefined {
-    const { lease, image } = this.#deps;
-    if (!lease.isValidOrExtended() && !isMutated('reads-without-lease')) return leaseRefusal(lease);
+    const { lease, extendedLeases, image } = this.#deps;
+    const hasLease = lease.isValidOrExtended() || extendedLeases.covers(partition);
+    if (!hasLease && !isMutated('reads-without-lease')) return leaseRefusal(lease);
     return refusalOf(image(), at, isMutated('fetch-epoch-ignored') ? -1 : leaderEpoch, partition);
   }
 

@@ -29,7 +29,12 @@ import type {
   Shard,
 } from '@relevo/coordination/shard';
 import { NOTHING } from '@relevo/coordination/shard';
-import type { AppendOutcome, HeldPartition, LedPartition } from '@relevo/replicas/partition-io';
+import type {
+  AppendOutcome,
+  HeldPartition,
+  LedPartition,
+  PartitionAddress,
+} from '@relevo/replicas/partition-io';
 import type { AppendRounds } from './append-rounds.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { DecisionBatches } from './decision-batch.ts';
@@ -156,9 +161,22 @@ export class RunningShard<Request, Response, Notice> {
     return this.#state === 'serving';
   }
 
+  get #at(): PartitionAddress {
+    return { topicId: this.#partition.topicId, partition: this.#partition.number };
+  }
+
   get #led(): LedPartition | undefined {
-    const { topicId, number: partition } = this.#partition;
-    return this.#deps.partitions.led({ topicId, partition });
+    return this.#deps.partitions.led(this.#at);
+  }
+
+  /** Whether this broker has a lease for the partition, from the controller or from the followers. */
+  get #mayAppend(): boolean {
+    const { partitions } = this.#deps;
+    return partitions.hasLease() || partitions.hasExtendedLease(this.#at);
+  }
+
+  get #sessionMs(): number {
+    return this.#deps.sessions.nowMs(this.#deps.partitions.hasLease());
   }
 
   // --------------------------------------------------------------------------------------- loading
@@ -199,8 +217,7 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   get #knowsLatest(): boolean {
-    const { topicId, number: partition } = this.#partition;
-    return this.#deps.partitions.knowsLatest({ topicId, partition });
+    return this.#deps.partitions.knowsLatest(this.#at);
   }
 
   #serveIfLatest(): void {
@@ -228,7 +245,8 @@ export class RunningShard<Request, Response, Notice> {
       answer({ refusal: loadingRefusal(this.#partition) });
       return;
     }
-    if (!this.#deps.partitions.hasLease()) {
+    const hasLease = this.#deps.partitions.hasLease();
+    if (!hasLease && !(this.#shard.worksWithoutController?.(request) === true && this.#mayAppend)) {
       const message = `the coordinator (${this.#partition.name}) has lost contact with the controllers: try again shortly`;
       answer({ refusal: { code: 'COORDINATOR_NOT_AVAILABLE', message } });
       return;
@@ -247,7 +265,7 @@ export class RunningShard<Request, Response, Notice> {
       answer({ refusal });
       return;
     }
-    this.#callers.set(id, answer);
+    this.#callers.set(id, hasLease ? answer : this.#onceConfirmed(answer));
     this.#decide((now) => this.#shard.handle(request, id, now));
   }
 
@@ -266,6 +284,21 @@ export class RunningShard<Request, Response, Notice> {
 
   #measure(): void {
     this.#reportSizes(this.#state === 'closed' ? {} : (this.#shard.sizes?.() ?? {}));
+  }
+
+  /**
+   * Makes an answer wait until the followers have confirmed that no other coordinator was at work
+   * when its call arrived (invariant G4). The call itself does not wait, so calls keep their order.
+   */
+  #onceConfirmed(answer: Answer<Response>): Answer<Response> {
+    const confirmation = this.#deps.partitions.confirmLeadership(this.#at);
+    return (outcome) => {
+      // A closed shard sends its callers away, which needs no confirmation.
+      if (this.#state === 'closed') return answer(outcome);
+      void confirmation.then((isConfirmed) =>
+        answer(isConfirmed ? outcome : { refusal: unconfirmedRefusal(this.#partition) }),
+      );
+    };
   }
 
   /** Writes the records, and resolves when they and all earlier ones are committed. */
@@ -384,9 +417,9 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
-    const { sessions, clock } = this.#deps;
+    const { clock } = this.#deps;
     try {
-      const monotonicMs = sessions.nowMs();
+      const monotonicMs = this.#sessionMs;
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
       // If the records of a tick (timeout check) could not be written, the coordinator must reload
@@ -455,11 +488,7 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #isWritable(led: LedPartition | undefined): led is LedPartition {
-    return (
-      led?.hasEnoughInSync === true &&
-      led.shortage === undefined &&
-      this.#deps.partitions.hasLease()
-    );
+    return led?.hasEnoughInSync === true && led.shortage === undefined && this.#mayAppend;
   }
 
   #unwritable(): CallRefusal {
@@ -478,15 +507,14 @@ export class RunningShard<Request, Response, Notice> {
     this.#isAppendDue = true;
     this.#deps.rounds.next((done) => {
       this.#isAppendDue = false;
-      // The append would be refused while this broker has no lease from the controller. The
-      // periodic `review` then retries it.
-      if (this.#state === 'serving' && this.#deps.partitions.hasLease()) this.#append(done);
+      // The append would be refused while this broker has no lease. The periodic `review` then
+      // retries it.
+      if (this.#state === 'serving' && this.#mayAppend) this.#append(done);
       else done();
     });
   }
 
   #append(done: () => void): void {
-    const at = { topicId: this.#partition.topicId, partition: this.#partition.number };
     const batches = this.#batches.take();
     this.#appends = batches.length;
     for (const { bytes, count } of batches) {
@@ -499,7 +527,7 @@ export class RunningShard<Request, Response, Notice> {
       } as const;
       this.#appendedTo = (this.#appendedTo + count) as Offset;
       this.#deps.metrics.written(count);
-      this.#deps.partitions.append(at, bytes, options, (outcome) => {
+      this.#deps.partitions.append(this.#at, bytes, options, (outcome) => {
         this.#appends -= 1;
         if (this.#appends === 0) done();
         this.#appended(outcome);
@@ -543,8 +571,8 @@ export class RunningShard<Request, Response, Notice> {
     // than resetting the timer whenever a member's heartbeat moves the deadline.
     if (deadlineMs >= this.#timerMs || deadlineMs === Infinity) return;
     this.#timer?.cancel();
-    const { sessions, timers } = this.#deps;
-    const nowMs = sessions.nowMs();
+    const { timers } = this.#deps;
+    const nowMs = this.#sessionMs;
     this.#timerMs = Math.max(deadlineMs, this.#nextTickMs);
     this.#timer = timers.after(Math.max(0, this.#timerMs - nowMs), () => this.#tick());
   }
@@ -552,7 +580,7 @@ export class RunningShard<Request, Response, Notice> {
   #tick(): void {
     if (this.#state !== 'serving') return;
     this.#timerMs = Infinity;
-    const nowMs = this.#deps.sessions.nowMs();
+    const nowMs = this.#sessionMs;
     const isDue = (this.#shard.nextDeadlineMs() ?? Infinity) <= nowMs;
     if (isDue && this.#deps.partitions.hasLease()) {
       this.#decide((now) => this.#shard.tick(now), true);

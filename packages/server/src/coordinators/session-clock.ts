@@ -26,8 +26,9 @@ export class SessionClock {
     this.#seenMs = clock.monotonicMs();
   }
 
-  nowMs(): number {
-    this.look(true);
+  /** Updates the clock as `look` does, and reads it. */
+  nowMs(isReachable: boolean): number {
+    this.look(isReachable);
     return this.#seenMs - this.#standstillMs;
   }
 

@@ -12,10 +12,9 @@
  * The stream of a session may break and be reopened, also to another controller. What counts is the
  * lease: a reply to a heartbeat sent at t means that the controller will not fence this broker
  * before t + session timeout, because it counts from the arrival, which is later. When the lease
- * has run out, the broker considers itself fenced and acknowledges nothing until it gets a reply
- * again. Epochs keep the data safe even without the lease; it keeps clients from talking to a
- * broker that the cluster has given up on. A broker that stalls extends its lease
- * (replicas/src/lease.ts).
+ * has run out, the broker considers itself fenced until it gets a reply again. Epochs keep the data
+ * safe even without the lease; it keeps clients from talking to a broker that the cluster has given
+ * up on. Stalls extend the lease, and so do a partition's followers (replicas/src/lease.ts).
  *
  * Whether the broker may report the end offsets of its logs depends on `certain`, which is shorter:
  * a controller that sees a stream break and finds nobody at the address fences the broker before
@@ -194,8 +193,8 @@ export class BrokerLifecycle {
   }
 
   /**
-   * If true, this broker must not acknowledge anything: the controller has fenced it, or has not
-   * answered in time.
+   * Whether the controller has fenced this broker, or has not answered in time. In the second case,
+   * followers may still extend the lease for their partitions.
    */
   get fenced(): boolean {
     return this.#fencedByController || this.#deps.clock.monotonicMs() >= this.#leaseEndMs;
@@ -206,8 +205,13 @@ export class BrokerLifecycle {
    * timeout. Unlike `!fenced`, this is not extended when the node stalls.
    */
   get hasStrictLease(): boolean {
-    const endMs = (this.#counted?.atMs ?? -Infinity) + this.#options.sessionTimeoutMs;
-    return !this.fenced && this.#deps.clock.monotonicMs() < endMs;
+    return !this.fenced && (this.leaseLeftMs ?? 0) > 0;
+  }
+
+  /** The time until `hasStrictLease` ends. See `Lease.leftMs`. */
+  get leaseLeftMs(): number | undefined {
+    if (this.#fencedByController || this.#counted === undefined) return undefined;
+    return this.#counted.atMs + this.#options.sessionTimeoutMs - this.#deps.clock.monotonicMs();
   }
 
   /**
@@ -672,7 +676,7 @@ export class BrokerLifecycle {
     else if (this.#fencedByController) logger.warn('fenced: this broker acknowledges nothing');
     else {
       logger.warn(
-        'no controller answered within the session timeout: this broker acknowledges nothing',
+        'no controller answered within the session timeout: this broker serves only what its followers confirm',
         {
           sessionTimeoutMs: this.#options.sessionTimeoutMs,
         },

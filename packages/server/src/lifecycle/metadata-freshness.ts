@@ -145,6 +145,7 @@ export class MetadataFreshness {
     return {
       isValid: () => lifecycle.hasStrictLease,
       isValidOrExtended: () => !lifecycle.fenced,
+      leftMs: () => lifecycle.leaseLeftMs,
       isCertain: () => lifecycle.certain,
       untilCertain: () => lifecycle.untilCertain(),
       whyInvalid: () => this.#outOfTouch(),

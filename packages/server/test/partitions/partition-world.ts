@@ -340,6 +340,7 @@ export class PartitionWorld {
           lease: {
             isValid: () => broker.leaseValid,
             isValidOrExtended: () => broker.leaseValid,
+            leftMs: () => undefined,
             isCertain: () => broker.leaseValid,
             untilCertain: () => Promise.resolve(),
             whyInvalid: () => 'the scenario has ended the lease of this broker',

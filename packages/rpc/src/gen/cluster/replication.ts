@@ -1442,6 +1442,267 @@ function readReplicaCompaction(decoder: Decoder, end: number): ReplicaCompaction
   return { partition, isCompacted, reach };
 }
 
+export interface ConfirmEpochsRequest {
+  readonly clusterId: string;
+  /** The broker that the leader wants to reach. */
+  readonly brokerId: number;
+  readonly topics: readonly LedTopic[];
+}
+
+/** Creates a ConfirmEpochsRequest. Missing fields get proto3's default. */
+export const confirmEpochsRequest = (
+  init: Partial<ConfirmEpochsRequest> = {},
+): ConfirmEpochsRequest => ({
+  clusterId: init.clusterId ?? '',
+  brokerId: init.brokerId ?? 0,
+  topics: init.topics ?? [],
+});
+
+export const ConfirmEpochsRequestCodec: MessageCodec<ConfirmEpochsRequest> = messageCodec(
+  sizeConfirmEpochsRequest,
+  writeConfirmEpochsRequest,
+  readConfirmEpochsRequest,
+);
+
+function sizeConfirmEpochsRequest(message: ConfirmEpochsRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.clusterId !== '') size += 1 + encoder.stringSize(message.clusterId);
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  for (const item of message.topics)
+    size += 1 + encoder.close(encoder.open(), sizeLedTopic(item, encoder));
+  return size;
+}
+
+function writeConfirmEpochsRequest(message: ConfirmEpochsRequest, encoder: Encoder): void {
+  if (message.clusterId !== '') {
+    encoder.byte(10);
+    encoder.string(message.clusterId);
+  }
+  if (message.brokerId !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.brokerId);
+  }
+  for (const item of message.topics) {
+    encoder.byte(26);
+    encoder.nested();
+    writeLedTopic(item, encoder);
+  }
+}
+
+function readConfirmEpochsRequest(decoder: Decoder, end: number): ConfirmEpochsRequest {
+  let clusterId: string = '';
+  let brokerId: number = 0;
+  const topics: LedTopic[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        clusterId = decoder.string();
+        break;
+      case 16:
+        brokerId = decoder.int32();
+        break;
+      case 26:
+        topics.push(readLedTopic(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { clusterId, brokerId, topics };
+}
+
+export interface LedTopic {
+  readonly topicId: string;
+  readonly partitions: readonly LedEpoch[];
+}
+
+/** Creates a LedTopic. Missing fields get proto3's default. */
+export const ledTopic = (init: Partial<LedTopic> = {}): LedTopic => ({
+  topicId: init.topicId ?? '',
+  partitions: init.partitions ?? [],
+});
+
+export const LedTopicCodec: MessageCodec<LedTopic> = messageCodec(
+  sizeLedTopic,
+  writeLedTopic,
+  readLedTopic,
+);
+
+function sizeLedTopic(message: LedTopic, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  for (const item of message.partitions)
+    size += 1 + encoder.close(encoder.open(), sizeLedEpoch(item, encoder));
+  return size;
+}
+
+function writeLedTopic(message: LedTopic, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  for (const item of message.partitions) {
+    encoder.byte(18);
+    encoder.nested();
+    writeLedEpoch(item, encoder);
+  }
+}
+
+function readLedTopic(decoder: Decoder, end: number): LedTopic {
+  let topicId: string = '';
+  const partitions: LedEpoch[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 18:
+        partitions.push(readLedEpoch(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partitions };
+}
+
+export interface LedEpoch {
+  readonly partition: number;
+  readonly leaderEpoch: number;
+}
+
+/** Creates a LedEpoch. Missing fields get proto3's default. */
+export const ledEpoch = (init: Partial<LedEpoch> = {}): LedEpoch => ({
+  partition: init.partition ?? 0,
+  leaderEpoch: init.leaderEpoch ?? 0,
+});
+
+export const LedEpochCodec: MessageCodec<LedEpoch> = messageCodec(
+  sizeLedEpoch,
+  writeLedEpoch,
+  readLedEpoch,
+);
+
+function sizeLedEpoch(message: LedEpoch, _encoder: Encoder): number {
+  let size = 0;
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.leaderEpoch !== 0) size += 1 + int32Size(message.leaderEpoch);
+  return size;
+}
+
+function writeLedEpoch(message: LedEpoch, encoder: Encoder): void {
+  if (message.partition !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.partition);
+  }
+  if (message.leaderEpoch !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.leaderEpoch);
+  }
+}
+
+function readLedEpoch(decoder: Decoder, end: number): LedEpoch {
+  let partition: number = 0;
+  let leaderEpoch: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        partition = decoder.int32();
+        break;
+      case 16:
+        leaderEpoch = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { partition, leaderEpoch };
+}
+
+/** Partitions are named by their index in the request, counted through all its topics. */
+export interface ConfirmEpochsResponse {
+  /** The broker follows these partitions in that epoch. */
+  readonly confirmed: readonly number[];
+  /** The broker knows a later epoch of these partitions. */
+  readonly outdated: readonly number[];
+}
+
+/** Creates a ConfirmEpochsResponse. Missing fields get proto3's default. */
+export const confirmEpochsResponse = (
+  init: Partial<ConfirmEpochsResponse> = {},
+): ConfirmEpochsResponse => ({
+  confirmed: init.confirmed ?? [],
+  outdated: init.outdated ?? [],
+});
+
+export const ConfirmEpochsResponseCodec: MessageCodec<ConfirmEpochsResponse> = messageCodec(
+  sizeConfirmEpochsResponse,
+  writeConfirmEpochsResponse,
+  readConfirmEpochsResponse,
+);
+
+function sizeConfirmEpochsResponse(message: ConfirmEpochsResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.confirmed.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.confirmed) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.outdated.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.outdated) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeConfirmEpochsResponse(message: ConfirmEpochsResponse, encoder: Encoder): void {
+  if (message.confirmed.length > 0) {
+    encoder.byte(10);
+    encoder.nested();
+    for (const item of message.confirmed) encoder.int32(item);
+  }
+  if (message.outdated.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.outdated) encoder.int32(item);
+  }
+}
+
+function readConfirmEpochsResponse(decoder: Decoder, end: number): ConfirmEpochsResponse {
+  const confirmed: number[] = [];
+  const outdated: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        confirmed.push(decoder.int32());
+        break;
+      case 10:
+        for (const packed = decoder.end(); decoder.at < packed;) confirmed.push(decoder.int32());
+        break;
+      case 16:
+        outdated.push(decoder.int32());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) outdated.push(decoder.int32());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { confirmed, outdated };
+}
+
 export interface ReplicationService {
   readonly replicate: Method<FollowerMessage, LeaderMessage, 'bidi'>;
   /**
@@ -1456,6 +1717,11 @@ export interface ReplicationService {
     DescribeCompactionResponse,
     'unary'
   >;
+  /**
+   * A leader that no controller answers asks another replica whether it still follows. Older brokers lack this call, and
+   * so confirm nothing.
+   */
+  readonly confirmEpochs: Method<ConfirmEpochsRequest, ConfirmEpochsResponse, 'unary'>;
 }
 export const ReplicationService: ReplicationService = {
   replicate: {
@@ -1478,5 +1744,12 @@ export const ReplicationService: ReplicationService = {
     audience: 'cluster',
     request: DescribeCompactionRequestCodec,
     response: DescribeCompactionResponseCodec,
+  },
+  confirmEpochs: {
+    path: '/relevo.cluster.v1.Replication/ConfirmEpochs',
+    kind: 'unary',
+    audience: 'cluster',
+    request: ConfirmEpochsRequestCodec,
+    response: ConfirmEpochsResponseCodec,
   },
 };

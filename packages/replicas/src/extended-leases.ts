@@ -1,0 +1,132 @@
+/**
+ * Keeps partitions in service while no controller renews this broker's lease (invariant P9; the
+ * reasons are in docs/leases.md). Shortly before the lease ends, the broker begins to ask the other
+ * replicas of each partition that it leads whether they still follow its leader epoch. A
+ * partition's lease is extended while all of this holds:
+ *
+ *   - Each replica that a clean election could choose has confirmed within a session timeout.
+ *   - At least one follower is in sync.
+ *   - No replica, in sync or not, has told of a later epoch.
+ *   - The topic allows no unclean elections.
+ *
+ * A confirmation is no promise: the follower may lead a moment later. So the extension covers only
+ * what stays safe then, and the time limit just sends clients away from a replaced leader. Anything
+ * else needs `confirm`.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { isMutated } from '@relevo/base/mutations';
+import type { Route, TimerHandle } from '@relevo/base/ports';
+import type { LeaderReplica } from '@relevo/broker/leader-replica';
+import type { StoredTopic } from '@relevo/controller/image';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { Lease } from './lease.ts';
+import type { Partition } from './partition.ts';
+import { EpochWitness, epochsRoute } from './replication/epoch-calls.ts';
+import type { EpochCallsDeps } from './replication/epoch-calls.ts';
+
+/** The questions begin when this part of the lease is left, so that clients notice no gap. */
+const FIRST_ROUND_PART = 0.45;
+/** How often the other replicas are asked in one session timeout. */
+const ROUNDS_PER_SESSION = 3;
+
+export interface ExtendedLeasesDeps extends EpochCallsDeps, LocalHealthDeps {
+  readonly lease: Lease;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+}
+
+export class ExtendedLeases {
+  readonly #sessionTimeoutMs: number;
+  readonly #deps: ExtendedLeasesDeps;
+  readonly #witnesses = new Map<BrokerId, EpochWitness>();
+  #timer: TimerHandle | undefined;
+
+  constructor(sessionTimeoutMs: number, deps: ExtendedLeasesDeps) {
+    this.#sessionTimeoutMs = sessionTimeoutMs;
+    this.#deps = deps;
+  }
+
+  route(): Route {
+    return epochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
+  }
+
+  /** Must be called regularly. Nothing is sent while the controller renews the lease in time. */
+  review(): void {
+    const { lease, timers } = this.#deps;
+    const leftMs = lease.leftMs() ?? Infinity;
+    if (this.#timer !== undefined || leftMs > FIRST_ROUND_PART * this.#sessionTimeoutMs) return;
+    this.#askAll();
+    this.#timer = timers.after(this.#sessionTimeoutMs / ROUNDS_PER_SESSION, () => {
+      this.#timer = undefined;
+      this.review();
+    });
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    for (const witness of this.#witnesses.values()) witness.close();
+  }
+
+  /** Whether this broker leads the partition, and its followers extend the lease for it now. */
+  covers(partition: Partition | undefined): boolean {
+    const replica = partition && this.#leadership(partition);
+    if (replica === undefined) return false;
+    const isOutdated = replica.replicas.some((id) =>
+      this.#witnesses.get(id)?.outdated.has(replica),
+    );
+    if (isOutdated && !isMutated('later-epoch-ignored')) return false;
+    const ageMsMax = isMutated('confirmations-never-expire') ? Infinity : this.#timeoutMs();
+    const oldestMs = this.#deps.clock.monotonicMs() - ageMsMax;
+    const isRecent = (id: BrokerId): boolean =>
+      (this.#witnesses.get(id)?.confirmedMs.get(replica) ?? -Infinity) > oldestMs;
+    if (isMutated('one-follower-extends-lease')) return replica.successors.some(isRecent);
+    return replica.successors.every(isRecent);
+  }
+
+  /**
+   * Asks the followers anew. Resolves with true if they confirm this broker's epoch, which proves
+   * that no other broker had begun to lead the partition when this method was called.
+   */
+  async confirm(partition: Partition | undefined): Promise<boolean> {
+    if (isMutated('confirmed-before-request')) return this.covers(partition);
+    const replica = partition && this.#leadership(partition);
+    if (partition === undefined || replica === undefined) return false;
+    const calls = replica.successors.map((id) => this.#witness(id).ask(partition, replica));
+    return (await Promise.all(calls)).every((confirmed) => confirmed.has(replica));
+  }
+
+  #askAll(): void {
+    const { table, localId } = this.#deps;
+    for (const partition of table.values()) {
+      const replica = this.#leadership(partition);
+      if (replica === undefined) continue;
+      for (const id of replica.replicas)
+        if (id !== localId) void this.#witness(id).ask(partition, replica);
+    }
+  }
+
+  /** Returns this broker's leadership of the partition, if followers may extend its lease. */
+  #leadership(partition: Partition): LeaderReplica | undefined {
+    const replica = partition.leader?.replica;
+    if (replica === undefined || this.#deps.lease.leftMs() === undefined) return undefined;
+    const hasFollower = replica.isr.length > 1 || isMutated('lone-leader-extends-lease');
+    return hasFollower && this.#isExtensible(partition) ? replica : undefined;
+  }
+
+  /** Whether the topic exists, and has only clean elections. Followers check this in their own metadata too. */
+  #isExtensible({ topicId }: Partition): boolean {
+    const { image, settingsOf } = this.#deps;
+    const topic = image().topicsById.get(topicId);
+    if (topic === undefined) return false;
+    return !settingsOf(topic).uncleanLeaderElectionEnable || isMutated('unclean-lease-extended');
+  }
+
+  #witness(id: BrokerId): EpochWitness {
+    const witness = this.#witnesses.get(id) ?? new EpochWitness(id, this.#timeoutMs, this.#deps);
+    this.#witnesses.set(id, witness);
+    return witness;
+  }
+
+  readonly #timeoutMs = (): number => stretched(this.#deps, this.#sessionTimeoutMs);
+}

@@ -1,0 +1,141 @@
+/** Both ends of the call with which a leader asks another replica to confirm its leader epochs. */
+import type { BrokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { RpcError, route } from '@relevo/base/ports';
+import type { Channel, Clock, Route, Timers, Transport } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
+import type { LeaderReplica } from '@relevo/broker/leader-replica';
+import type { ClusterImage } from '@relevo/controller/image';
+import { storedPartition } from '@relevo/controller/partition-image';
+import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
+import type { ConfirmEpochsResponse } from '@relevo/rpc/gen/cluster/replication';
+import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
+
+export interface EpochCallsDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly transport: Transport;
+  readonly clusterId: string;
+  readonly localId: BrokerId;
+  readonly table: PartitionTable;
+  readonly image: () => ClusterImage;
+}
+
+/**
+ * The route on which this broker confirms the epochs that it follows. Its role counts, not its
+ * metadata alone: after a restart the metadata may be older than an epoch in which it has led, but
+ * it takes a role only when it has caught up.
+ */
+export function epochsRoute(
+  { clusterId, localId, table, image }: EpochCallsDeps,
+  isExtensible: (partition: Partition) => boolean,
+): Route {
+  return route(methods.confirmEpochs, async (request) => {
+    if (request.clusterId !== clusterId || request.brokerId !== localId) {
+      const message = `this is broker ${localId} of cluster "${clusterId}": look up the address again`;
+      throw new RpcError('INVALID_ARGUMENT', message);
+    }
+    const confirmed: number[] = [];
+    const outdated: number[] = [];
+    let index = 0;
+    for (const { topicId, partitions } of request.topics) {
+      for (const { partition: number, leaderEpoch } of partitions) {
+        const partition = table.find(topicId, number);
+        const knownEpoch = storedPartition(image(), topicId, number)?.leaderEpoch ?? -1;
+        const follows = partition?.follower?.replica.leaderEpoch === leaderEpoch;
+        if (isMutated('any-epoch-confirmed')) confirmed.push(index);
+        else if (knownEpoch > leaderEpoch) outdated.push(index);
+        else if (follows && isExtensible(partition)) confirmed.push(index);
+        index++;
+      }
+    }
+    return { confirmed, outdated };
+  });
+}
+
+/** The leaderships that one call asks about. */
+type Questions = Map<LeaderReplica, Partition>;
+
+/**
+ * Another broker, and what it has said about this broker's leaderships. One call runs at a time,
+ * and the questions that come up meanwhile share the next one.
+ */
+export class EpochWitness {
+  /** When the last call that has confirmed a leadership was sent. */
+  readonly confirmedMs: WeakMap<LeaderReplica, number> = new WeakMap();
+  /** The leaderships for which the broker knows a later epoch. */
+  readonly outdated: WeakSet<LeaderReplica> = new WeakSet();
+  readonly #id: BrokerId;
+  readonly #deps: EpochCallsDeps;
+  readonly #timeoutMs: () => number;
+  #channel: Channel | undefined;
+  #questions: Questions = new Map();
+  #lastCall: Promise<ReadonlySet<LeaderReplica>> = Promise.resolve(new Set());
+  #isClosed = false;
+
+  constructor(id: BrokerId, timeoutMs: () => number, deps: EpochCallsDeps) {
+    this.#id = id;
+    this.#timeoutMs = timeoutMs;
+    this.#deps = deps;
+  }
+
+  /** Adds a question to a call that is not sent yet. Resolves with the leaderships that the call confirms. */
+  ask(partition: Partition, replica: LeaderReplica): Promise<ReadonlySet<LeaderReplica>> {
+    if (this.#questions.size === 0) this.#lastCall = this.#callAfter(this.#lastCall);
+    this.#questions.set(replica, partition);
+    return this.#lastCall;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#channel?.close();
+  }
+
+  async #callAfter(previous: Promise<unknown>): Promise<ReadonlySet<LeaderReplica>> {
+    await previous;
+    await nextTurn(this.#deps.timers);
+    const byTopic = new Map<string, Questions>();
+    for (const [replica, partition] of this.#questions) {
+      const ofTopic: Questions = byTopic.get(partition.topicId) ?? new Map();
+      byTopic.set(partition.topicId, ofTopic.set(replica, partition));
+    }
+    this.#questions = new Map();
+    const asked = [...byTopic.values()].flatMap((ofTopic) => [...ofTopic.keys()]);
+    const at = (indexes: readonly number[] = []): LeaderReplica[] =>
+      indexes.flatMap((index) => asked[index] ?? []);
+    const sentMs = this.#deps.clock.monotonicMs();
+    const response = await this.#send(byTopic);
+    const confirmed = new Set(at(response?.confirmed));
+    for (const replica of confirmed) this.confirmedMs.set(replica, sentMs);
+    for (const replica of at(response?.outdated)) this.outdated.add(replica);
+    return confirmed;
+  }
+
+  /** Resolves with undefined if the broker does not answer, or is too old to know the call. */
+  async #send(byTopic: ReadonlyMap<string, Questions>): Promise<ConfirmEpochsResponse | undefined> {
+    const { clusterId, image, transport } = this.#deps;
+    const address = image().brokers.get(this.#id)?.peerAddress;
+    if (address === undefined || this.#isClosed) return undefined;
+    if (this.#channel?.address !== address) {
+      this.#channel?.close();
+      this.#channel = transport.dial(address);
+    }
+    const topics = Array.from(byTopic, ([topicId, ofTopic]) => ({
+      topicId,
+      partitions: Array.from(ofTopic, ([{ leaderEpoch }, { number }]) => ({
+        partition: number,
+        leaderEpoch,
+      })),
+    }));
+    const request = { clusterId, brokerId: this.#id, topics };
+    try {
+      const limits = { deadlineMs: this.#timeoutMs() };
+      return await this.#channel.call(methods.confirmEpochs, request, limits);
+    } catch (error) {
+      if (!(error instanceof RpcError)) throw error;
+      if (!this.#isClosed) this.#channel.checkAddress?.();
+      return undefined;
+    }
+  }
+}

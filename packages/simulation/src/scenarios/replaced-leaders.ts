@@ -1,0 +1,168 @@
+/**
+ * Each script replaces a leader that hears no controller, in a way that only one rule of the extended lease notices (P9, G4).
+ * Node 3 is the only controller. `--profile` chooses the script; without it, the seed does.
+ */
+import { defined } from '@relevo/base/assert';
+import { HeartbeatApi } from '@relevo/kafka/gen/apis';
+import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
+import { check } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { beginOutage } from '../faults/outages.ts';
+import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
+import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
+import { probeLeases } from '../workloads/lease-probes.ts';
+import { scripted } from '../workloads/rig.ts';
+import type { Rig } from '../workloads/rig.ts';
+import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { WrittenTopic } from '../workloads/written-topic.ts';
+
+const [LEADER, FOLLOWER, SUCCESSOR, CONTROLLER] = [0, 1, 2, 3];
+/** Longer than a lease and its extension. */
+const WAIT_MS = 3_500;
+const OFFSETS = '__consumer_offsets';
+const UNCLEAN = { 'unclean.leader.election.enable': true };
+
+export const REPLACEMENTS: Readonly<Record<string, (rig: Rig) => Promise<void>>> = {
+  'followers-move-on': (rig) => replaceAfterOutage(rig, [CONTROLLER]),
+  'followers-fall-silent': (rig) => replaceAfterOutage(rig, rig.cluster.ids),
+  'one-follower-stays': async (rig) => {
+    await createTopic(rig);
+    split(rig);
+  },
+  'eligible-successor': async (rig) => {
+    await createTopic(rig, { 'min.insync.replicas': 3 });
+    await dropSuccessor(rig);
+    split(rig);
+  },
+  'joining-successor': async (rig) => {
+    await createTopic(rig);
+    await dropSuccessor(rig);
+    const { monitor } = rig.cluster;
+    // The network splits when the controller has accepted the proposal, and before it can answer.
+    monitor.imageListeners.add(function splitOnJoin(): void {
+      if (!isInSync(rig, SUCCESSOR)) return;
+      monitor.imageListeners.delete(splitOnJoin);
+      split(rig);
+    });
+  },
+  'unclean-successor': async (rig) => {
+    await createTopic(rig, UNCLEAN);
+    await dropSuccessor(rig);
+    split(rig);
+  },
+  'forced-successor': async (rig) => {
+    await createTopic(rig);
+    await dropSuccessor(rig);
+    split(rig, [CONTROLLER]);
+    await forceElection(rig);
+  },
+  'lone-leader': async (rig) => {
+    await createTopic(rig, { 'min.insync.replicas': 1 }, [LEADER, SUCCESSOR]);
+    await dropSuccessor(rig);
+    split(rig);
+    await forceElection(rig);
+  },
+  'replaced-coordinator': replaceCoordinator,
+};
+
+export const replacedLeadersRun: Scenario = (seed, options) =>
+  scripted('replaced-leaders', async ({ world, prng, start }) => {
+    const name = options?.profile ?? prng.pick(Object.keys(REPLACEMENTS));
+    const rig = await start({
+      brokers: 4,
+      voters: [CONTROLLER],
+      settings: (id) => ({
+        ...KAFKA_SETTINGS,
+        'process.roles': id === CONTROLLER ? 'controller' : 'broker',
+        'offsets.topic.num.partitions': '1',
+        'group.initial.rebalance.delay.ms': '0',
+      }),
+    });
+    const stop = probeLeases(rig.cluster);
+    await defined(REPLACEMENTS[name], `the profile ${name}`)(rig);
+    const isProbed = (): boolean => 'checked: replaced leaders' in world.coverage;
+    await world.until('a leader is replaced', isProbed, WITHIN_MS);
+    await world.sleep(WAIT_MS);
+    await stop();
+    world.network.heal();
+    await rig.cluster.until(() => rig.cluster.unhealthy());
+  })(seed, options);
+
+async function createTopic(
+  rig: Rig,
+  config: Readonly<Record<string, number | boolean>> = {},
+  replicas: readonly number[] = [LEADER, FOLLOWER, SUCCESSOR],
+): Promise<WrittenTopic> {
+  const topic = await WrittenTopic.create(rig, { topic: TOPIC, assignment: [replicas], config });
+  await topic.write(0);
+  return topic;
+}
+
+const isInSync = ({ cluster }: Rig, id: number): boolean =>
+  cluster.partitions(TOPIC)[0]?.isr.some((member) => member === id) === true;
+
+/** Cuts the leader and its follower off from `others`. */
+function split({ world }: Rig, others: readonly number[] = [SUCCESSOR, CONTROLLER]): void {
+  world.network.partition([LEADER, FOLLOWER].map(hostOf), others.map(hostOf));
+}
+
+/** Keeps the successor away until all know that it is out of sync. */
+async function dropSuccessor(rig: Rig): Promise<void> {
+  const end = await beginOutage(rig.cluster, SUCCESSOR, 'isolate', []);
+  const isKnown = (): boolean =>
+    !isInSync(rig, SUCCESSOR) && rig.cluster.monitor.images.isCurrent(LEADER);
+  await rig.world.until('a replica is out of sync', isKnown, WITHIN_MS);
+  end();
+}
+
+/** An operator allows an unclean election, of which the leader does not hear. */
+async function forceElection({ world }: Rig): Promise<void> {
+  await world.sleep(WAIT_MS);
+  const { admin } = await connectClient(world, 'operator', [addressOf(SUCCESSOR)]);
+  await admin.alterTopicConfig({ topic: TOPIC, set: UNCLEAN });
+}
+
+/** The leader serves without a controller. When that returns, the leader is cut off from `others`. */
+async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<void> {
+  const { world, cluster, client } = rig;
+  const topic = await createTopic(rig);
+  const restart = await beginOutage(cluster, CONTROLLER, 'kill');
+  await world.sleep(WAIT_MS);
+  await topic.write(0);
+  await topic.read(0);
+  const hasty = client.producer({ acks: 'leader', idempotent: false, deliveryTimeoutMs: 1_000 });
+  const [{ status }] = await Promise.allSettled([hasty.send({ topic: TOPIC, value: 'hasty' })]);
+  check(status === 'rejected', 'P7: a write with acks=1 was acknowledged without a controller');
+  world.cut(hostOf(LEADER), others.map(hostOf));
+  restart();
+  await world.sleep(WAIT_MS);
+  await topic.write(0);
+}
+
+/** A heartbeat reaches the old coordinator just after the new one has begun to count the member's session. */
+async function replaceCoordinator(rig: Rig): Promise<void> {
+  const { world, cluster } = rig;
+  await createTopic(rig);
+  const client = (await KafkaClients.start(world)).connect('member');
+  const timeouts = { sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 };
+  const member = new KafkaGroup(client, { group: 'billing', topic: TOPIC, ...timeouts });
+  const join = async (): Promise<void> => {
+    while ((await member.join()) === undefined) await world.sleep(10);
+  };
+  await world.within('the member joins', WITHIN_MS, join());
+  const coordinator = (): number | undefined => cluster.leaderOf(`${OFFSETS}-0`)?.broker;
+  const old = defined(coordinator(), 'the coordinator');
+  const isRenewed = async (): Promise<boolean> =>
+    (await client.call(old, HeartbeatApi, heartbeatRequest(member.identity()))).errorCode === 0;
+  const restart = await beginOutage(cluster, CONTROLLER, 'kill');
+  await world.sleep(WAIT_MS);
+  check(await isRenewed(), 'liveness: a heartbeat is refused without a controller');
+  const committed = await member.commit(new Map([[0, 1]]));
+  check(committed.length === 1, 'liveness: a commit is refused without a controller');
+  check((await member.committed([0])) === undefined, 'P7: offsets are read without a controller');
+  world.cut(hostOf(old), [hostOf(CONTROLLER)]);
+  restart();
+  await world.until('another broker coordinates', () => (coordinator() ?? old) !== old, WITHIN_MS);
+  check(!(await isRenewed()), 'G4: a replaced coordinator has renewed the lease of a member');
+}

@@ -1,0 +1,44 @@
+/** Checks that a replaced leader without a controller soon stops serving (P9). */
+import { partitionName } from '@relevo/base/ids';
+import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { check } from '../cluster/run.ts';
+import { repeat } from './rig.ts';
+
+const PROBE_EVERY_MS = 100;
+const ONE_BYTE = { leaderEpoch: -1, maxBytes: 1, atLeastOne: true };
+
+/** Reads at all brokers that believe they lead, until the returned function is called. */
+export function probeLeases(cluster: CheckedCluster): () => Promise<void> {
+  const { world } = cluster;
+  const allowedMs = cluster.config(0)['broker.session.timeout.ms'] + PROBE_EVERY_MS;
+  /** When a leadership was first seen beside a later one. */
+  const replacedMs = new Map<string, number>();
+
+  async function probe(topicId: string, partition: number, name: string): Promise<void> {
+    const at = { topicId, partition };
+    const leaders = cluster.ids.flatMap((id) => {
+      const io = cluster.process(id).alive ? cluster.parts(id)?.partitions : undefined;
+      const led = io?.led(at);
+      return io && led ? [{ id, io, ...led }] : [];
+    });
+    for (const { id, io, leaderEpoch, highWatermark: offset } of leaders) {
+      if (io.hasLease() || leaders.every((other) => other.leaderEpoch <= leaderEpoch)) continue;
+      const key = `${name} in epoch ${leaderEpoch}`;
+      const sinceMs = replacedMs.get(key) ?? world.nowMs;
+      replacedMs.set(key, sinceMs);
+      if (world.nowMs - sinceMs < allowedMs) continue;
+      world.count('checked: replaced leaders');
+      const { kind } = await io.read(at, { ...ONE_BYTE, offset });
+      check(
+        kind === 'refused',
+        `P9: broker ${id} serves ${key}, ${allowedMs} ms after it was replaced`,
+      );
+    }
+  }
+
+  return repeat(async () => {
+    for (const { id, name, partitions } of cluster.image.topicsById.values())
+      for (const number of partitions.keys()) await probe(id, number, partitionName(name, number));
+    await world.sleep(PROBE_EVERY_MS);
+  });
+}
