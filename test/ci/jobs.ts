@@ -272,7 +272,7 @@ const FULL: readonly Job[] = [
   benchmarks('streams', [75, 0.8], 'streams streams-state streams-merge', ['java']),
   benchmarks('failover', [60, 1.5], 'failover'),
   benchmarks('wide', [35, 0.8], 'wide', ['python']),
-  benchmarks('overload', [220, 1.5], 'overload', ['python']),
+  benchmarks('overload', [220, 'all'], 'overload', ['python']),
   benchmarks('kafka', [90, 1], 'peers mirror', ['java', 'python']),
 
   program('tour', [300, 0.5], 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),

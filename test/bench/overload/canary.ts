@@ -53,7 +53,10 @@ export async function startCanary(site: Site, protocol: Protocol) {
     records.every(({ ackedMs, readMs }) => ackedMs !== undefined && readMs !== undefined);
   for (const count of [PARTITIONS, WARM_UP_RECORDS]) {
     for (; records.length < count; await pause(3)) send();
-    await until("the canary's first records", isDrained);
+    await until("the canary's first records", isDrained).catch(async (error: unknown) => {
+      await client.close();
+      throw error;
+    });
   }
   const timer = setInterval(send, EVERY_MS);
   return {

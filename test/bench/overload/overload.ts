@@ -17,7 +17,7 @@ import { startKafkaSite } from './kafka-site.ts';
 import { measure, warmUp } from './measure.ts';
 import { startRelevoSite } from './relevo-site.ts';
 import { HEAD, faultsOf, lineOf, missesOf, type Result } from './report.ts';
-import { PROTOCOLS, rowsOf, type Protocol, type Row } from './rows.ts';
+import { PROTOCOLS, rowsOf } from './rows.ts';
 import { createTopics, type Site } from './site.ts';
 
 const { values } = parseArgs({
@@ -75,13 +75,15 @@ async function runRelevo(system: string, root: string): Promise<void> {
   for (const row of rows) {
     let site: Site | undefined;
     for (const protocol of row.protocols) {
-      if (site === undefined) {
+      const result = await runRow({ system, row, protocol }, async () => {
+        if (site !== undefined) return site;
         site = await startRelevoSite(root, row, options);
         await createTopics(site, row.topics);
-      }
-      const hasFailed = faultsOf(await runRow(system, site, row, protocol)).length > 0;
+        return site;
+      });
+      const hasFailed = faultsOf(result).length > 0;
       if (!hasFailed && row.heapMb === undefined) continue;
-      await site.end({ keepsLogs: hasFailed });
+      await site?.end({ keepsLogs: hasFailed });
       site = undefined;
     }
     await site?.end();
@@ -95,14 +97,21 @@ async function runKafka(): Promise<void> {
   if (site === undefined) return;
   await warmUp(site, Math.min(seconds, 60));
   for (const row of own) {
-    await createTopics(site, row.topics);
-    await runRow('Kafka', site, row, 'kafka');
+    await runRow({ system: 'Kafka', row, protocol: 'kafka' }, () =>
+      createTopics(site, row.topics).then(() => site),
+    );
   }
   await site.end();
 }
 
-async function runRow(system: string, site: Site, row: Row, protocol: Protocol): Promise<Result> {
-  const outcome = await measure(site, row, protocol, seconds).catch(String);
+/** A failure ends only its row, also in `setUp`. */
+async function runRow(
+  { system, row, protocol }: Omit<Result, 'outcome'>,
+  setUp: () => Promise<Site>,
+): Promise<Result> {
+  const outcome = await setUp()
+    .then((site) => measure(site, row, protocol, seconds))
+    .catch(String);
   const result = { system, row, protocol, outcome };
   results.push(result);
   console.log(lineOf(result));

@@ -68,9 +68,6 @@ export async function startRelevoSite(
     return text(await httpCall(broker.httpAddress, { path, ...login }));
   };
   for (const broker of brokers) broker.start();
-  await until('the brokers', () => Promise.all(brokers.map((broker) => get(broker, '/readyz'))), {
-    everyMs: 100,
-  });
   const site: Site = {
     pids: brokers.flatMap(({ pid }) => pid ?? []),
     ca: files.tls.ca,
@@ -90,7 +87,15 @@ export async function startRelevoSite(
       console.error(`  the brokers' logs are in ${cluster.directory}`);
     },
   };
-  if (isSecure) await createUser(site);
+  try {
+    await until('the brokers', () => Promise.all(brokers.map((broker) => get(broker, '/readyz'))), {
+      everyMs: 100,
+    });
+    if (isSecure) await createUser(site);
+  } catch (error) {
+    await site.end({ keepsLogs: true });
+    throw error;
+  }
   return site;
 }
 
