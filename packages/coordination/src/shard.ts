@@ -120,6 +120,11 @@ export interface Shard<Request, Response, Notice> {
   sizes?(): StateSizes;
   /** Returns undefined for a call that only uses the state that exists. Such a call is never refused for memory. */
   newState?(request: Request): NewState | undefined;
+  /**
+   * Whether clients send this call only once, whatever the answer. A coordinator that cannot decide it yet still does so
+   * later, before any newer call that needs a lease. Default: false.
+   */
+  isSentOnce?(request: Request): boolean;
   /** Nobody waits for the reply any more. */
   forget(call: CallId): void;
   /** Called when `nextDeadlineMs` has passed. */

@@ -165,3 +165,19 @@ describe('what old versions of the Kafka protocol could not carry', () => {
     expect(refusals).toMatchObject([{ code: 'OFFSET_METADATA_TOO_LARGE' }]);
   });
 });
+
+test.each([
+  ['consumerHeartbeat', { memberEpoch: -1 }, true],
+  ['consumerHeartbeat', { memberEpoch: -2 }, true],
+  ['consumerHeartbeat', { memberEpoch: 0 }, false],
+  ['consumerHeartbeat', { memberEpoch: -1, rack: LONG }, false],
+  ['shareHeartbeat', { memberEpoch: -1 }, true],
+  ['commitOffsets', { memberEpoch: -1 }, false],
+  ['leaveGroup', { members: [{ memberId: 'a' }] }, true],
+  ['leaveGroup', { members: [{ memberId: '', instanceId: 'a' }] }, false],
+])(
+  "only a member's own leave outlasts a coordinator's refusal: %s (%#)",
+  (kind, request, isKept) => {
+    expect(new Coordinator().shard.isSentOnce({ kind, request } as never)).toBe(isKept);
+  },
+);

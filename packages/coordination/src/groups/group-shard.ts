@@ -58,6 +58,9 @@ import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 import type { MayDescribe } from './topic-visibility.ts';
 
+/** A postponed leave stays in memory unchecked, so it may not be much longer than a real one. */
+const LEAVE_LENGTH_MAX = 4096;
+
 export type GroupCallKind = keyof GroupCalls;
 export type GroupRequest = RequestOf<GroupCalls>;
 /** The response to a request of some kind is `GroupCalls[Kind][1]`. */
@@ -324,6 +327,15 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */
   needsAllWritten({ kind }: GroupRequest): boolean {
     return kind === 'syncGroup' && !isMutated('assignment-unwritten');
+  }
+
+  /** A member's own leave. If it were lost, nobody would read the member's partitions until its session ends. */
+  isSentOnce({ kind, request }: GroupRequest): boolean {
+    const isLeave =
+      kind === 'leaveGroup'
+        ? request.members.length === 1 && request.members[0]?.memberId !== ''
+        : (kind === 'consumerHeartbeat' || kind === 'shareHeartbeat') && request.memberEpoch < 0;
+    return isLeave && JSON.stringify(request).length <= LEAVE_LENGTH_MAX;
   }
 
   tick(now: Now): GroupDecision {

@@ -50,6 +50,8 @@ const COMMIT_TIMEOUT_MS = 5_000;
  * because Kafka clients may use the same connection for other requests.
  */
 const LOAD_WAIT_MS = 500;
+/** Further calls are not postponed. A member whose leave is dropped stays until its session ends. */
+const POSTPONED_MAX = 2_000;
 /**
  * The shortest time between two ticks (timeout checks) of a coordinator. It prevents a busy loop if
  * the next deadline stays in the past.
@@ -107,6 +109,9 @@ export class RunningShard<Request, Response, Notice> {
    * that the state is not stale.
    */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
+  /** Calls that nobody waits for any more, and that must still be decided: see `isSentOnce`. */
+  readonly #postponed: [Request, CallId][] = [];
+  #isCatchingUp = false;
   /** The reply callbacks of the calls that the shard has accepted but not answered yet. */
   readonly #callers = new Map<CallId, Answer<Response>>();
   /** The coordinator's results whose replies wait for the high watermark to reach their records. */
@@ -248,7 +253,13 @@ export class RunningShard<Request, Response, Notice> {
     const hasLease = this.#deps.partitions.hasLease();
     if (!hasLease && !(this.#shard.worksWithoutController?.(request) === true && this.#mayAppend)) {
       const message = `the coordinator (${this.#partition.name}) has lost contact with the controllers: try again shortly`;
+      this.#postpone(request, id);
       answer({ refusal: { code: 'COORDINATOR_NOT_AVAILABLE', message } });
+      return;
+    }
+    if (this.#mustCatchUp) {
+      this.#holdBack(request, id, answer);
+      this.#catchUp();
       return;
     }
     if (this.#hasDropped && this.#shard.needsAllWritten?.(request) === true) {
@@ -347,8 +358,32 @@ export class RunningShard<Request, Response, Notice> {
     this.#early.set(id, { request, answer, untilMs });
   }
 
+  #postpone(request: Request, id: CallId): void {
+    if (this.#postponed.length < POSTPONED_MAX && this.#shard.isSentOnce?.(request) === true)
+      this.#postponed.push([request, id]);
+  }
+
+  get #mustCatchUp(): boolean {
+    return this.#postponed.length > 0 && this.isServing && this.#deps.partitions.hasLease();
+  }
+
+  /** Decides one postponed call in each turn, because all at once could cost the lease again. */
+  #catchUp(): void {
+    if (this.#isCatchingUp || !this.#mustCatchUp) return;
+    this.#isCatchingUp = true;
+    this.#deps.timers.soon(() => {
+      this.#isCatchingUp = false;
+      const call = this.#mustCatchUp ? this.#postponed.shift() : undefined;
+      if (call !== undefined) this.#decide((now) => this.#shard.handle(...call, now));
+      if (this.#mustCatchUp) this.#catchUp();
+      else this.#serveEarly();
+    });
+  }
+
   /** Drops a call whose caller no longer waits. Returns false if it was already answered. */
   forget(id: CallId): boolean {
+    const early = this.#early.get(id);
+    if (early !== undefined) this.#postpone(early.request, id);
     if (this.#early.delete(id)) return true;
     const isWaiting = this.#callers.delete(id);
     if (isWaiting) this.#shard.forget(id);
@@ -382,6 +417,7 @@ export class RunningShard<Request, Response, Notice> {
     this.#isShort = this.#led?.shortage !== undefined;
     this.#serveIfLatest();
     this.#refuseEarly();
+    this.#catchUp();
     this.#waiting.expire(this.#deps.clock.monotonicMs(), ({ replies }) => {
       const message =
         'the replicas did not confirm the change in time: it may still take effect. Try again';
@@ -408,9 +444,10 @@ export class RunningShard<Request, Response, Notice> {
 
   #refuseEarly(): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    for (const [id, { answer, untilMs }] of this.#early) {
+    for (const [id, { request, answer, untilMs }] of this.#early) {
       if (nowMs < untilMs) return;
       this.#early.delete(id);
+      this.#postpone(request, id);
       const refusal = this.#state === 'loading' ? loadingRefusal : unconfirmedRefusal;
       answer({ refusal: refusal(this.#partition) });
     }

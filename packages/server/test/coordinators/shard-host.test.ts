@@ -95,6 +95,40 @@ test('a coordinator that has no contact with the controllers for a moment goes o
     expect(await asked).toBe('set');
   }));
 
+test('a leave that is refused for want of a lease takes effect when the lease is back', () =>
+  running(async (world) => {
+    world.broker(1).leaseValid = false;
+    for (const values of [{ a: 'left' }, { b: 'joined' }, { c: 'left' }])
+      expect(await world.ask(1, { kind: 'set', values })).toBe('COORDINATOR_NOT_AVAILABLE');
+    await world.world.sleep(10_000);
+    expect(world.notices).toEqual([]);
+    world.broker(1).leaseValid = true;
+    await world.world.sleep(1000);
+    expect(world.notices).toEqual(['a', 'c']);
+  }));
+
+test('a refused leave does not remove a member that has joined again', () =>
+  running(async (world) => {
+    world.broker(1).leaseValid = false;
+    for (const key of 'abc') await world.ask(1, { kind: 'set', values: { [key]: 'left' } });
+    world.broker(1).leaseValid = true;
+    expect(await world.ask(1, { kind: 'set', values: { c: 'joined' } })).toBe('set');
+    await world.world.sleep(1000);
+    expect(await world.ask(1, { kind: 'get', key: 'b' })).toBe('left');
+    expect(await world.ask(1, { kind: 'get', key: 'c' })).toBe('joined');
+  }));
+
+test('a leave that waits takes effect although its client disconnects', () =>
+  running(async (world) => {
+    world.broker(1).leaseValid = false;
+    await world.ask(1, { kind: 'set', values: { a: 'left' } });
+    world.broker(1).leaseValid = true;
+    for (const values of [{ b: 'joined' }, { c: 'left' }])
+      world.start(1, { kind: 'set', values }, () => undefined)?.();
+    await world.world.sleep(1000);
+    expect(world.notices).toEqual(['a', 'c']);
+  }));
+
 test('a decision that does not fit into a batch changes nothing', () =>
   running(
     async (world) => {

@@ -52,6 +52,8 @@ class TableShard implements Shard<Asked, string, string> {
     }
   }
 
+  isSentOnce = (asked: Asked): boolean =>
+    asked.kind === 'set' && Object.values(asked.values).includes('left');
   needsLatest = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'latest';
   needsAllWritten = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'written';
 
