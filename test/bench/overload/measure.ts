@@ -135,7 +135,7 @@ function startLoad(
   const program =
     load === 'members' && protocol === 'kafka'
       ? withLibrdkafka('loads/members.py')
-      : [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'loads/main.ts')];
+      : [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'loads/program.ts')];
   const child = new LineProcess(
     'nice',
     ['-n', String(NICENESS), ...program, JSON.stringify(order)],

@@ -1,4 +1,4 @@
-"""members.py ORDER: the load of members.ts on librdkafka, with group.protocol=consumer. Input and output are those of main.ts."""
+"""members.py ORDER: the load of members.ts on librdkafka, with group.protocol=consumer. Input and output are those of program.ts."""
 import json
 import os
 import sys

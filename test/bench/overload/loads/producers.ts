@@ -74,9 +74,13 @@ const LIVES: Record<Protocol, (order: Order) => Promise<Life> | Life> = {
       partition,
       value: VALUE,
     }));
-    return () => {
+    return async () => {
       const producer = relevo.producer();
-      return producer.send(records).finally(() => producer.close());
+      try {
+        await producer.send(records);
+      } finally {
+        await producer.close();
+      }
     };
   },
   http({ topics: { name, partitions } }) {

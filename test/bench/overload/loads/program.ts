@@ -1,4 +1,4 @@
-/** `main.ts ORDER`: the process of a load. It answers each line of its input (prepare, start or report) with its progress. */
+/** `program.ts ORDER`: the process of a load. It answers each line of its input (prepare, start or report) with its progress. */
 import { createInterface } from 'node:readline';
 import { greedy } from './greedy.ts';
 import { Tally, type Order } from './load.ts';
