@@ -58,7 +58,13 @@ test('a broker is not held back by what this one has passed on, so two never wai
 });
 
 /** Greedy producers and a canary write for 30 s through one link of 20 MB/s. The last 15 s are measured. */
-function throughOneLink({ roundTripMs = 5, greedy = 12, batchBytes = 250_000, canaryFromMs = 0 }) {
+function throughOneLink({
+  roundTripMs = 5,
+  greedy = 12,
+  batchBytes = 250_000,
+  canaryFromMs = 0,
+  greedyFromMs = 1000,
+}) {
   let [nowMs, freeMs, sentBytes] = [0, 0, 0];
   const link: { dueMs: number; done: (outcome: unknown) => void }[] = [];
   const produces = new Produces({
@@ -99,7 +105,7 @@ function throughOneLink({ roundTripMs = 5, greedy = 12, batchBytes = 250_000, ca
   for (; nowMs < 30_000; nowMs += 2) {
     while (link[0]?.dueMs <= nowMs) link.shift()?.done({ kind: 'appended' });
     if (nowMs % 50 === 0 && nowMs >= canaryFromMs) canary.send();
-    if (nowMs >= 1000) for (const { send } of others) send();
+    if (nowMs >= greedyFromMs) for (const { send } of others) send();
   }
   const counts = others.map(({ tookMs }) => tookMs.length);
   return {
@@ -113,6 +119,7 @@ test.each([
   ['near followers', {}, 150],
   ['distant followers', { roundTripMs: 200 }, 450],
   ['a canary that comes later', { canaryFromMs: 2000 }, 150],
+  ['the start of a burst', { greedyFromMs: 15_000 }, 350],
   ['many producers with small batches', { greedy: 40, batchBytes: 60_000 }, 150],
 ])(
   'greedy producers wait, share the whole rate, and let a light one pass: %s',

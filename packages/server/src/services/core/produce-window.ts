@@ -8,6 +8,8 @@
  */
 
 const WINDOW_BYTES_MIN = 1024 * 1024;
+/** An unused window shrinks to about this size, because a burst would fill it before any delay shows. */
+const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
 /** Light producers may wait this many times as long as behind a short queue, and always `TARGET_MIN_MS`. */
 const TARGET_FACTOR = 1.5;
 const TARGET_MIN_MS = 25;
@@ -45,6 +47,7 @@ export class ProduceWindow {
 
   /** Takes note of a light producer's write that all in-sync replicas have confirmed. */
   observe({ fromMs, nowMs, aheadBytes }: LightWrite): void {
+    this.#bytes = this.bytesAt(nowMs);
     this.#observedMs = nowMs;
     const period = this.#period;
     // A write from before the last change says nothing about the present window.
@@ -58,7 +61,9 @@ export class ProduceWindow {
     this.#period = { fromMs: nowMs, writes: 0, tookMs: 0 };
     const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * this.#unqueuedMs);
     const factor = targetMs / (period.tookMs / period.writes);
-    if (factor >= 1) this.#resize(this.#bytes * Math.min(factor, FACTOR_MAX));
+    const isUnused = this.#bytes > Math.max(UNUSED_BYTES_MAX, 2 * aheadBytes);
+    if (isUnused && (factor >= 1 || isUnqueued)) this.#resize(this.#bytes / FACTOR_MAX);
+    else if (factor >= 1) this.#resize(this.#bytes * Math.min(factor, FACTOR_MAX));
     else if (!isUnqueued)
       this.#resize(Math.min(this.#bytes, aheadBytes) * Math.max(factor, FACTOR_MIN));
   }
