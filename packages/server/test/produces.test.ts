@@ -2,6 +2,7 @@
 import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { Access, CLUSTER } from '#compiled/services/core/access';
 import { Produces } from '#compiled/services/core/produces';
+import { HELD_BYTES_MAX, assertRoomInAll } from '#compiled/services/relay/plain-queue';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { expect, test } from 'vitest';
 
@@ -131,3 +132,11 @@ test.each([
     expect(fairness).toBeGreaterThan(0.8);
   },
 );
+
+test('a relay that large writes have filled still takes small ones, up to a limit', () => {
+  const write = (heldBytes: number, bytes: number) => () =>
+    assertRoomInAll({ bytes: heldBytes }, [{ records: [], bytes }]);
+  expect(write(HELD_BYTES_MAX, 100)).not.toThrow();
+  expect(write(HELD_BYTES_MAX, 100_000)).toThrow('try again later');
+  expect(write(1.125 * HELD_BYTES_MAX, 100)).toThrow('try again later');
+});

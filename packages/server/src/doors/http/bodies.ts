@@ -6,6 +6,7 @@ import { Semaphore } from '@relevo/base/semaphore';
 import { excessIn } from '@relevo/http-api/json-text';
 import { BODIES_BYTES_MAX } from '@relevo/http-api/limits';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import { limitFor } from '../../services/core/producer-gate.ts';
 import { apparentCoding, codingsIn, decompress } from './content-codings.ts';
 import { invalid } from './problems.ts';
 import { whenClosed } from './when-closed.ts';
@@ -45,7 +46,7 @@ export class Bodies {
     }
     const { length } = body;
     if (socket.destroyed) throw gone();
-    if (this.#heldBytes + length > BODIES_BYTES_MAX) throw throttled();
+    if (this.#heldBytes + length > limitFor(length, BODIES_BYTES_MAX)) throw throttled();
     this.#heldBytes += length;
     whenClosed(response, socket, () => (this.#heldBytes -= length));
     return body;
@@ -71,7 +72,8 @@ export class Bodies {
         chunks.push(chunk);
         bytes += chunk.length;
         this.#heldBytes += chunk.length;
-        if (bytes <= bytesMax && this.#heldBytes <= BODIES_BYTES_MAX) return;
+        const heldMax = limitFor(Number(length ?? bytes), BODIES_BYTES_MAX);
+        if (bytes <= bytesMax && this.#heldBytes <= heldMax) return;
         request.off('data', take);
         chunks.length = 0;
         reject(bytes > bytesMax ? tooLarge() : throttled());

@@ -18,6 +18,13 @@ const HEAVY_MS = 1_000;
 /** The window leaves the rest of the memory to the light connections. */
 const WINDOW_SHARE_MAX = 0.75;
 
+/**
+ * The limit of a shared buffer that applies to a write of this size. Small writes may exceed `bytesMax` by an
+ * eighth, so that they are not refused when large ones have filled the buffer.
+ */
+export const limitFor = (writeBytes: number, bytesMax: number): number =>
+  writeBytes <= LIGHT_BYTES_MAX ? bytesMax + bytesMax / 8 : bytesMax;
+
 /** A producer's connection or stream. */
 export interface ProducerOutlet {
   /** Stop reading from the producer: the broker has too many unanswered bytes. */

@@ -8,6 +8,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
+import { limitFor } from '../core/producer-gate.ts';
 import { takeJobs } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
 
@@ -117,7 +118,7 @@ export class JobQueue {
 /** Throws an ApiError if the broker has no room for more records, for any partition. */
 export function assertRoomInAll(held: Held, more: readonly Weight[]): void {
   const bytes = more.reduce((sum, each) => sum + costOf(each), held.bytes);
-  if (held.bytes === 0 || bytes <= HELD_BYTES_MAX) return;
+  if (held.bytes === 0 || bytes <= limitFor(bytes - held.bytes, HELD_BYTES_MAX)) return;
   throw new ApiError(
     'THROTTLED',
     `this broker has ${held.bytes} bytes of records waiting for partition leaders, the limit is ` +
