@@ -23,6 +23,8 @@ export interface Login {
   /** Java and librdkafka get their tokens from the identity provider. The others are given one. */
   readonly tokenUrl?: string;
   readonly token?: string;
+  /** Only KafkaJS. Default: the same for all programs. */
+  readonly clientId?: string;
   /** Only sarama: SaslHandshake in version 0. */
   readonly hasOldHandshake?: boolean;
 }

@@ -153,7 +153,7 @@ test('a login with a token succeeds once the broker can load the keys for it', a
   expect(offsets).toEqual([0]);
 });
 
-test('a consumer with a SCRAM login goes on after the controller has hung', async () => {
+test('a consumer with a SCRAM login goes on after the controller has hung, and the admin logs in meanwhile', async () => {
   const topic = 'logins';
   const member = await memberOf(topic);
   await member.ask('poll', { ms: 0 });
@@ -161,6 +161,7 @@ test('a consumer with a SCRAM login goes on after the controller has hung', asyn
   cluster.broker(CONTROLLER).signal('SIGSTOP');
   const isDisconnected = () => /Closed connection|Connection error/.test(member.errors);
   await Promise.all([pause(HANG_MS), until('the end of its logins', isDisconnected)]);
+  expect(await start({ ...ADMIN, clientId: 'operator' }).ask('topics', {})).toContain(topic);
   cluster.broker(CONTROLLER).signal('SIGCONT');
   await cluster.ready();
   await write(start(), topic, 'second');

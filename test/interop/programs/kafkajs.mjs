@@ -33,7 +33,7 @@ const kafka = new Kafka({
   // By default, a handshake of TLS may only take a second.
   ...(ca && { ssl: { ca, cert, key: privateKey }, connectionTimeout: 10_000 }),
   ...(ca && !cert && { sasl: { mechanism, username, password, oauthBearerProvider } }),
-  clientId: 'interop',
+  clientId: LOGIN.clientId ?? 'interop',
   brokers: servers.split(','),
   logCreator: () => (entry) => console.error(JSON.stringify(entry)),
 });

@@ -78,6 +78,8 @@ export const PRODUCE_ANNOUNCED_FROM = 0;
 const LIBRDKAFKA = /rdkafka|^confluent-kafka/;
 /** KafkaJS sends this version of ApiVersions on its first connection, and none on the others. */
 const KAFKAJS_API_VERSIONS = 2;
+/** How many client ids are remembered from logins, and how many characters of each. */
+const [LOGINS_MAX, CLIENT_ID_CHARS] = [5_000, 100];
 /**
  * How long a producer may be silent after AddOffsetsToTxn before it counts as stalled. librdkafka
  * looks for another coordinator only after it has waited for a second.
@@ -89,6 +91,8 @@ const COORDINATOR_CACHE_MS = 15 * 60_000;
 export class Workarounds {
   readonly #clock: Clock;
   readonly #counters = new Map<string, Counter>();
+  /** Who has logged in, by `loginKeys`, oldest first. */
+  readonly #logins = new Map<string, 'admin' | 'user'>();
   /**
    * When any broker was last fenced. It begins as this broker's start time, because a broker may
    * have been fenced just before that.
@@ -163,12 +167,29 @@ export class Workarounds {
   }
 
   /**
-   * Whether a login that cannot be checked must end at its handshake. Other clients may go on and
-   * name their user, because the admin can always log in.
+   * Whether a login that cannot be checked must end at its handshake. The user is not known by
+   * then, and the admin can always log in. So if the login `mayBeAdmin`, it ends only if the earlier
+   * logins with its client id were those of other users.
    */
-  needsEarlyDisconnect({ client, caller: { principal } }: KafkaCall): boolean {
-    if (principal.kind === 'user' && principal.isAdmin === true) return false;
-    return (client.apiVersionsVersion ?? KAFKAJS_API_VERSIONS) === KAFKAJS_API_VERSIONS;
+  needsEarlyDisconnect({ client, caller }: KafkaCall, mayBeAdmin: boolean): boolean {
+    if (!mayBeKafkaJs(client)) return false;
+    if (caller.principal.kind === 'user') return caller.principal.isAdmin !== true;
+    const { onHost, anywhere } = loginKeys(caller);
+    return !mayBeAdmin || (this.#logins.get(onHost) ?? this.#logins.get(anywhere)) === 'user';
+  }
+
+  /** Notes who has logged in, for `needsEarlyDisconnect`. */
+  observeLogin({ client, caller }: KafkaCall): void {
+    const principal = client.login?.principal;
+    if (principal?.kind !== 'user' || !mayBeKafkaJs(client)) return;
+    const { onHost, anywhere } = loginKeys(caller);
+    const isAdmin = principal.isAdmin === true;
+    const key = isAdmin ? onHost : anywhere;
+    this.#logins.delete(onHost);
+    this.#logins.delete(key);
+    this.#logins.set(key, isAdmin ? 'admin' : 'user');
+    const [oldest = ''] = this.#logins.keys();
+    if (this.#logins.size > LOGINS_MAX) this.#logins.delete(oldest);
   }
 
   observeBatch(batch: Uint8Array): void {
@@ -207,4 +228,14 @@ export class Workarounds {
       client.close();
     });
   }
+}
+
+const mayBeKafkaJs = ({
+  apiVersionsVersion = KAFKAJS_API_VERSIONS,
+}: KafkaCall['client']): boolean => apiVersionsVersion === KAFKAJS_API_VERSIONS;
+
+/** A user's client id counts on all hosts, because not each instance of a service talks to each broker. */
+function loginKeys({ clientId, host }: KafkaCall['caller']): { onHost: string; anywhere: string } {
+  const id = clientId.slice(0, CLIENT_ID_CHARS);
+  return { onHost: JSON.stringify([id, host]), anywhere: JSON.stringify([id]) };
 }

@@ -17,6 +17,7 @@ import type { NameOfSubject } from '../../config/principal-rules.ts';
 import type { Mechanism, SecurityConfig } from '../../config/security-config.ts';
 import type { Caller } from '../core/caller.ts';
 import type { Audit } from './audit.ts';
+import { ADMIN } from './passwords.ts';
 import type { Passwords } from './passwords.ts';
 import type { Login, Sessions } from './sessions.ts';
 
@@ -78,6 +79,11 @@ export class Logins {
     return mechanismsOf(this.#config).filter(
       (name) => name.startsWith('SCRAM') || this.acceptsSecrets(applicant),
     );
+  }
+
+  /** Whether the admin of `sasl.admin.password.file` can log in with this mechanism. */
+  admitsAdmin(mechanism: string): boolean {
+    return mechanism !== 'OAUTHBEARER' && this.#deps.passwords.isAdmin(ADMIN);
   }
 
   /** Rejects with LOGIN_UNAVAILABLE if a user's login that begins now may find this node unable to check it. */

@@ -13,7 +13,8 @@ export const saslHandshake = (deps: ApiDeps): KafkaApi =>
       const { caller, client, version } = call;
       const login = defined(client.login, 'the login of a connection');
       login.handshake(caller, mechanism, version === 0);
-      if (deps.workarounds.needsEarlyDisconnect(call)) await deps.logins.checkAvailable(mechanism);
+      if (deps.workarounds.needsEarlyDisconnect(call, deps.logins.admitsAdmin(mechanism)))
+        await deps.logins.checkAvailable(mechanism);
       return { errorCode: 0, mechanisms: login.mechanisms(caller) };
     },
     refuse: ({ errorCode, errorMessage: reason }, _, { caller, client }) => {

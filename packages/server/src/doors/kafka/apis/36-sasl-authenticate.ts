@@ -8,10 +8,11 @@ import { apiWithCallback } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 
-export const saslAuthenticate = ({ logger }: ApiDeps): KafkaApi =>
+export const saslAuthenticate = ({ logger, workarounds }: ApiDeps): KafkaApi =>
   apiWithCallback({
     ...SaslAuthenticateApi,
-    serve: ({ authBytes }, { client }, respond) => {
+    serve: ({ authBytes }, call, respond) => {
+      const { client } = call;
       const refuse = (error: unknown): void => {
         const refusal = wireErrorOf(error, logger);
         const code = error instanceof ApiError ? error.code : undefined;
@@ -26,6 +27,9 @@ export const saslAuthenticate = ({ logger }: ApiDeps): KafkaApi =>
       };
       defined(client.login, 'the login of a connection')
         .authenticate(authBytes)
-        .then((answer) => respond({ ...answer, errorCode: 0, errorMessage: null }), refuse);
+        .then((answer) => {
+          workarounds.observeLogin(call);
+          respond({ ...answer, errorCode: 0, errorMessage: null });
+        }, refuse);
     },
   });
