@@ -76,9 +76,11 @@ export class Connection implements SocketEvents, OutboundEvents {
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
   /**
    * Whether incoming packets are being handled. `held`: the next packet waits for `wake`. `woken`:
-   * handling is scheduled to resume.
+   * handling is scheduled to resume. `queued`: the next packet waits for the thread.
    */
-  #input: 'free' | 'held' | 'woken' = 'free';
+  #input: 'free' | 'held' | 'woken' | 'queued' = 'free';
+  /** When the CONNECT was read from the socket, which can be long before its turn. */
+  #connectReadMs = 0;
   #encoder = new Encoder('3.1.1');
   #clientId = '';
   #login: Session | undefined;
@@ -101,6 +103,8 @@ export class Connection implements SocketEvents, OutboundEvents {
 
   onBytes(bytes: Uint8Array): void {
     if (this.#state === 'closed') return;
+    if (this.#state === 'new' && this.#input === 'free')
+      this.#connectReadMs = this.#deps.clock.monotonicMs();
     this.onProgress();
     this.#framer.push(bytes);
     this.#read();
@@ -130,6 +134,10 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#conversation?.charge('consumer_byte_rate', bytes);
   }
 
+  catchUp(): void {
+    if (this.#input === 'queued') this.#read(() => true);
+  }
+
   wake(): void {
     if (this.#input !== 'held') return;
     this.#input = 'woken';
@@ -156,7 +164,7 @@ export class Connection implements SocketEvents, OutboundEvents {
    */
   review(): boolean {
     const isLate = this.#waitedMs >= this.#waitLimitMs;
-    this.#waitedMs += REVIEW_EVERY_MS;
+    if (this.#input !== 'queued') this.#waitedMs += REVIEW_EVERY_MS;
     if (this.#state === 'closed' && this.#flow === 'ended') {
       if (isLate) this.#deps.budget.forget(this);
       return this.#deps.budget.has(this);
@@ -198,28 +206,28 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#login?.close();
   }
 
-  #read(): void {
+  #read(turnstile: Turnstile = this.#turnstile): void {
     const framer = this.#framer;
     try {
-      this.#input = this.#handlePackets();
+      this.#input = this.#handlePackets(turnstile);
     } catch (error) {
       this.#fail(error);
     }
     if (this.#flow === 'ended' && this.#input === 'free') this.leave(LOST);
     this.#setFlow(
-      this.#input === 'held' && framer.bytes >= READ_AHEAD_BYTES ? 'paused' : 'reading',
+      this.#input !== 'free' && framer.bytes >= READ_AHEAD_BYTES ? 'paused' : 'reading',
     );
     this.#deps.unhandled.set(this, framer.bytes);
   }
 
-  #handlePackets(): 'free' | 'held' {
+  #handlePackets(turnstile: Turnstile): 'free' | 'held' | 'queued' {
     const { traffic, unhandled, isStopping } = this.#deps;
     for (let first; (first = this.#framer.firstByte) !== undefined;) {
       const conversation = this.#conversation;
       if (this.#state === 'new') checkOpening(first);
       else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
       if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
-      if (!this.#turnstile(this.#client, requestName(first))) return 'held';
+      if (!turnstile(this.#client, requestName(first))) return 'queued';
       const packet = this.#framer.next(this.#bytesMax(first));
       if (packet === undefined) break;
       traffic['messages/received']++;
@@ -253,9 +261,9 @@ export class Connection implements SocketEvents, OutboundEvents {
   }
 
   async #open(connect: Connect): Promise<void> {
-    const { mqtt, config, logins, clock } = this.#deps;
+    const { mqtt, config, logins } = this.#deps;
     const arrival = {
-      readMs: clock.monotonicMs(),
+      readMs: this.#connectReadMs,
       isAbandoned: () => this.#flow === 'ended' || this.#state === 'closed',
     };
     const caller = await this.#admit(connect);

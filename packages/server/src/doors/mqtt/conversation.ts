@@ -51,6 +51,7 @@ export interface ConversationOptions {
   readonly connection: Requester & {
     refuse(reason: Reason, why: string): void;
     leave(farewell: Farewell): void;
+    catchUp(): void;
   };
   readonly caller: Caller;
   readonly session: DeviceSession;
@@ -138,6 +139,10 @@ export class Conversation implements Device {
 
   release(packetId: number): void {
     this.#options.outbound.answer(this.#options.encoder.acknowledge('pubrel', packetId));
+  }
+
+  catchUp(): void {
+    this.#options.connection.catchUp();
   }
 
   end(cause: 'takenOver' | 'unavailable', reason: string): void {

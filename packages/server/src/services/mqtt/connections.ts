@@ -64,6 +64,8 @@ export interface ConnectionsDeps extends SessionDeps {
 
 export interface OpenRequest extends ConnectRequest {
   readonly clientId: string;
+  /** When the CONNECT was read, if there is one. A busy broker may open connections in another order. */
+  readonly readMs?: number | undefined;
   /**
    * Whether the new connection may take over from the latest connection with the same client id.
    */
@@ -75,8 +77,7 @@ export interface OpenRequest extends ConnectRequest {
   readonly mayFollow?: (other: StoredClient) => boolean;
 }
 
-interface Slot {
-  readonly clientId: string;
+interface Slot extends Pick<OpenRequest, 'clientId' | 'readMs'> {
   /** The connection's session, or undefined while it is still connecting. */
   session?: Session;
   /** The partition of the internal topic whose coordinator stores the session. */
@@ -131,13 +132,16 @@ export class Connections {
     const arrivedMs = ignoresWait ? Infinity : stalls.arrivalMs(readMs);
     const waitedMs = (): number => clock.monotonicMs() - arrivedMs;
     const lastSerial = this.#lastSerial;
+    const isLater = (serial: number): boolean =>
+      serial > lastSerial || (this.#slots.get(serial)?.readMs ?? readMs) > readMs;
     const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
-      waitedMs() > PROMPT_MS && (host !== this.#host || serial > lastSerial);
+      waitedMs() > PROMPT_MS && (host !== this.#host || isLater(serial));
     // A delayed CONNECT must not replace a newer connection, which the device may have opened after
     // giving up on this CONNECT. Refusing by mistake is harmless, because the device then retries.
     const session = await this.open(caller, {
       ...request,
       clientId,
+      readMs,
       mayReplace: ({ state, connection, ageMs = Infinity }) =>
         !(mayBeNewer(connection) && ageMs >= 0 && ageMs < waitedMs()) &&
         (!isAbandoned() || (state !== 'connected' && !(state === 'offline' && request.cleanStart))),
@@ -150,10 +154,10 @@ export class Connections {
   }
 
   async open(caller: Caller, request: OpenRequest): Promise<Session> {
-    const { clientId } = request;
+    const { clientId, readMs } = request;
     this.#host ||= uuidFromBytes(this.#deps.random.bytes(16));
     const id = { clientId, connection: { host: this.#host, serial: ++this.#lastSerial } };
-    const slot: Slot = { clientId };
+    const slot: Slot = { clientId, readMs };
     const onClosed = (): void => void this.#slots.delete(id.connection.serial);
     this.#slots.set(id.connection.serial, slot);
     this.#beatLater();

@@ -59,6 +59,8 @@ export interface Device {
   deliver(delivery: Delivery): boolean;
   /** Sends PUBREL. */
   release(packetId: number): void;
+  /** Handles the packets that only wait for the broker's thread, out of turn. That may close the session. */
+  catchUp?(): void;
   /** Closes the client's network connection. Called when its MQTT session has closed itself. */
   end(cause: 'takenOver' | 'unavailable', reason: string): void;
 }

@@ -33,11 +33,16 @@ export class Predecessors {
 
   constructor(find: Find, deps: PredecessorsDeps) {
     this.#deps = deps;
+    // On a busy broker, a CONNECT can overtake the last messages of the device, and its DISCONNECT.
+    const caughtUp: Find = (id) => {
+      find(id)?.session?.receiver?.catchUp?.();
+      return find(id);
+    };
     this.#evict = deps.brokerCalls.define(MQTT_EVICT, async (id) =>
-      find(id)?.session?.end('takenOver', TAKEN_OVER),
+      caughtUp(id)?.session?.end('takenOver', TAKEN_OVER),
     );
     this.#probe = deps.brokerCalls.define(MQTT_PROBE, async (id) => {
-      const found = find(id);
+      const found = caughtUp(id);
       if (found === undefined) return 'closed';
       const { session } = found;
       return session === undefined || (!session.isDetached && session.isConfirmedSince(-Infinity))
