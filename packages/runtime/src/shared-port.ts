@@ -50,7 +50,7 @@ const TLS_ALERT = Uint8Array.of(0x15, 3, 3, 0, 2, 2, 10);
 
 /** A connection that has not said by then what it speaks is closed. */
 const FIRST_BYTES_MS = 10_000;
-/** Connections that have not said it yet. Above the limit, the oldest is closed. */
+/** Connections that have not said it yet. Above the limit, the oldest is closed. As many may wait for a handshake. */
 const UNDECIDED_MAX = 1_000;
 
 export class SharedPort {
@@ -60,6 +60,8 @@ export class SharedPort {
   readonly #takers = new Map<Protocol, TakeSocket>();
   /** Oldest first. */
   readonly #undecided = new Set<Socket>();
+  /** Those whose TLS handshake waits for the thread, oldest first. */
+  readonly #queued = new Set<Socket>();
   #server: Promise<Server> | undefined;
 
   constructor(address: string, options: SharedPortOptions = {}) {
@@ -95,17 +97,26 @@ export class SharedPort {
     if (this.#takers.size > 0) return;
     const server = await this.#server;
     this.#server = undefined;
-    for (const socket of this.#undecided) socket.destroy();
+    for (const socket of [...this.#undecided, ...this.#queued]) socket.destroy();
     server?.close();
   }
 
   /** Never resolves if the connection is closed before its protocol is known. */
   async #accept(plain: Socket): Promise<void> {
-    const decided = this.#limit(plain);
+    let decided = this.#limit(plain);
     const { told } = await peek(plain, readProxyHeader, ({ bytes }) => bytes);
     const isBelieved = told !== undefined && this.#options.isTrustedProxy?.(plain) === true;
     const host = hostOf(isBelieved ? told.peer.replace(/:\d+$/, '') : plain.remoteAddress);
-    const [socket, tls] = await this.#decrypted(plain, host);
+    const isTls =
+      this.#options.tls !== undefined && (await peek(plain, ([first]) => first)) === TLS_HANDSHAKE;
+    if (isTls) {
+      // If the wait counted against the limits, a long queue would end each handshake just as it begins.
+      decided();
+      await this.#handshakeTurn(plain, host);
+      if (plain.destroyed) return;
+      decided = this.#limit(plain);
+    }
+    const [socket, tls] = await this.#decrypted(plain, isTls);
     const take = this.#takers.get(
       await peek(socket, (bytes) => protocolOf(bytes, this.#takers.keys())),
     );
@@ -116,9 +127,7 @@ export class SharedPort {
 
   /** Counts the connection as undecided, until the returned function is called. */
   #limit(socket: Socket): () => void {
-    this.#undecided.add(socket);
-    const [oldest] = this.#undecided;
-    if (this.#undecided.size > UNDECIDED_MAX) oldest?.destroy();
+    addWithinLimit(this.#undecided, socket);
     const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);
     const leave = (): void => {
       this.#undecided.delete(socket);
@@ -128,15 +137,18 @@ export class SharedPort {
     return leave;
   }
 
-  async #decrypted(socket: Socket, host: string): Promise<[Socket, TlsPeer?]> {
+  async #handshakeTurn(socket: Socket, host: string): Promise<void> {
+    addWithinLimit(this.#queued, socket);
+    // Each port has its own share, so that a node does not wait behind the handshakes of clients.
+    const request = `TLS handshake at ${this.address}`;
+    await this.#options.tls?.threadBudget.turn({ ...NO_CLIENT, host }, request);
+    this.#queued.delete(socket);
+  }
+
+  async #decrypted(socket: Socket, isTls: boolean): Promise<[Socket, TlsPeer?]> {
     const { tls } = this.#options;
     if (tls === undefined) return [socket];
-    const isTls = (await peek(socket, ([first]) => first)) === TLS_HANDSHAKE;
-    // Each port has its own share, so that a node does not wait behind the handshakes of clients.
-    if (isTls)
-      await tls.threadBudget.turn({ ...NO_CLIENT, host }, `TLS handshake at ${this.address}`);
     return new Promise((resolve) => {
-      if (socket.destroyed) return;
       if (isTls) tls.node.accept(socket, tls.asksForCertificate, (...secure) => resolve(secure));
       else if (tls.isOptional) resolve([socket]);
       else {
@@ -148,6 +160,11 @@ export class SharedPort {
       }
     });
   }
+}
+
+function addWithinLimit(sockets: Set<Socket>, socket: Socket): void {
+  const [oldest = socket] = sockets.add(socket);
+  if (sockets.size > UNDECIDED_MAX) sockets.delete(oldest.destroy());
 }
 
 /**
