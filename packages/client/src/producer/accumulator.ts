@@ -194,13 +194,20 @@ export class Accumulator {
 
   /** Waits for the pending records, at most `timeoutMs`. The rest fails with CLOSED. */
   async close(timeoutMs: number): Promise<void> {
+    const { clock } = this.#ports;
+    const endMs = clock.monotonicMs() + timeoutMs;
     if (timeoutMs > 0) await this.#isFlushedWithin(timeoutMs, undefined);
+    await this.end(endMs - clock.monotonicMs());
+  }
+
+  /** Fails the pending records with CLOSED, and gives the streams `timeoutMs` to end. */
+  async end(timeoutMs: number): Promise<void> {
     this.#closed = true;
     this.#abort.abort();
     this.#identity?.close();
     this.#detach();
     this.reset(closedProducer);
-    await Promise.all([...this.#channels.values()].map((channel) => channel.close()));
+    await Promise.all([...this.#channels.values()].map((channel) => channel.close(timeoutMs)));
     this.#channels.clear();
     this.#drained?.resolve();
     this.#deps.producers?.onRested(this);

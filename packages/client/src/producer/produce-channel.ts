@@ -21,7 +21,7 @@ import type { ProducerBatch } from './producer-batch.ts';
 const LATE_MS = 1_000;
 /** Extra time, so that the broker's own timeout comes first: its error is more precise. */
 const GRACE_MS = 1_000;
-/** With acks "none": how long `close` waits for the broker to receive the last requests. */
+/** With acks "none": how long `close` waits at least for the broker to receive the last requests. */
 const CLOSE_WAIT_MS = 500;
 
 /** One attempt to send a batch. */
@@ -113,12 +113,16 @@ export class ProduceChannel {
     if (!stream.send({ correlationId, ...request })) this.#isFull = true;
   }
 
-  /** With acks "none", resolves when the last requests have been sent, or after a timeout. */
-  async close(): Promise<void> {
+  /**
+   * With acks "none", waits until the broker has taken the last requests, because a busy one drops
+   * those of a closed connection. It gets `timeoutMs`, but no more than for any request.
+   */
+  async close(timeoutMs: number): Promise<void> {
     this.#closed = true;
     const ended = this.rest();
     if (this.#ending === undefined) return;
-    await isDoneWithin(this.#ports.timers, this.#connections.allowing(CLOSE_WAIT_MS), ended);
+    const waitMs = Math.max(CLOSE_WAIT_MS, Math.min(timeoutMs, this.#options.requestTimeoutMs));
+    await isDoneWithin(this.#ports.timers, this.#connections.allowing(waitMs), ended);
   }
 
   /** Ends the stream until the next request. With acks "none", resolves when the broker has received the last ones. */

@@ -111,7 +111,10 @@ export class Producers implements AccumulatorEvents {
     this.#isClosing = true;
     this.#timer?.cancel();
     this.#idleSinceMs.clear();
-    await Promise.all([this.endTransactions(0), ...[...this.#awake].map((each) => each.close(0))]);
+    await Promise.all([
+      this.endTransactions(0),
+      ...[...this.#awake].map((each) => each.end(Infinity)),
+    ]);
   }
 
   #sweepAfter(ms: number): void {
