@@ -212,6 +212,7 @@ export class GrpcListener implements Listener {
         authority: call.getHost(),
         listener: this.#name,
         principal: ANONYMOUS,
+        arrivedMs: performance.now(),
         onProved: () => this.#clients.proved(address),
         ...(connection && { hold: connection.holds.of(() => taken) }),
       };
