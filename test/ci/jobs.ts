@@ -164,7 +164,7 @@ const FULL: readonly Job[] = [
   tests('node-24', [70, 1.8], 'features,integration packages/{runtime/,testing/,cli/test/thread-pool} test/cluster/', { needs: ['node-24'], covers: [...BROKERS, ...CONSOLE] }),
 
   tests('operators', [120, 1.6], 'operations test/cluster/{testing,replaced,taken,dns-outage,bad-input,doctor,operators,metrics,many-topics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
-  withFreshSeeds(tests('doors', [115, 1.9], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] })),
+  withFreshSeeds(tests('doors', [115, 1.9], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,waiting-clients,large,codec}', { covers: [...BROKERS, ...CONSOLE] })),
   tests('applications', [135, 1.5], 'operations test/cluster/{streams,schemas/,connect/,examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
   tests('security', [80, 0.8], 'operations test/cluster/security/'),
   tests('go-clients', [120, 1], 'interop test/interop/{go,sarama}', { needs: ['go'] }),
