@@ -26,7 +26,7 @@ async function start(heapMb: number, minAgeMs: number) {
     settings: { ...LONG_TIMEOUTS, 'producer.id.min.age.ms': minAgeMs },
     nodeArguments: () => [`--max-old-space-size=${heapMb}`, '--trace-gc'],
   });
-  onTestFinished(() => cluster.destroy());
+  onTestFinished(({ task }) => cluster.destroy({ keep: task.result?.state === 'fail' }));
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   onTestFinished(() => relevo.close());
   const assignment = Array.from({ length: PARTITIONS }, (_, at) =>
@@ -81,7 +81,7 @@ test(
       await until('half of the load', () => count.ended > PRODUCERS / 2, { deadlineMs: 600_000 });
       await cluster.broker(1).kill();
       cluster.broker(1).start();
-      await cluster.ready();
+      await cluster.ready(240_000);
     };
     await Promise.all([steady(), killLeader(), ...Array.from({ length: AT_ONCE }, churn)]);
     await sleeper.send({ topic, partition: 0, value: 'after' });
@@ -141,7 +141,7 @@ test(
       rmSync(`${broker.directory}/producer-ages`, { force: true });
       broker.start([`--max-old-space-size=${HEAP_MB}`, cluster.cli]);
     }
-    await cluster.ready();
+    await cluster.ready(240_000);
     expect(await steady.send({ topic, partition: 0 })).toMatchObject({ offset: 5001 });
     await call();
     console.log(

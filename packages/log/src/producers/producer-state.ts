@@ -104,6 +104,8 @@ export class ProducerState implements BudgetMember {
   #admitted: ProducerBatchHeader | undefined;
   #limits: ProducerLimits | undefined;
   #bytes = 0;
+  /** No producer expires before this time. */
+  #expiryDueMs = -Infinity;
   readonly #minAgeMs: number;
   /** The summary of the producers that were forgotten before their minimum age. */
   #shed: ProducerEntry | undefined;
@@ -435,7 +437,8 @@ export class ProducerState implements BudgetMember {
     if (entry !== known || this.#entries.size > 1 || isIgnored) {
       this.#entries.delete(producerId);
       this.#entries.set(producerId, entry);
-      this.#evict(receivedMs);
+      // To find a map's first entry, V8 steps over all that were deleted before it.
+      if (receivedMs > this.#expiryDueMs || this.size > PRODUCERS_MAX) this.#evict(receivedMs);
     }
     this.#count(bytesOf(entry) - bytesBefore);
   }
@@ -494,6 +497,7 @@ export class ProducerState implements BudgetMember {
   #evict(nowMs: number): void {
     for (const [producerId, entry] of this.#entries) {
       const isSilent = this.#isSilent(entry, nowMs);
+      this.#expiryDueMs = entry.receivedMs + this.#expirationMs;
       if (this.#entries.size <= PRODUCERS_MAX && !isSilent) return;
       if (this.transactions.open.has(producerId)) continue;
       if (isSilent || !isLastingId(producerId)) this.#remove(entry);
