@@ -180,10 +180,6 @@ export class RunningShard<Request, Response, Notice> {
     return partitions.hasLease() || partitions.hasExtendedLease(this.#at);
   }
 
-  get #sessionMs(): number {
-    return this.#deps.sessions.nowMs(this.#deps.partitions.hasLease());
-  }
-
   // --------------------------------------------------------------------------------------- loading
 
   async load(from: Offset): Promise<void> {
@@ -454,9 +450,10 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
-    const { clock } = this.#deps;
+    const { sessions, clock, partitions } = this.#deps;
     try {
-      const monotonicMs = this.#sessionMs;
+      // All shards share the clock, and without a lease the others may refuse their members.
+      const monotonicMs = sessions.nowMs(partitions.hasLease());
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
       // If the records of a tick (timeout check) could not be written, the coordinator must reload
@@ -608,8 +605,8 @@ export class RunningShard<Request, Response, Notice> {
     // than resetting the timer whenever a member's heartbeat moves the deadline.
     if (deadlineMs >= this.#timerMs || deadlineMs === Infinity) return;
     this.#timer?.cancel();
-    const { timers } = this.#deps;
-    const nowMs = this.#sessionMs;
+    const { sessions, timers } = this.#deps;
+    const nowMs = sessions.nowMs();
     this.#timerMs = Math.max(deadlineMs, this.#nextTickMs);
     this.#timer = timers.after(Math.max(0, this.#timerMs - nowMs), () => this.#tick());
   }
@@ -617,7 +614,7 @@ export class RunningShard<Request, Response, Notice> {
   #tick(): void {
     if (this.#state !== 'serving') return;
     this.#timerMs = Infinity;
-    const nowMs = this.#sessionMs;
+    const nowMs = this.#deps.sessions.nowMs();
     const isDue = (this.#shard.nextDeadlineMs() ?? Infinity) <= nowMs;
     if (isDue && this.#deps.partitions.hasLease()) {
       this.#decide((now) => this.#shard.tick(now), true);

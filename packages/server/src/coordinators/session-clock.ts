@@ -27,7 +27,7 @@ export class SessionClock {
   }
 
   /** Updates the clock as `look` does, and reads it. */
-  nowMs(isReachable: boolean): number {
+  nowMs(isReachable = true): number {
     this.look(isReachable);
     return this.#seenMs - this.#standstillMs;
   }
