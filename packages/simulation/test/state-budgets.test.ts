@@ -205,6 +205,33 @@ test('a new idempotency key is refused, and a repeat gets its receipt', () =>
     expect(await send('n0')).toMatchObject([{ offset: 1 }]);
   }));
 
+test('takes over HTTP are refused until leases have ended', () =>
+  staged(async ({ world, cluster, relevo }) => {
+    await relevo.admin.createTopic({ topic: 'wide', partitions: 6 });
+    for (let partition = 0; partition < 6; partition++)
+      await relevo.producer().send({ topic: 'wide', partition, value: 'a' });
+    const { signal } = new AbortController();
+    const wanted = {
+      topic: 'wide',
+      limit: 100,
+      leaseMs: 3_000,
+      waitMs: 0,
+      start: 'earliest',
+      signal,
+    };
+    const { stateless, fetchBudget } = cluster.parts(0);
+    const take = (group: string) =>
+      stateless.groupTakes
+        .take(CALLER, { ...wanted, group, reservation: fetchBudget.responses.reservation() })
+        .then(
+          () => 'taken',
+          ({ message }) => message,
+        );
+    expect((await fill(take)).answer).toContain('budget for leases');
+    await world.sleep(3_000);
+    expect(await take('another')).toBe('taken');
+  }));
+
 test('a new MQTT session is refused, and an old one gets its messages', () =>
   staged(async (stage) => {
     const { answer } = await fill(async (id) => (await visit(stage, id, subscribe('door')))[0]);

@@ -10,13 +10,16 @@ import {
 import { knownTopics } from '../known-topics.ts';
 import { expect, test } from 'vitest';
 
-function sessionsAt(clock: { nowMs: number }): {
+function sessionsAt(
+  clock: { nowMs: number },
+  heapBytes = Infinity,
+): {
   readonly begin: (partitions?: number) => number;
   readonly count: () => number;
 } {
   let next = 0;
   const sessions = new FetchSessions({
-    stateBudgets: new StateBudgets(Infinity),
+    stateBudgets: new StateBudgets(heapBytes),
     clock: { monotonicMs: () => clock.nowMs, wallMs: () => clock.nowMs },
     random: { float: () => (next += 1e-6), bytes: (length) => new Uint8Array(length) },
     topics: knownTopics(() => EMPTY_IMAGE),
@@ -54,4 +57,13 @@ test('sessions with very many partitions are limited too', () => {
   clock.nowMs += KEPT_MS;
   expect(begin(size)).toBeGreaterThan(0);
   expect(count()).toBe(10);
+});
+
+test('a small heap has room for fewer sessions', () => {
+  const clock = { nowMs: 0 };
+  const { begin } = sessionsAt(clock, 300_000);
+  expect(begin(100)).toBeGreaterThan(0);
+  expect(begin(100)).toBe(0);
+  clock.nowMs += KEPT_MS;
+  expect(begin(100)).toBeGreaterThan(0);
 });

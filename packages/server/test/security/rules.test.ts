@@ -84,7 +84,7 @@ test('only a rule that names the audit log opens it', () => {
 function quotasWith(records, clock = { monotonicMs: () => 0 }) {
   const image = imageOf(records);
   return new Quotas({
-    stateBudgets: new StateBudgets(Infinity),
+    stateBudgets: new StateBudgets(100_000),
     image: () => image,
     clock,
     metrics: new PromMetrics(),
@@ -112,6 +112,12 @@ test('a user gets its rate under any number of client ids, and a default is not 
     nowMs += Math.max(10, quotas.charge(callerOf('anna', `${sent}`), RATE, 100));
   expect(sent).toBe(101_000);
   expect(quotas.charge(callerOf('ben'), RATE, 1000)).toBe(0);
+});
+
+test('a small heap forgets the debts of the least recently active clients', () => {
+  const quotas = quotasWith([quotaRecord({ user: '' }, RATE, '1000')]);
+  for (let user = 0; user < 100; user++) quotas.charge(callerOf(`u${user}`), RATE, 2000);
+  expect(['u99', 'u0'].map((user) => quotas.delayMs(callerOf(user), RATE))).toEqual([1000, 0]);
 });
 
 function newAudit() {
