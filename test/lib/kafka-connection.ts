@@ -19,6 +19,7 @@ export interface KafkaMessages<Request, Response> {
 
 export class KafkaConnection {
   readonly socket: Socket;
+  clientId = 'test';
   readonly #waiting = new Map<number, (frame: Uint8Array) => void>();
   readonly #failed: ((error: Error) => void)[] = [];
   #next = 1;
@@ -62,7 +63,7 @@ export class KafkaConnection {
     version: number = request.versions[1],
   ): Promise<Response> {
     const correlationId = this.#next++;
-    const header = { apiKey, version, correlationId, clientId: 'test' };
+    const header = { apiKey, version, correlationId, clientId: this.clientId };
     this.socket.write(requestFrame(request, message, header));
     return new Promise((resolve, reject) => {
       if (this.socket.destroyed) reject(new Error('the broker has closed the connection'));

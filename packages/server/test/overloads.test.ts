@@ -16,6 +16,7 @@ function brokerAfter(backlogMs: number, waitMs: number) {
   });
   usage.spent(client('canary'), 'Kafka Produce', 1_000, 200);
   usage.spent(client('poller\u202e\n'), 'Kafka Metadata', 4_000, 9_000);
+  usage.spent(client('bystander'), 'Kafka Fetch', 1, 1);
   usage.waitBegan();
   clock.nowMs = backlogMs;
   usage.waitEnded(waitMs);
@@ -34,6 +35,7 @@ test('an overloaded broker names clients and requests, until the load has ended'
   expect(problem).toContain(
     String.raw`80 % Kafka Metadata (900/s) from client "poller\u202e\n", user "shop", host "10.0.0.7"; 20 %`,
   );
+  expect(problem).not.toContain('bystander');
   expect(advice).toContain('ask for metadata less often');
   broker.clock.nowMs += 20_000;
   expect(overloadsOf(broker)).toEqual([]);

@@ -16,6 +16,8 @@ const WAIT_MEAN_MS = 20;
 /** A budget of state is nearly full from this part on. */
 const NEARLY_FULL = 0.9;
 const CLIENTS_MAX = 3;
+/** A client that costs less than this part of the costliest one is not named. */
+const BYSTANDER_SHARE = 0.1;
 const NAME_LENGTH_MAX = 100;
 
 /** What to do, by the request that costs most. The first row that fits counts. */
@@ -88,7 +90,10 @@ function ofThread(load: ThreadLoad): Overload[] {
   const advice =
     ADVICE.find(([request]) => request.test(costliest))?.[1] ??
     'let these clients send fewer requests';
-  const clients = top.slice(0, CLIENTS_MAX).map((row) => clientText(row, load));
+  const clients = top
+    .filter(({ busyMs }) => busyMs >= BYSTANDER_SHARE * (top[0]?.busyMs ?? 0))
+    .slice(0, CLIENTS_MAX)
+    .map((row) => clientText(row, load));
   const waits = `clients waited during ${percent(backlogMs / windowMs)} of the last ${Math.round(windowMs / 1000)} s, for ${Math.round(waitMeanMs)} ms on average`;
   return [
     {
