@@ -50,10 +50,17 @@ test(
   { timeout: 900_000 },
   async () => {
     const { cluster, relevo, newProducer, call } = await start(HEAP_MB, 5000);
-    await fetch(`http://${cluster.broker(2).httpAddress}/v1/topics/${topic}/records`, {
-      method: 'POST',
-      headers: { 'content-type': 'application/json', 'idempotency-key': 'once' },
-      body: JSON.stringify({ records: [{ partition: 0, value: 'keyed' }] }),
+    await until('a send with an idempotency key', async () => {
+      const answer = await fetch(
+        `http://${cluster.broker(2).httpAddress}/v1/topics/${topic}/records`,
+        {
+          method: 'POST',
+          headers: { 'content-type': 'application/json', 'idempotency-key': 'once' },
+          body: JSON.stringify({ records: [{ partition: 0, value: 'keyed' }] }),
+        },
+      );
+      if (!answer.ok) throw new Error(await answer.text());
+      return true;
     });
     const knownIds = async (): Promise<number[]> =>
       (await relevo.admin.transactions.producers({ topic, partitions: [0] })).map(
