@@ -23,7 +23,7 @@ async function metricOf(broker: BrokerProcess, pattern: string): Promise<number>
 
 async function start(heapMb: number, minAgeMs: number) {
   const cluster = await TestCluster.start({
-    settings: { ...LONG_TIMEOUTS, 'producer.id.min.age.ms': minAgeMs },
+    settings: { ...LONG_TIMEOUTS, 'producer.id.min.age.ms': minAgeMs, 'http.api': true },
     nodeArguments: () => [`--max-old-space-size=${heapMb}`, '--trace-gc'],
   });
   onTestFinished(({ task }) => cluster.destroy({ keep: task.result?.state === 'fail' }));
