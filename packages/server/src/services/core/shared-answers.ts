@@ -6,11 +6,13 @@ import type { Metadata } from './topics.ts';
 
 /** An answer with fewer partitions is built about as fast as it is looked up. */
 const PARTITIONS_MIN = 64;
-const ANSWERS_MAX = 32;
+/** Limit for the partitions of all kept answers, which take a few megabytes. The newest answer is always kept. */
+const PARTITIONS_MAX = 30_000;
 
 export class SharedAnswers<Answer extends object> {
-  /** The oldest comes first. The references are weak, because an answer can take megabytes. */
-  readonly #answers = new Map<string, WeakRef<Answer>>();
+  /** The oldest comes first. */
+  readonly #answers = new Map<string, { readonly answer: Answer; readonly partitions: number }>();
+  #partitions = 0;
   /** Each shared answer has an entry, which is undefined until the answer is first sent. */
   readonly #encoded = new WeakMap<Answer, Uint8Array | undefined>();
 
@@ -27,13 +29,17 @@ export class SharedAnswers<Answer extends object> {
       variant,
       { ...metadata, topics: metadata.topics.map(({ id }) => id) },
     ]);
-    const known = this.#answers.get(key)?.deref();
+    const known = this.#answers.get(key)?.answer;
     if (known !== undefined) return known;
     const answer = build();
-    this.#answers.set(key, new WeakRef(answer));
+    this.#partitions += partitions;
+    for (const [oldKey, old] of this.#answers) {
+      if (this.#partitions <= PARTITIONS_MAX) break;
+      this.#answers.delete(oldKey);
+      this.#partitions -= old.partitions;
+    }
+    this.#answers.set(key, { answer, partitions });
     this.#encoded.set(answer, undefined);
-    const [oldest = ''] = this.#answers.keys();
-    if (this.#answers.size > ANSWERS_MAX) this.#answers.delete(oldest);
     return answer;
   }
 
