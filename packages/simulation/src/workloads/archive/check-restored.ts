@@ -53,8 +53,10 @@ export async function checkPartition(
   const { partition, startOffset, endOffset, isCompacted } = model;
   const name = `${partitionName(topic, partition)} from point ${point.id}`;
   const producer = client.producer({ lingerMs: 0 });
+  // The point may hold the record of an earlier check, which compaction would remove if the keys were equal.
+  const newKey = `after ${String(endOffset).padStart(11, '0')}`;
   const { offset: last } = await withRetries(world, `${name} is written`, () =>
-    producer.send({ topic, partition, key: 'after the restore', value: 'new' }),
+    producer.send({ topic, partition, key: newKey, value: 'new' }),
   );
   await producer.close();
   check(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
