@@ -1,6 +1,7 @@
 /** How the bytes of unanswered batches hold producers back. */
 import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { Access, CLUSTER } from '#compiled/services/core/access';
+import { ProducerGate } from '#compiled/services/core/producer-gate';
 import { Produces } from '#compiled/services/core/produces';
 import { HELD_BYTES_MAX, assertRoomInAll } from '#compiled/services/relay/plain-queue';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
@@ -70,6 +71,7 @@ function throughOneLink({
   const link: { dueMs: number; done: (outcome: unknown) => void }[] = [];
   const produces = new Produces({
     clock: { monotonicMs: () => nowMs },
+    timers: { after: () => undefined },
     metrics: new SimulatedMetrics(),
     access: new Access(),
     topics: { refusal: () => undefined },
@@ -132,6 +134,29 @@ test.each([
     expect(fairness).toBeGreaterThan(0.8);
   },
 );
+
+test('a stuck partition pauses the heavy producers of other partitions only for seconds', () => {
+  let nowMs = 0;
+  let timer;
+  const gate = new ProducerGate(64e6, {
+    clock: { monotonicMs: () => nowMs },
+    timers: { after: (ms, run) => (timer = { ms, run, cancel: () => (timer = undefined) }) },
+  });
+  const held = new Set();
+  const [light, stuck, healthy] = ['light', 'stuck', 'healthy'].map((name) => {
+    const outlet = { hold: () => held.add(name), release: () => held.delete(name) };
+    gate.attach(outlet);
+    return outlet;
+  });
+  for (; nowMs < 5000; nowMs += 100) gate.take(100, light)(true);
+  gate.take(8e6, stuck);
+  gate.take(1e6, healthy)(true);
+  expect([...held]).toEqual(['stuck', 'healthy']);
+  expect(timer?.ms).toBeLessThanOrEqual(3000);
+  nowMs += timer.ms;
+  timer.run();
+  expect([...held]).toEqual([]);
+});
 
 test('a relay that large writes have filled still takes small ones, up to a limit', () => {
   const write = (heldBytes: number, bytes: number) => () =>

@@ -42,7 +42,12 @@ export class ProduceWindow {
   }
 
   bytesAt(nowMs: number): number {
-    return nowMs - this.#observedMs > FORGET_MS ? this.#bytesMax : this.#bytes;
+    return nowMs >= this.opensMs ? this.#bytesMax : this.#bytes;
+  }
+
+  /** When the window will be wide open, unless a light producer is answered before. */
+  get opensMs(): number {
+    return this.#observedMs + FORGET_MS;
   }
 
   /** Takes note of a light producer's write that all in-sync replicas have confirmed. */

@@ -5,7 +5,7 @@
  * bytes of all connections exceed the `ProduceWindow`. Only at the limit of memory is everybody paused, until half of
  * the memory is free.
  */
-import type { Clock } from '@relevo/base/ports';
+import type { Clock, Ports, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ThreadUsage } from '@relevo/base/thread-usage';
 import { ProduceWindow } from './produce-window.ts';
 
@@ -42,6 +42,7 @@ interface Sender {
 export class ProducerGate {
   readonly #bytesMax: number;
   readonly #clock: Clock;
+  readonly #timers: Timers;
   readonly #usage: ThreadUsage | undefined;
   readonly #window: ProduceWindow;
   readonly #senders = new Map<ProducerOutlet, Sender>();
@@ -53,11 +54,17 @@ export class ProducerGate {
   #activeSenders = 0;
   #paused: 'nobody' | 'heavy' | 'all' = 'nobody';
   #pausedMs = 0;
+  #opening: TimerHandle | undefined;
 
   /** Pauses are reported to `usage`. */
-  constructor(bytesMax: number, clock: Clock, usage?: ThreadUsage) {
+  constructor(
+    bytesMax: number,
+    { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
+    usage?: ThreadUsage,
+  ) {
     this.#bytesMax = bytesMax;
     this.#clock = clock;
+    this.#timers = timers;
     this.#usage = usage;
     this.#window = new ProduceWindow(WINDOW_SHARE_MAX * bytesMax);
   }
@@ -118,6 +125,7 @@ export class ProducerGate {
     const before = this.#paused;
     if (this.#bytes > this.#bytesMax / (before === 'all' ? 2 : 1)) this.#paused = 'all';
     else this.#paused = this.#windowBytes > this.#window.bytesAt(nowMs) ? 'heavy' : 'nobody';
+    this.#watchOpening(nowMs);
     if (this.#paused === before) return;
     if (before === 'nobody') {
       this.#pausedMs = nowMs;
@@ -127,6 +135,20 @@ export class ProducerGate {
     // A resumed producer may fill the window again with its buffered batches. Those behind it then stay paused.
     for (const sender of [...(concernsAll ? this.#senders.values() : this.#heavy)])
       this.#tell(sender);
+  }
+
+  /** If a stuck partition fills the window, no answer comes that would resume the producers of the others. */
+  #watchOpening(nowMs: number): void {
+    const leftMs = this.#window.opensMs - nowMs;
+    if (this.#paused === 'heavy' && leftMs > 0) {
+      this.#opening ??= this.#timers.after(Math.ceil(leftMs), () => {
+        this.#opening = undefined;
+        this.#review(this.#clock.monotonicMs());
+      });
+    } else {
+      this.#opening?.cancel();
+      this.#opening = undefined;
+    }
   }
 
   #tell(sender: Sender): void {

@@ -5,7 +5,7 @@
  * The bytes of unanswered batches are limited for the whole broker. `ProducerGate` pauses
  * connections, so that flow control slows their producers down.
  */
-import type { Clock, Counter, Histogram, Metrics } from '@relevo/base/ports';
+import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type {
   Acks,
@@ -65,6 +65,7 @@ interface TransactionalPath {
 
 export interface ProducesDeps {
   readonly clock: Clock;
+  readonly timers: Timers;
   readonly metrics: Metrics;
   /** Gets to know how long producers are paused. */
   readonly threadBudget?: Pick<ThreadBudget, 'usage'>;
@@ -99,8 +100,8 @@ export class Produces {
   constructor(deps: ProducesDeps) {
     this.#deps = deps;
     const bytesMax = deps.inFlightBytesMax ?? IN_FLIGHT_BYTES_MAX;
-    this.#inFlight = new ProducerGate(bytesMax, deps.clock, deps.threadBudget?.usage);
-    this.#appended = new ProducerGate(bytesMax, deps.clock);
+    this.#inFlight = new ProducerGate(bytesMax, deps, deps.threadBudget?.usage);
+    this.#appended = new ProducerGate(bytesMax, deps);
     const { metrics } = deps;
     this.#requests = metrics.counter(
       'relevo_produce_requests_total',
