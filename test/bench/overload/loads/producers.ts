@@ -75,7 +75,8 @@ const LIVES: Record<Protocol, (order: Order) => Promise<Life> | Life> = {
       value: VALUE,
     }));
     return async () => {
-      const producer = relevo.producer();
+      // Producers with the default options would share one id.
+      const producer = relevo.producer({ lingerMs: 1 });
       try {
         await producer.send(records);
       } finally {
