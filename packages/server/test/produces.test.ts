@@ -122,6 +122,7 @@ test.each([
   ['near followers', {}, 150],
   ['distant followers', { roundTripMs: 200 }, 450],
   ['a canary that comes later', { canaryFromMs: 2000 }, 150],
+  ['distant followers and a later canary', { roundTripMs: 200, canaryFromMs: 1100 }, 450],
   ['the start of a burst', { greedyFromMs: 15_000 }, 350],
   ['many producers with small batches', { greedy: 40, batchBytes: 60_000 }, 150],
 ])(

@@ -7,7 +7,7 @@
  * Without light producers, nobody gains from a short queue, and the window is wide open.
  */
 
-const WINDOW_BYTES_MIN = 1024 * 1024;
+const WINDOW_BYTES_MIN = 256 * 1024;
 /** An unused window shrinks to about this size, because a burst would fill it before any delay shows. */
 const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
 /** Light producers may wait this many times as long as behind a short queue, and always `TARGET_MIN_MS`. */
@@ -34,6 +34,8 @@ export class ProduceWindow {
   #bytes: number;
   /** How long a write takes behind a short queue. */
   #unqueuedMs = 0;
+  /** The fastest write behind a nearly short queue. With distant followers, the average would take too long to reach it. */
+  #fastestMs: number | undefined;
   #observedMs = -Infinity;
   #period = { fromMs: -Infinity, writes: 0, tookMs: 0 };
 
@@ -60,11 +62,14 @@ export class ProduceWindow {
     const isUnqueued = aheadBytes <= WINDOW_BYTES_MIN;
     if (isUnqueued || this.#bytes === WINDOW_BYTES_MIN)
       this.#unqueuedMs += WEIGHT * (nowMs - fromMs - this.#unqueuedMs);
+    if (aheadBytes <= 2 * WINDOW_BYTES_MIN)
+      this.#fastestMs = Math.min(this.#fastestMs ?? Infinity, nowMs - fromMs);
     period.writes++;
     period.tookMs += nowMs - fromMs;
     if (nowMs < period.fromMs + PERIOD_MS) return;
     this.#period = { fromMs: nowMs, writes: 0, tookMs: 0 };
-    const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * this.#unqueuedMs);
+    const usualMs = Math.max(this.#unqueuedMs, this.#fastestMs ?? 0);
+    const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * usualMs);
     const factor = targetMs / (period.tookMs / period.writes);
     const isUnused = this.#bytes > Math.max(UNUSED_BYTES_MAX, 2 * aheadBytes);
     if (isUnused && (factor >= 1 || isUnqueued)) this.#resize(this.#bytes / FACTOR_MAX);
