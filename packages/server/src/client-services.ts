@@ -534,6 +534,7 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
     balancing,
     undo,
     relay,
+    produces: built.records.services.produces,
     fetchBudget,
     queues,
     transactionAdmin,
@@ -562,7 +563,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
   });
 }
 
-function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt'>) {
+function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt' | 'records'>) {
   const { fetchBudget } = node;
   const { mqtt, traffic } = built.mqtt;
   return new MqttDoor(config, {
@@ -571,6 +572,7 @@ function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt'>) {
     mqtt,
     traffic,
     fetchBudget,
+    produces: built.records.services.produces,
   });
 }
 

@@ -1,7 +1,9 @@
 import { RequestBudget } from '#compiled/doors/mqtt/request-budget';
+import { ProducerGate } from '#compiled/services/core/producer-gate';
 import { expect, test } from 'vitest';
 
 const MIB = 1024 * 1024;
+const gateOf = (bytes: number) => new ProducerGate(bytes, { clock: { monotonicMs: () => 0 } });
 
 function fill(budget: RequestBudget, requester, bytes: number): number {
   let count = 0;
@@ -10,12 +12,12 @@ function fill(budget: RequestBudget, requester, bytes: number): number {
 }
 
 test('a connection is limited by the number and the size of its requests', () => {
-  const budget = new RequestBudget();
+  const budget = new RequestBudget(gateOf(1024 * MIB));
   expect([fill(budget, {}, 10), fill(budget, {}, MIB)]).toEqual([1024, 4]);
 });
 
 test('at the common limit, a connection without requests is woken first', () => {
-  const budget = new RequestBudget();
+  const budget = new RequestBudget(gateOf(1024 * MIB));
   const woken: number[] = [];
   const all = Array.from({ length: 17 }, (_, id) => ({ wake: () => woken.push(id) }));
   expect(all.map((one) => fill(budget, one, MIB)).slice(-2)).toEqual([4, 0]);
@@ -24,4 +26,15 @@ test('at the common limit, a connection without requests is woken first', () => 
   expect(fill(budget, all[16], MIB)).toBe(1);
   budget.forget(all[1]);
   expect(fill(budget, all[16], MIB)).toBe(3);
+});
+
+test('while heavy producers are paused, each connection may still send a little', () => {
+  const gate = gateOf(2 * MIB);
+  const budget = new RequestBudget(gate);
+  const [first, second] = [{ wake() {} }, { wake() {} }];
+  expect([fill(budget, first, 31 * 1024), fill(budget, second, 31 * 1024)]).toEqual([35, 3]);
+  budget.forget(first);
+  expect(budget.admits(second)).toBe(true);
+  for (let left = 3; left > 0; left--) budget.give(second, 31 * 1024);
+  expect(gate.bytes).toBe(0);
 });

@@ -10,6 +10,7 @@ import type { GroupServices } from '../../services/groups/create-group-services.
 import type { InspectionServices } from '../../services/inspection/create-inspection.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
 import type { Reservation } from '../../services/core/memory-pool.ts';
+import type { Produces } from '../../services/core/produces.ts';
 import type { Mirrors } from '../../services/mirrors/create-mirror-services.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
@@ -34,6 +35,7 @@ export interface HttpDoorDeps
   readonly config: NodeConfig;
   readonly codecs: CompressionCodecs;
   readonly relay: Relay;
+  readonly produces: Pick<Produces, 'pool'>;
   readonly mirrors: Mirrors;
   readonly fetchBudget: FetchBudget;
   readonly queues: QueueAdmin;

@@ -28,6 +28,7 @@ import type { Call, HttpDoorDeps, StreamEvent } from './call.ts';
 import { EventStreams } from './event-streams.ts';
 import { inputReader } from './inputs.ts';
 import { invalid } from './problems.ts';
+import { Uploads } from './uploads.ts';
 import { whenClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */
@@ -55,7 +56,7 @@ export class Requests {
     this.#deps = deps;
     this.#stopped = stopped;
     this.#security = apiSecurity(deps.config);
-    this.#bodies = new Bodies(deps.codecs);
+    this.#bodies = new Bodies(deps.codecs, new Uploads(deps));
     this.#streams = new EventStreams(deps);
     stopped.addEventListener('abort', () =>
       this.#open.forEach((request) => request.abort(stopped.reason)),
@@ -84,6 +85,7 @@ export class Requests {
           request.raw,
           reply.raw,
           route.content ? RECORDS_BODY_BYTES_MAX : BODY_BYTES_MAX,
+          route.content ? caller : undefined,
         );
         await this.#turn(caller, request);
         signal.throwIfAborted();

@@ -7,6 +7,7 @@ import { securityOf } from '../../config/listener-security.ts';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
+import type { Produces } from '../../services/core/produces.ts';
 import { Connection, REVIEW_EVERY_MS } from './connection.ts';
 import type { ConnectionDeps } from './connection.ts';
 import { DoorMetrics } from './door-metrics.ts';
@@ -27,6 +28,7 @@ export type MqttDoorDeps = Pick<
 > &
   Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
     readonly fetchBudget: FetchBudget;
+    readonly produces: Pick<Produces, 'pool'>;
   };
 
 export class MqttDoor implements Component {
@@ -35,13 +37,14 @@ export class MqttDoor implements Component {
   readonly #deps: MqttDoorDeps;
   readonly #listeners: Listener[] = [];
   readonly #connections = new Set<Connection>();
-  readonly #budget = new RequestBudget();
+  readonly #budget: RequestBudget;
   #review: TimerHandle | undefined;
   #isStopping = false;
 
   constructor(config: NodeConfig, deps: MqttDoorDeps) {
     this.#config = config;
     this.#deps = deps;
+    this.#budget = new RequestBudget(deps.produces);
   }
 
   async start(): Promise<void> {

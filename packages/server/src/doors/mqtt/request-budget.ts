@@ -1,4 +1,10 @@
-/** Limits unanswered MQTT requests, both per connection and for the whole broker. */
+/**
+ * Limits unanswered MQTT requests, both per connection and for the whole broker. While the `ProducerGate` pauses heavy
+ * producers, a connection may only have as many bytes as a light one.
+ */
+import { LIGHT_BYTES_MAX } from '../../services/core/producer-gate.ts';
+import type { ProducerPool } from '../../services/core/producer-gate.ts';
+import type { Produces } from '../../services/core/produces.ts';
 
 /** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
 export const REQUESTS_MAX = 1024;
@@ -6,6 +12,8 @@ const CONNECTION_BYTES_MAX = 4 * 1024 * 1024;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** The memory that is counted for each request in addition to its packet's bytes. */
 const OVERHEAD_BYTES = 1024;
+
+const heavyPart = (bytes: number): number => Math.max(0, bytes - LIGHT_BYTES_MAX);
 
 export interface Requester {
   /** Called when the limits on unanswered requests may allow another, so the connection retries. */
@@ -16,7 +24,13 @@ export class RequestBudget {
   readonly #open = new Map<Requester, { count: number; bytes: number }>();
   /** Connections that wait for room under the limit for all connections, longest waiting first. */
   readonly #waiting = new Set<Requester>();
+  readonly #heavy: ProducerPool;
   #bytes = 0;
+
+  constructor(produces: Pick<Produces, 'pool'>) {
+    // A heavy connection has unanswered requests, and each answer wakes it.
+    this.#heavy = produces.pool(() => undefined);
+  }
 
   get isEmpty(): boolean {
     return this.#open.size === 0;
@@ -31,6 +45,7 @@ export class RequestBudget {
     const own = this.#open.get(requester);
     if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))
       return false;
+    if (this.#heavy.isHeld && heavyPart(own?.bytes ?? 0) > 0) return false;
     if (this.#bytes < BYTES_MAX) return true;
     this.#waiting.add(requester);
     return false;
@@ -39,7 +54,7 @@ export class RequestBudget {
   take(requester: Requester, bytes: number): void {
     const own = this.#open.get(requester) ?? { count: 0, bytes: 0 };
     if (own.count++ === 0) this.#open.set(requester, own);
-    own.bytes += bytes + OVERHEAD_BYTES;
+    this.#count(own, bytes + OVERHEAD_BYTES);
     this.#bytes += bytes + OVERHEAD_BYTES;
   }
 
@@ -47,15 +62,23 @@ export class RequestBudget {
     const own = this.#open.get(requester);
     if (own === undefined) return;
     if (--own.count === 0) this.#open.delete(requester);
-    own.bytes -= bytes + OVERHEAD_BYTES;
+    this.#count(own, -(bytes + OVERHEAD_BYTES));
     this.#free(bytes + OVERHEAD_BYTES);
     requester.wake();
   }
 
   /** Frees the budget held by a connection whose open requests will never be answered. */
   forget(requester: Requester): void {
-    this.#free(this.#open.get(requester)?.bytes ?? 0);
+    const bytes = this.#open.get(requester)?.bytes ?? 0;
+    this.#heavy.add(-heavyPart(bytes));
+    this.#free(bytes);
     this.#open.delete(requester);
+  }
+
+  #count(own: { bytes: number }, bytes: number): void {
+    const before = heavyPart(own.bytes);
+    own.bytes += bytes;
+    this.#heavy.add(heavyPart(own.bytes) - before);
   }
 
   #free(bytes: number): void {

@@ -12,7 +12,7 @@ import { ProduceWindow } from './produce-window.ts';
 /** Memory overhead of a waiting batch. */
 const OVERHEAD_BYTES = 256;
 /** A connection becomes heavy with more unanswered bytes than this, or than its share of the window. */
-const LIGHT_BYTES_MAX = 64 * 1024;
+export const LIGHT_BYTES_MAX: number = 64 * 1024;
 /** A heavy connection is light again after it has kept below that for this long. */
 const HEAVY_MS = 1_000;
 /** The window leaves the rest of the memory to the light connections. */
@@ -30,6 +30,13 @@ export interface ProducerOutlet {
   /** Stop reading from the producer: the broker has too many unanswered bytes. */
   hold(): void;
   release(): void;
+}
+
+/** The heavy writers of a protocol that has its own queue for them. Together, they count as one heavy producer. */
+export interface ProducerPool {
+  readonly isHeld: boolean;
+  /** Changes the count of their unanswered bytes. */
+  add(bytes: number): void;
 }
 
 interface Sender {
@@ -80,6 +87,26 @@ export class ProducerGate {
     return () => {
       this.#senders.delete(outlet);
       this.#heavy.delete(sender);
+    };
+  }
+
+  /** `onRelease` is called when the pool is no longer held. */
+  pool(onRelease: () => void): ProducerPool {
+    const outlet = { hold: (): void => undefined, release: onRelease };
+    const sender = { outlet, bytes: 0, heavyUntilMs: Infinity, isHeld: false };
+    this.#senders.set(outlet, sender);
+    this.#heavy.add(sender);
+    return {
+      get isHeld() {
+        return sender.isHeld;
+      },
+      add: (bytes) => {
+        if (bytes === 0) return;
+        this.#count(sender, bytes);
+        if (bytes > 0 && this.#heavy.delete(sender)) this.#heavy.add(sender);
+        this.#review(this.#clock.monotonicMs());
+        this.#tell(sender);
+      },
     };
   }
 

@@ -19,7 +19,7 @@ import type { ClientPartition } from '../../peers/calls/records.ts';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
 import { ProducerGate } from './producer-gate.ts';
-import type { ProducerOutlet } from './producer-gate.ts';
+import type { ProducerOutlet, ProducerPool } from './producer-gate.ts';
 import type { Topics } from './topics.ts';
 
 export type { AppendOutcome, AppendRefusal };
@@ -145,6 +145,11 @@ export class Produces {
    */
   attach(outlet: ProducerOutlet): () => void {
     return this.#inFlight.attach(outlet);
+  }
+
+  /** Like `attach`, for writes that reach their leaders through the relay. */
+  pool(onRelease: () => void): ProducerPool {
+    return this.#inFlight.pool(onRelease);
   }
 
   /**
