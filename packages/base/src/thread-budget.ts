@@ -20,6 +20,11 @@ import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
  */
 const SLICE_MIN_MS = 2;
 const SLICE_MAX_MS = 10;
+/**
+ * One request can take far longer than a slice, and a heartbeat needs dozens of turns on its way. So after a slice
+ * that was this much too long, the cluster's own work has the thread to itself for as long.
+ */
+const OVERRUN_MS = 20;
 /** So many tasks may start before the promises of the first have run, and shown what it costs. */
 const UNMEASURED_MAX = 8;
 /**
@@ -222,11 +227,14 @@ export class ThreadBudget {
   };
 
   #endTurn(): void {
+    const hasOverrun = this.#leftMs < -OVERRUN_MS;
     this.#turn = 'idle';
     this.#leftMs = SLICE_MAX_MS;
     if (this.#queue.size > 0) {
       this.#yieldedMs = this.#deps.clock.monotonicMs();
-      this.#scheduleTurn();
+      if (!hasOverrun) return this.#scheduleTurn();
+      this.#turn = 'scheduled';
+      this.#deps.timers.after(OVERRUN_MS, this.#beginTurn);
     } else if (this.#yieldedMs !== undefined) {
       this.#yieldedMs = undefined;
       // What clients have used during this backlog does not count against them in the next.

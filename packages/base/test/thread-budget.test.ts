@@ -47,6 +47,21 @@ test.each([
   expect(answeredMs).toBeLessThan(2 * 400);
 });
 
+test('a call of 20 turns waits for only a few of many costly requests', async () => {
+  const { budget, compute, clock, timers, runTimers } = slowMachine();
+  const flood = Array.from({ length: 40 }, () =>
+    budget.turn(NO_CLIENT, 'GET').then(() => compute(80)),
+  );
+  await setImmediate();
+  const fromMs = clock.monotonicMs();
+  const call = async () => {
+    for (let turn = 0; turn < 20; turn++) await new Promise(timers.soon);
+    return clock.monotonicMs() - fromMs;
+  };
+  const [tookMs] = await Promise.all([call(), ...flood, runTimers()]);
+  expect(tookMs).toBeLessThan(3 * 80);
+});
+
 test('ordinary steps get no pauses', async () => {
   const { clock, work, runTimers } = slowMachine();
   await Promise.all([...Array.from({ length: 100 }, () => work(20)), runTimers()]);
