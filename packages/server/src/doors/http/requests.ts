@@ -72,6 +72,8 @@ export class Requests {
       : showsRecords
         ? 'consumer_byte_rate'
         : undefined;
+    // A handler freezes an answer that it gives to many callers, so that it is encoded once.
+    const encoded = new WeakMap<object, Buffer>();
     return (reply, origin) =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
@@ -100,12 +102,15 @@ export class Requests {
         if (route.isStream)
           return this.#streams.send(result as AsyncIterable<StreamEvent<unknown>>, reply, call);
         if (showsRecords) signal.throwIfAborted();
-        const text = (showsRecords ? jsonWithRaw : JSON.stringify)(
-          route.output.parse(result ?? {}),
-        );
-        if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
-        // Send bytes: given a string, the socket would keep both it and an encoded copy.
-        const bytes = Buffer.from(`${text}\n`);
+        const answer = result ?? {};
+        let bytes = encoded.get(answer);
+        if (bytes === undefined) {
+          const text = (showsRecords ? jsonWithRaw : JSON.stringify)(route.output.parse(answer));
+          if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
+          // Send bytes: given a string, the socket would keep both it and an encoded copy.
+          bytes = Buffer.from(`${text}\n`);
+          if (typeof answer === 'object' && Object.isFrozen(answer)) encoded.set(answer, bytes);
+        }
         reservation.set(bytes.length);
         return void reply.type('application/json; charset=utf-8').send(bytes);
       });

@@ -4,9 +4,9 @@ import { factorOfTopic } from '@relevo/controller/topic-commands';
 import type { Output } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
 import { TOPIC_SETTING_MEANINGS } from '../../../config/setting-meanings.ts';
-import type { Caller } from '../../../services/core/caller.ts';
+import { SharedAnswers } from '../../../services/core/shared-answers.ts';
 import type { Logs } from '../../../services/inspection/overview.ts';
-import type { Topic, TopicPartition } from '../../../services/core/topics.ts';
+import type { Metadata, Topic, TopicPartition } from '../../../services/core/topics.ts';
 import { settingsIn, warningsField } from '../call.ts';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 
@@ -16,28 +16,25 @@ export function topicHandlers({
   overview,
   undo,
 }: HttpDoorDeps): Handlers<typeof TOPIC_ROUTES> {
-  const visible = (caller: Caller): Topic[] =>
-    topics
-      .known(caller)
-      .topics.filter((topic) => 'partitions' in topic)
-      .sort((a, b) => (a.name < b.name ? -1 : 1));
+  const shared = new SharedAnswers<Output<'listPartitions'>>();
   return {
     listTopics: async (_, { caller }) => {
       const logs = await overview.logs(caller);
-      return { topics: visible(caller).map((topic) => summaryOf(topic, logs)) };
+      return { topics: topicsIn(topics.known(caller)).map((topic) => summaryOf(topic, logs)) };
     },
     listPartitions: async (_, { caller }) => {
-      const all = visible(caller);
-      const logs = all.some(({ partitions }) => partitions.some(isBehind))
-        ? await overview.logs(caller)
-        : () => undefined;
-      return {
+      const metadata = topics.known(caller);
+      const all = topicsIn(metadata);
+      const answerWith = (logs: Logs): Output<'listPartitions'> => ({
         topics: all.map((topic) => ({
           name: topic.name,
           internal: topic.internal,
           partitions: partitionsOf(topic, logs),
         })),
-      };
+      });
+      return all.some(({ partitions }) => partitions.some(isBehind))
+        ? answerWith(await overview.logs(caller))
+        : shared.get(metadata, () => Object.freeze(answerWith(() => undefined)));
     },
     describeTopic: async ({ topic: name }, { caller }) => {
       const { topic, config } = defined(
@@ -95,6 +92,9 @@ export function topicHandlers({
 }
 
 const isBehind = ({ isr, replicas }: TopicPartition): boolean => isr.length < replicas.length;
+
+const topicsIn = ({ topics }: Metadata): Topic[] =>
+  topics.filter((topic) => 'partitions' in topic).sort((a, b) => (a.name < b.name ? -1 : 1));
 
 function summaryOf(topic: Topic, logs: Logs): Output<'listTopics'>['topics'][number] {
   const { name, internal, partitions } = topic;
