@@ -31,6 +31,7 @@ import { initProducerId } from '#compiled/doors/kafka/apis/22-init-producer-id';
 import { offsetForLeaderEpoch } from '#compiled/doors/kafka/apis/23-offset-for-leader-epoch';
 import { describeProducers } from '#compiled/doors/kafka/apis/61-describe-producers';
 import { Endpoints } from '#compiled/doors/kafka/endpoints';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { Broker, PartitionWorld } from '../partitions/partition-world.ts';
 import { withoutSecurity } from './without-security.ts';
@@ -173,6 +174,7 @@ export class RecordsClient {
       ...broker.ports,
       ...broker,
       transactions: NO_TRANSACTIONS,
+      stateBudgets: new StateBudgets(2 ** 32),
       endpoints: new Endpoints({ ...broker, brokerId: broker.id, usesDialedHost: () => false }),
     };
     const all = [
