@@ -28,6 +28,19 @@ export type Mutation =
   | 'cut-log-leads'
   | 'damage-is-torn-tail'
   | 'damage-reads-as-end'
+  | 'degraded-broker-leads'
+  | 'degraded-controller-stays'
+  | 'degraded-ignores-minimums'
+  | 'degraded-leaves-one-copy'
+  | 'degraded-leaves-unaware'
+  | 'degraded-never-rejoins'
+  | 'fencings-forgotten'
+  | 'judged-without-past'
+  | 'judged-without-peers'
+  | 'probation-never-grows'
+  | 'restarts-count-as-fencings'
+  | 'several-brokers-degraded'
+  | 'slow-broker-returns'
   | 'damage-unreported'
   | 'damage-untold'
   | 'damaged-replica-leaves'
@@ -362,6 +375,22 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a late proposal adds a broker to the in-sync set that has registered again since',
   'missing-segment-passes':
     'a log whose first segment is missing is taken for one that starts at a later offset',
+  'degraded-broker-leads': 'Elections take no notice of a degradation.',
+  'degraded-controller-stays': 'A degraded broker keeps the leadership of the quorum.',
+  'degraded-ignores-minimums':
+    'A degraded follower leaves without regard to min.insync.replicas and min.insync.racks.',
+  'degraded-leaves-one-copy':
+    'A degraded follower leaves although only one replica remains in sync.',
+  'degraded-leaves-unaware':
+    'A degraded former leader leaves the in-sync set before it knows its successor.',
+  'degraded-never-rejoins': 'A degraded follower stays out of sync when another replica is lost.',
+  'fencings-forgotten': 'Repeated fencings degrade nobody.',
+  'judged-without-past': 'A broker is degraded although it was always as slow.',
+  'judged-without-peers': 'A broker is degraded although its peers are as slow.',
+  'probation-never-grows': 'A relapse gets the shortest probation.',
+  'restarts-count-as-fencings': 'A broker that restarts twice is degraded.',
+  'several-brokers-degraded': 'The controller degrades a broker while another is degraded.',
+  'slow-broker-returns': 'A probation ends although the broker is still slow.',
   'moved-broker-gets-hand-back':
     'a broker that registers early at a new IP address gets its leaderships back at once',
   'moved-broker-leads': 'a broker at a new IP address does not wait until all can reach it',

@@ -19,6 +19,7 @@
  * enough in-sync replicas and no eligible leaders beside them (`elr`). A follower joins the in-sync
  * set only if it has reported a durable log end at or beyond both the high watermark and the start
  * of the epoch, and the current metadata shows its broker as not fenced (invariant P4).
+ * A follower on a degraded broker is in the set only while the partition needs it.
  */
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
@@ -52,6 +53,8 @@ export interface BrokerView {
   readonly epoch: BrokerEpoch;
   /** Registered but not able to serve: fenced or shutting down. */
   readonly fenced: boolean;
+  /** Whether writes should not wait for this broker. Default: false. */
+  readonly isDegraded?: boolean;
   /**
    * The last time at which one of the broker's replicas subscribed to this leader or synced its
    * first record. It shows that the broker is still starting replicas, which takes long if there
@@ -157,6 +160,9 @@ export const RESTART_GRACE_MS = 1_000;
  * most this many times `replicaLagMs`.
  */
 const TAKING_UP_LAGS_MAX = 12;
+
+/** A degraded follower is spared only if this many copies remain, whatever min.insync.replicas says. */
+const COPIES_MIN = 2;
 
 interface Follower {
   readonly brokerId: BrokerId;
@@ -450,6 +456,7 @@ export class LeaderReplica {
           joining.push(follower.brokerId);
       }
     }
+    this.#spareDegraded(brokers, joining, leaving);
     // If the outcome of an earlier ISR proposal is unknown, propose even an unchanged ISR. That
     // increments the partition epoch, so the earlier proposal can no longer be applied.
     const settles = this.#doubtful.size > 0;
@@ -476,6 +483,32 @@ export class LeaderReplica {
     };
     this.#markMembers();
     return this.#pending;
+  }
+
+  /**
+   * Takes each degraded follower that the partition can spare out of `joining`, or adds it to
+   * `leaving`. The targets of a reassignment are not spared, because it waits for them.
+   */
+  #spareDegraded(brokers: BrokerViews, joining: BrokerId[], leaving: BrokerId[]): void {
+    for (const { brokerId, inSync } of this.#followers) {
+      const isMember = inSync ? !leaving.includes(brokerId) : joining.includes(brokerId);
+      if (!isMember || brokers(brokerId)?.isDegraded !== true) continue;
+      if (this.#move?.to.includes(brokerId) === true) continue;
+      const others = this.#isr.filter(
+        (id) =>
+          id !== brokerId &&
+          !leaving.includes(id) &&
+          !this.#offline.includes(id) &&
+          brokers(id)?.fenced === false,
+      );
+      const canSpare =
+        (others.length >= COPIES_MIN || isMutated('degraded-leaves-one-copy')) &&
+        (this.areEnough(others) || isMutated('degraded-ignores-minimums'));
+      if (!canSpare && (inSync || !isMutated('degraded-never-rejoins'))) continue;
+      if (!inSync) joining.splice(joining.indexOf(brokerId), 1);
+      // A follower that has not reported yet may believe that it still leads (invariant P7).
+      else if (this.hasHeardInSync || isMutated('degraded-leaves-unaware')) leaving.push(brokerId);
+    }
   }
 
   #keepsMove(members: readonly BrokerId[]): boolean {

@@ -36,6 +36,25 @@ export class BrokersAdmin {
   }
 
   /**
+   * Makes a broker lead and stay in sync only where it is needed, for example before maintenance. It keeps copying.
+   * That lasts until `endDegradation`, also across restarts. Rejects with BROKER_ID_NOT_REGISTERED.
+   */
+  async degrade(broker: number, options: AdminCallOptions = {}): Promise<void> {
+    checkCall('call of brokers.degrade', options);
+    const what = `degrading broker ${checkBroker(broker)}`;
+    const request = { brokerId: broker, cancel: false };
+    await this.#calls.call(BalancerService.degradeBroker, request, what, options);
+  }
+
+  /** Ends a degradation, whoever began it. The controller degrades a broker again if it is still slow. */
+  async endDegradation(broker: number, options: AdminCallOptions = {}): Promise<void> {
+    checkCall('call of brokers.endDegradation', options);
+    const what = `ending the degradation of broker ${checkBroker(broker)}`;
+    const request = { brokerId: broker, cancel: true };
+    await this.#calls.call(BalancerService.degradeBroker, request, what, options);
+  }
+
+  /**
    * Begins to move all replicas off a live or dead broker; then the cluster takes its vote and removes it. Safe to repeat.
    * Rejects at once if that cannot work, and changes nothing then. See `waitUntilRemoved`.
    */

@@ -52,7 +52,7 @@ import { conditionsOf } from './elections.ts';
 import type { BrokerCondition } from './elections.ts';
 import { checkFeatures } from './feature-commands.ts';
 import type { BrokerImage, ClusterImage } from './image.ts';
-import { isEligible } from './image.ts';
+import { isDegraded, isEligible } from './image.ts';
 import type { BrokerStateRecord } from './parts/brokers.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { withoutReplica } from './partition-commands.ts';
@@ -225,7 +225,8 @@ export function* decideUnfence(
   if (broker === undefined || !broker.fenced) return UNCHANGED;
   const conditions = conditionsOf(image, new Map([[brokerId, 'eligible']]));
   const wanted: SweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
-    replicas.includes(brokerId) && (conditions(leader) !== 'eligible' || move !== undefined)
+    replicas.includes(brokerId) &&
+    (conditions(leader) !== 'eligible' || isDegraded(image, leader) || move !== undefined)
       ? { isr }
       : undefined;
   const records = yield* sweep(image, defaults, { conditions, wanted }, [

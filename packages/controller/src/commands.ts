@@ -21,7 +21,7 @@ import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from '
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
-import type { ListenerAddress } from './parts/brokers.ts';
+import type { Degradation, ListenerAddress } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
 import type { MetadataRecord } from './records.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
@@ -155,6 +155,15 @@ export interface RemoveBroker {
   readonly brokerId: BrokerId;
   /** Whether no process with this broker id has a session with the controller. */
   readonly isGone: boolean;
+}
+
+/** Begins or ends the degradation of a broker; see `degradation.ts`. */
+export interface DegradeBroker {
+  readonly kind: 'degradeBroker';
+  readonly brokerId: BrokerId;
+  readonly degradation: Degradation | undefined;
+  /** The controller's own verdict never overrules an operator, and degrades no second broker. */
+  readonly isAutomatic: boolean;
 }
 
 /** Begins or cancels a decommission; see `balancer/decommission.ts`. */
@@ -599,6 +608,7 @@ export interface Commands {
   readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateAnswer };
   readonly shutDownBroker: { command: ShutDownBroker; answer: BrokerStateAnswer };
   readonly removeBroker: { command: RemoveBroker; answer: Nothing };
+  readonly degradeBroker: { command: DegradeBroker; answer: Nothing };
   readonly decommissionBroker: { command: DecommissionBroker; answer: Nothing };
   readonly retireBroker: { command: RetireBroker; answer: Nothing };
   readonly alterBalancer: { command: AlterBalancer; answer: Nothing };

@@ -20,6 +20,7 @@ import type { AnswerOf, ClusterDefaults, CommandKind, CommandOf, Decision } from
 import { decideRemoval } from './broker-removal.ts';
 import { decideAlterBrokerSettings } from './broker-setting-commands.ts';
 import { decideClaim } from './claims.ts';
+import { decideDegradation } from './degradation.ts';
 import { decideFinalizeFeatures } from './feature-commands.ts';
 import { decideElectFirst } from './first-elections.ts';
 import { decideAlterGroupConfig } from './group-commands.ts';
@@ -57,6 +58,7 @@ const DECIDERS: Deciders = {
   fenceBrokers: decideFence,
   unfenceBroker: decideUnfence,
   shutDownBroker: decideShutdown,
+  degradeBroker: decideDegradation,
   removeBroker: decideRemoval,
   decommissionBroker: decideDecommission,
   retireBroker: decideRetirement,

@@ -13,7 +13,8 @@
  *                           │                   │ else none
  *
  * A leader from `elr` or from an unclean election becomes the only in-sync replica. Eligible means:
- * registered, not fenced, not shutting down, and this partition's log is not offline.
+ * registered, not fenced, not shutting down, and this partition's log is not offline. A degraded
+ * member counts as eligible only if all eligible members are degraded.
  *
  * An election from `elr` is clean. A replica enters `elr` when it leaves an in-sync set that falls
  * below min.insync.replicas or min.insync.racks. The leader advances its high watermark only while
@@ -29,7 +30,7 @@ import { isEnoughInSync, keepsMinRacks } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
 import { HAND_OVER_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
-import { preferredLeader } from './image.ts';
+import { isDegraded, preferredLeader } from './image.ts';
 import { afterMove, isMoveDone, minInSyncOf, removingOf, targetOf } from './moves.ts';
 import { assignmentOf } from './parts/assignment.ts';
 import type { Assignment } from './parts/assignment.ts';
@@ -74,6 +75,8 @@ export interface Candidacy {
   /** The current leader, or `NO_BROKER`. */
   readonly leader: BrokerId;
   readonly conditions: Conditions;
+  /** Default: no broker is degraded. */
+  readonly isDegraded?: (id: BrokerId) => boolean;
   /** The topic's unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
   /** Elect the preferred replica if possible. */
@@ -97,7 +100,9 @@ export function electLeader(candidacy: Candidacy): Elected {
   const { replicas, isr, elr = [], offline = [], leader, conditions } = candidacy;
   const clean = (id: BrokerId): Elected => ({ leader: id, alone: false, unclean: false });
   const isFit = (id: BrokerId): boolean => conditions(id) === 'eligible' && !offline.includes(id);
-  const may = (id: BrokerId): boolean => isr.includes(id) && isFit(id);
+  const can = (id: BrokerId): boolean => isr.includes(id) && isFit(id);
+  const should = (id: BrokerId): boolean => can(id) && candidacy.isDegraded?.(id) !== true;
+  const may = isr.some(should) && !isMutated('degraded-broker-leads') ? should : can;
   assert(replicas.length > 0, 'a partition has replicas');
   if (candidacy.wantPreferred === true || isMutated('hand-back-at-once')) {
     const preferred = handBackTarget(candidacy, may, candidacy.racks);
@@ -128,6 +133,7 @@ export interface ElectionRules {
   /** The number of in-sync replicas that acks=all needs. */
   minIsr(partition: Assignment): number;
   readonly racks: RackPolicy;
+  readonly isDegraded: (id: BrokerId) => boolean;
   /**
    * Whether a reassignment that removes a present or former leader needs the current leader's
    * consent to complete. True from the feature level at which all brokers can give that consent.
@@ -145,6 +151,7 @@ export function rulesOf(
     uncleanAllowed: settings.uncleanLeaderElectionEnable,
     minIsr: (partition) => minInSyncOf(settings, partition),
     racks: rackPolicyOf(image, settings),
+    isDegraded: (id) => isDegraded(image, id),
     handsOver:
       levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL &&
       !isMutated('leader-removed-unasked'),
@@ -196,6 +203,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
       offline,
       leader,
       conditions,
+      isDegraded: rules.isDegraded,
       uncleanAllowed: rules.uncleanAllowed,
       wantPreferred,
       racks: rules.racks,

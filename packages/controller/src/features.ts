@@ -46,6 +46,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  *   deadline for erasure.
  * - 17: timelines of topics; frozen topics; the moments of mirrors, and rewinds of logs.
  * - 18: contexts of the schema registry, and unchecked schemas; batches of admin changes.
+ * - 19: degraded brokers.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -192,9 +193,12 @@ export const hasTimelines = ({ features }: { readonly features: FeatureLevels })
 /** From this level on, the schema registry has contexts and unchecked schemas. */
 export const CONTEXTS_LEVEL = 18;
 
+/** From this level on, brokers can be degraded, and report their round trips. */
+export const DEGRADATION_LEVEL = 19;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 18 }],
+  [METADATA_VERSION, { min: 0, max: 19 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

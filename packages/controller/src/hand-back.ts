@@ -12,7 +12,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
-import { isEligible } from './image.ts';
+import { isDegraded, isEligible } from './image.ts';
 import { handBackTarget, rackPolicyOf } from './racks.ts';
 import { fullDelta } from './replay.ts';
 import type { MetadataDelta } from './replay.ts';
@@ -126,7 +126,10 @@ export class HandBackSchedule {
     // The preferred replica stays a candidate even while its log is offline, so that the delay
     // before its election does not restart.
     const mayLead = (id: BrokerId): boolean =>
-      isr.includes(id) && isEligible(image, id) && (id === replicas[0] || !offline.includes(id));
+      isr.includes(id) &&
+      isEligible(image, id) &&
+      !isDegraded(image, id) &&
+      (id === replicas[0] || !offline.includes(id));
     const target =
       leader !== NO_BROKER && leader !== replicas[0] && replicas.find(mayLead) !== leader
         ? handBackTarget(state, mayLead, rackPolicyOf(image, topicSettings(config, this.#defaults)))

@@ -49,3 +49,6 @@ export function isEligible(image: ClusterImage, id: BrokerId): boolean {
   const broker = image.brokers.get(id);
   return broker !== undefined && !broker.fenced && !broker.shuttingDown;
 }
+
+export const isDegraded = ({ brokers }: ClusterImage, id: BrokerId): boolean =>
+  brokers.get(id)?.degradation !== undefined;

@@ -14,7 +14,7 @@ import type {
 import { changePartition, conditionsOf, isLedByPreferred, rulesOf } from './elections.ts';
 import type { Conditions } from './elections.ts';
 import type { ClusterImage, PartitionImage, LiveTopic, StoredTopic } from './image.ts';
-import { preferredLeader } from './image.ts';
+import { isDegraded, preferredLeader } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
 
@@ -48,7 +48,10 @@ export function decideElectPreferred(
         results.push({ ...outcome, error: 'NONE', message: '', leader: preferred });
       } else {
         const name = partitionName(topic.name, partition);
-        const message = `broker ${preferred}, the preferred leader of ${name}, ${notYet(known, preferred, conditions)}`;
+        const why = isDegraded(image, preferred)
+          ? 'is degraded'
+          : notYet(known, preferred, conditions);
+        const message = `broker ${preferred}, the preferred leader of ${name}, ${why}`;
         const error = 'PREFERRED_LEADER_NOT_AVAILABLE';
         results.push({ ...outcome, error, message, leader: known.leader });
       }

@@ -127,7 +127,10 @@ const missing = (
   before === after ? [] : [...before.values()].filter(({ id }) => !after.has(id));
 
 const sameBroker = (a: BrokerImage, b: BrokerImage): boolean =>
-  a.epoch === b.epoch && a.fenced === b.fenced && a.shuttingDown === b.shuttingDown;
+  a.epoch === b.epoch &&
+  a.fenced === b.fenced &&
+  a.shuttingDown === b.shuttingDown &&
+  a.degradation?.reason === b.degradation?.reason;
 
 const sameConfig = (a: ReadonlyMap<string, string>, b: ReadonlyMap<string, string>): boolean =>
   a.size === b.size && [...a].every(([name, value]) => b.get(name) === value);

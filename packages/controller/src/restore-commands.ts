@@ -229,6 +229,7 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   brokerEpochs: false,
   brokerRegistration: false,
   brokerState: false,
+  brokerDegradation: false,
   brokerRemoval: false,
   balancerChange: false,
   brokerDecommission: false,

@@ -41,7 +41,7 @@ import {
   ZONES_LEVEL,
   levelOf,
 } from './features.ts';
-import { isEligible, isNeverLed } from './image.ts';
+import { isDegraded, isEligible, isNeverLed } from './image.ts';
 import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from './image.ts';
 import { FOLLOWED_SETTINGS, checkNotMirrored } from './mirror-rules.ts';
 import { targetOf } from './moves.ts';
@@ -446,6 +446,7 @@ export function newPartition(
     isr,
     leader: NO_BROKER,
     conditions: conditionsOf(image),
+    isDegraded: (id) => isDegraded(image, id),
     uncleanAllowed: false,
   });
   return {

@@ -8,6 +8,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { WaitNews } from '@relevo/broker/replica-state';
 import { JOURNAL_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { degradedBrokers } from '@relevo/controller/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -158,6 +159,7 @@ export class Maintenance implements BackgroundWork {
     this.#deps.deletions.expire(nowMs);
     const counts = { underMinIsr: 0, offline: 0, damaged: 0 };
     let lag = 0;
+    const hasDegraded = degradedBrokers(this.#deps.image()).length > 0;
     const waits: Record<WaitNews, string[]> = { extended: [], over: [] };
     for (const partition of table.active()) {
       partition.reviewDamage();
@@ -185,7 +187,7 @@ export class Maintenance implements BackgroundWork {
         this.#resign(partition, 'the log is being repaired');
       }
       if (nowMs > (role.resignedMs ?? Infinity) + RESIGNATION_MS) role.resignedMs = undefined;
-      if (isSmall || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
+      if (isSmall || hasDegraded || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
     }
     for (const news of ['extended', 'over'] as const)
       warnOfWait(this.#deps.logger, news, waits[news]);

@@ -19,6 +19,7 @@ import {
   MOVES_LEVEL,
   levelOf,
 } from '@relevo/controller/features';
+import { degradedBrokers } from '@relevo/controller/degradation';
 import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { addingOf } from '@relevo/controller/moves';
@@ -425,12 +426,13 @@ export class PartitionManager implements PartitionIo {
     this.#client.applyImage(image);
     const nowMs = this.#deps.clock.monotonicMs();
     const restarted = delta.brokers.filter(({ before, after }) => before?.epoch !== after.epoch);
+    const hasDegraded = degradedBrokers(image).length > 0;
     // Restarted brokers may join in-sync sets again.
     for (const partition of this.#table.values()) {
       const replica = partition.leader?.replica;
       if (replica === undefined) continue;
       for (const { after } of restarted) replica.restarted(after.id, after.epoch, nowMs);
-      if (replica.isr.length < replica.replicas.length) this.#reviewIsr(partition);
+      if (hasDegraded || replica.isr.length < replica.replicas.length) this.#reviewIsr(partition);
       if (!replica.isAtRest) partition.wake();
     }
   }
@@ -687,8 +689,10 @@ export class PartitionManager implements PartitionIo {
     if (replica === undefined || this.#closed) return;
     const nowMs = this.#deps.clock.monotonicMs();
     const handsOver = replica.isMoving && this.#awaitsHandOver(partition);
+    // A leader with a full disk can resign only if enough others are in sync, so it spares nobody.
+    const spares = partition.leader?.hasFullDisk === false;
     const proposal = replica.proposeIsr(
-      this.#brokerView,
+      (id) => this.#brokerView(id, spares),
       nowMs,
       partition.state.admits(nowMs),
       handsOver,
@@ -715,15 +719,16 @@ export class PartitionManager implements PartitionIo {
    * invariant P4 lets a follower join the ISR only if that shows it as unfenced. For the local
    * broker, its own knowledge of its state is used instead.
    */
-  readonly #brokerView = (id: BrokerId): BrokerView | undefined => {
+  #brokerView(id: BrokerId, sparesDegraded: boolean): BrokerView | undefined {
     const broker = this.#deps.image().brokers.get(id);
     if (broker === undefined) return undefined;
     if (id === this.#options.brokerId) {
       return { epoch: this.#deps.brokerEpoch() ?? NOT_REGISTERED, fenced: false };
     }
     const fenced = broker.fenced || broker.shuttingDown;
-    return { epoch: broker.epoch, fenced, tookUpMs: this.#server.tookUpMs(id) };
-  };
+    const isDegraded = sparesDegraded && broker.degradation !== undefined;
+    return { epoch: broker.epoch, fenced, isDegraded, tookUpMs: this.#server.tookUpMs(id) };
+  }
 }
 
 const NOT_REGISTERED = -1 as BrokerEpoch;

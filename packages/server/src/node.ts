@@ -108,6 +108,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
         client,
         diskHealthCheck,
         onCounted,
+        onRoundTrip: (tookMs) => controller?.degradations.noteOwnRoundTrip(tookMs),
         onFatal: refused,
         isAddressPending: (): boolean => addressChange.pending !== undefined,
       })

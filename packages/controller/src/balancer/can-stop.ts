@@ -3,6 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, isEnoughInSync } from '@relevo/base/in-sync';
 import { registeredBroker } from '../broker-removal.ts';
+import { degradedBrokers, describeDegradation } from '../degradation.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { minInSyncOf } from '../moves.ts';
@@ -36,6 +37,7 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
   // A fenced broker serves nothing, so stopping it affects no partition.
   if (image.brokers.get(id)?.fenced !== false) return reasons;
   let more = 0;
+  const unmentioned = new Set(degradedBrokers(image));
   for (const { name, config, partitions } of image.topicsById.values()) {
     const settings = topicSettings(config, topicDefaults);
     const racks = rackPolicyOf(image, settings);
@@ -44,6 +46,13 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
       const others = othersInSync(image, partition, id);
       const needed = minInSyncOf(settings, partition);
       if (isEnoughInSync(others, needed, racks)) return;
+      for (const broker of unmentioned) {
+        const isMissed =
+          partition.replicas.includes(broker.id) && !partition.isr.includes(broker.id);
+        if (!isMissed || reasons.length >= REASONS_MAX - 1) continue;
+        unmentioned.delete(broker);
+        reasons.push(`broker ${broker.id} is degraded: ${describeDegradation(broker)}`);
+      }
       const shortage =
         others.length < needed
           ? `${others.length} in sync, and min.insync.replicas is ${needed}`

@@ -35,6 +35,23 @@ export interface BrokerImage {
    * sets.
    */
   readonly shuttingDown: boolean;
+  /**
+   * Set while the broker is degraded: it serves and copies, but leads and is in sync only where it
+   * is needed. Only an operator's degradation outlasts a restart.
+   */
+  readonly degradation?: Degradation;
+}
+
+const CAUSES = ['disk', 'link', 'fencings', 'operator'] as const;
+
+export interface Degradation {
+  readonly cause: (typeof CAUSES)[number];
+  /** The cause in words, with its figures. */
+  readonly reason: string;
+  /** The latency of the disk or link before it became slow; 0 for other causes. */
+  readonly usualMs: number;
+  /** How long the broker must be well before the controller ends the degradation. */
+  readonly probationMs: number;
 }
 
 /** The address that a broker advertises to clients of one of its listeners. */
@@ -45,7 +62,8 @@ export interface ListenerAddress {
   readonly address: string;
 }
 
-export type BrokerRecord = BrokerRegistrationRecord | BrokerStateRecord | BrokerRemovalRecord;
+export type BrokerRecord =
+  BrokerRegistrationRecord | BrokerStateRecord | BrokerDegradationRecord | BrokerRemovalRecord;
 
 /** A broker has started. It is fenced and has a new epoch. */
 export interface BrokerRegistrationRecord {
@@ -71,6 +89,13 @@ export interface BrokerStateRecord {
   readonly brokerEpoch: BrokerEpoch;
   readonly fenced: boolean;
   readonly shuttingDown: boolean;
+}
+
+/** Begins or ends the degradation of a broker. Needs metadata.version 19. */
+export interface BrokerDegradationRecord {
+  readonly kind: 'brokerDegradation';
+  readonly brokerId: BrokerId;
+  readonly degradation: Degradation | undefined;
 }
 
 /** Forgets a fenced broker that has no replicas, and its settings. Needs metadata.version 2. */
@@ -113,6 +138,7 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
         ...rest,
         fenced: true,
         shuttingDown: false,
+        ...(known?.degradation?.cause === 'operator' && { degradation: known.degradation }),
       });
       if (brokerEpoch >= state.nextBrokerEpoch) {
         state.nextBrokerEpoch = (brokerEpoch + 1) as typeof brokerEpoch;
@@ -136,6 +162,24 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
       );
       const { fenced, shuttingDown } = record;
       state.brokers = writable(state.brokers).set(broker.id, { ...broker, fenced, shuttingDown });
+    },
+  },
+
+  brokerDegradation: {
+    parse: ({ brokerId: id, degradation }) => ({
+      kind: 'brokerDegradation',
+      brokerId: brokerId(id),
+      degradation: degradation && { ...degradation, cause: parseCause(degradation.cause) },
+    }),
+    validate: ({ degradation }) => degradation && validateText('its reason', degradation.reason, 1),
+    replay({ brokerId: id, degradation }, { state, writable }) {
+      const known = state.brokers.get(id);
+      assert(known !== undefined, 'a degraded broker is registered', { broker: id });
+      const { degradation: _, ...broker } = known;
+      state.brokers = writable(state.brokers).set(
+        id,
+        degradation ? { ...broker, degradation } : broker,
+      );
     },
   },
 
@@ -185,6 +229,12 @@ export function validateRegistration(
   );
 }
 
+function parseCause(text: string): Degradation['cause'] {
+  const cause = CAUSES.find((each) => each === text);
+  if (cause === undefined) throw new RangeError('a degradation has an unknown cause');
+  return cause;
+}
+
 type BrokerIds = Pick<BrokerStateRecord, 'brokerId' | 'brokerEpoch'>;
 
 const parseIds = (fields: PlainFields<BrokerIds>): BrokerIds => ({
@@ -200,14 +250,10 @@ function validateIds({ brokerId: id, brokerEpoch: epoch }: BrokerIds): string | 
 }
 
 function brokerRecords(broker: BrokerImage): BrokerRecord[] {
-  const { id: brokerId, epoch: brokerEpoch, fenced, shuttingDown, ...rest } = broker;
-  const registration: BrokerRecord = {
-    kind: 'brokerRegistration',
-    brokerId,
-    brokerEpoch,
-    ...rest,
-  };
+  const { id: brokerId, epoch: brokerEpoch, fenced, shuttingDown, degradation, ...rest } = broker;
+  const records: BrokerRecord[] = [{ kind: 'brokerRegistration', brokerId, brokerEpoch, ...rest }];
+  if (degradation !== undefined) records.push({ kind: 'brokerDegradation', brokerId, degradation });
   // A registration record leaves the broker fenced, so that state needs no `brokerState` record.
-  if (fenced && !shuttingDown) return [registration];
-  return [registration, { kind: 'brokerState', brokerId, brokerEpoch, fenced, shuttingDown }];
+  if (fenced && !shuttingDown) return records;
+  return [...records, { kind: 'brokerState', brokerId, brokerEpoch, fenced, shuttingDown }];
 }

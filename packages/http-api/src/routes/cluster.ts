@@ -54,6 +54,7 @@ export const CLUSTER_ROUTES = {
           rack: string,
           fenced: boolean,
           shuttingDown: boolean,
+          degradation: string.describe('Why the broker is degraded; empty if it is not.'),
           leaders: number,
           preferredLeaders: number,
           replicas: number,

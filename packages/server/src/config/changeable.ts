@@ -15,6 +15,7 @@ export type Scope = 'broker' | 'cluster';
 export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, Scope>([
   ['log.level', 'broker'],
   ['acl.mode', 'cluster'],
+  ['broker.auto.degrade.enable', 'cluster'],
 
   // Defaults of topics
   ['auto.create.topics.enable', 'cluster'],

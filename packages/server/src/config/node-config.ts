@@ -135,6 +135,7 @@ const fields = {
   'broker.session.timeout.ms': milliseconds(100).default(1500),
   'replica.lag.time.max.ms': milliseconds(100).default(5000),
   'leader.handback.delay.ms': milliseconds(0).default(2000),
+  'broker.auto.degrade.enable': boolean.default(true),
   'dns.cache.ms': milliseconds(0).optional(),
   'controlled.shutdown.timeout.ms': milliseconds(0).default(10_000),
   'balancer.mode': oneOf('auto', 'suggest', 'off').optional(),
@@ -307,6 +308,8 @@ export interface NodeConfig
    * How long the preferred leader must be in sync before it becomes leader again. Default: 2,000.
    */
   readonly 'leader.handback.delay.ms': number;
+  /** Whether the controller degrades a broker that is slow, or is fenced repeatedly. Default: true. */
+  readonly 'broker.auto.degrade.enable': boolean;
   /**
    * How long DNS may give a node's old IP address. Default: 30,000 for a pod's name in Kubernetes,
    * otherwise 0.

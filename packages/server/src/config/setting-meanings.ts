@@ -40,6 +40,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'replica.lag.time.max.ms': 'A follower that lags for this long leaves the in-sync set.',
   'leader.handback.delay.ms':
     'How long the preferred leader must be in sync before it becomes leader again.',
+  'broker.auto.degrade.enable':
+    'Whether the controller degrades a broker that is slow, or is fenced repeatedly.',
   'dns.cache.ms': "How long DNS may give a node's old IP address.",
   'controlled.shutdown.timeout.ms':
     'How long a shutdown waits for leadership to move to other brokers.',

@@ -10,6 +10,7 @@ import { cannotDecommission, checkDecommission } from '@relevo/controller/balanc
 import { EVEN } from '@relevo/controller/balancer/plan';
 import type { PlannedMove } from '@relevo/controller/balancer/plan';
 import { registeredBroker } from '@relevo/controller/broker-removal';
+import { BY_OPERATOR } from '@relevo/controller/degradation';
 import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/move-commands';
 import { expectedMs } from '@relevo/controller/move-estimate';
 import type { Move } from '@relevo/controller/parts/assignment';
@@ -85,6 +86,14 @@ export class BalancerCalls implements Duty {
         this.#inTurn((balancer) =>
           this.#decommission(balancer, { ...request, cancel: false }, { isDryRun: true }),
         ),
+      ),
+      route(methods.degradeBroker, ({ brokerId, cancel }) =>
+        this.#deps.execute({
+          kind: 'degradeBroker',
+          brokerId: checkedBrokerId(brokerId),
+          degradation: cancel ? undefined : BY_OPERATOR,
+          isAutomatic: false,
+        }),
       ),
       route(methods.canStop, ({ brokerId }) => this.#canStop(checkedBrokerId(brokerId))),
     ];

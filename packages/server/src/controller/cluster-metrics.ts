@@ -4,6 +4,7 @@
  * per image, because images are immutable.
  */
 import type { Metrics } from '@relevo/base/ports';
+import { degradedBrokers } from '@relevo/controller/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MoveProgress } from '@relevo/controller/move-progress';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -12,12 +13,14 @@ import { clusterTotals, type ClusterTotals } from '../metadata/cluster-totals.ts
 interface Figures extends ClusterTotals {
   readonly brokers: number;
   readonly fenced: number;
+  readonly degraded: number;
   readonly topics: number;
 }
 
 const NONE: Figures = {
   brokers: 0,
   fenced: 0,
+  degraded: 0,
   topics: 0,
   partitions: 0,
   underReplicated: 0,
@@ -34,6 +37,7 @@ const MEASURES: readonly (readonly [keyof Figures, name: string, help: string])[
     'relevo_controller_brokers_fenced',
     'Registered brokers that are fenced: not reached, or still starting',
   ],
+  ['degraded', 'relevo_controller_brokers_degraded', 'Brokers that are degraded'],
   ['topics', 'relevo_controller_topics', 'Topics'],
   ['partitions', 'relevo_controller_partitions', 'Partitions of all topics'],
   ['offline', 'relevo_controller_offline_partitions', 'Partitions without a leader'],
@@ -129,6 +133,7 @@ function count(image: ClusterImage, topicDefaults: TopicSettings): Figures {
     ...clusterTotals(image, topicDefaults),
     brokers: image.brokers.size,
     fenced,
+    degraded: degradedBrokers(image).length,
     topics: image.topicsById.size,
   };
 }

@@ -62,6 +62,7 @@ import { featuresFromWire } from '../metadata/supported-features.ts';
 import { exposeCluster } from './cluster-metrics.ts';
 import { isNotController, notController } from './controller-errors.ts';
 import { checkSpeaksFor } from '@relevo/base/node-caller';
+import type { Degradations } from './degradations.ts';
 import { EventLog } from './event-log.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
 import { FirstElections } from './first-elections.ts';
@@ -86,6 +87,8 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly publisher: MetadataPublisher;
   /** The balancer, which runs while this controller is active. Default: none. */
   readonly balancer?: Duty;
+  /** Judges the brokers by their heartbeats. Default: nobody does. */
+  readonly degradations?: Degradations;
   /**
    * Proposes an entry to the quorum. Resolves when it is committed and `onCommitted` has been
    * called with it. Rejects if the outcome cannot be known any more, together with all later
@@ -217,6 +220,7 @@ export class ControllerService {
       this.#sessions.observe(delta);
       this.#firstElections.observe(delta);
       deps.balancer?.observe(delta);
+      deps.degradations?.observe(delta);
       this.#handBack.observe(delta, image, deps.clock.monotonicMs());
       this.#scheduleHandBack();
     });
@@ -410,6 +414,7 @@ export class ControllerService {
     this.#firstElections.takeOver(image);
     this.#featureUpgrades.takeOver();
     this.#deps.balancer?.takeOver();
+    this.#deps.degradations?.takeOver(image);
   }
 
   /** Resolves when this node is active; rejects if it is not becoming active. */
@@ -493,7 +498,7 @@ export class ControllerService {
         checkSpeaksFor(caller, heartbeat.brokerId);
         if (this.#state.name === 'active') {
           events.onMessage(heartbeat);
-          this.#holdHandBack(heartbeat);
+          this.#reviewBroker(heartbeat);
           return;
         }
         this.#ready().then(
@@ -507,10 +512,12 @@ export class ControllerService {
 
   // ------------------------------------------------------------------------------------------- hand-back
 
-  #holdHandBack(heartbeat: BrokerHeartbeat): void {
+  /** Decides from a heartbeat whether the broker is fit to lead. */
+  #reviewBroker(heartbeat: BrokerHeartbeat): void {
     const image = this.#deps.publisher.image();
     const broker = image.brokers.get(named(heartbeat).brokerId);
     if (broker?.epoch !== heartbeat.brokerEpoch) return;
+    this.#deps.degradations?.heard(broker.id, heartbeat);
     const nowMs = this.#deps.clock.monotonicMs();
     if (this.#handBack.hold(broker.id, heartbeat.addressPending, image, nowMs))
       this.#scheduleHandBack();

@@ -26,6 +26,7 @@ import { ControllerAdmin } from './admin-service.ts';
 import { BalancerCalls } from './admin-balancer.ts';
 import { exposeMoves } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
+import { Degradations } from './degradations.ts';
 import { loadRoute } from './load-route.ts';
 import { TopicDeletions } from './topic-deletions.ts';
 
@@ -44,6 +45,7 @@ export interface ControllerParts {
   readonly controller: ControllerService;
   readonly admin: ControllerAdmin;
   readonly deletions: TopicDeletions;
+  readonly degradations: Degradations;
   readonly loadReports: Route;
 }
 
@@ -72,10 +74,15 @@ export function createController(
     load,
     topicDefaults: defaults.topic,
   });
+  const degradations: Degradations = new Degradations(
+    { ...deps, load, execute: (command) => controller.execute(command), quorum: () => quorum },
+    nodeId,
+  );
   const controller: ControllerService = new ControllerService(
     {
       ...deps,
       balancer,
+      degradations,
       propose: (data) => quorum.propose(data),
       confirm: (awaitsHeartbeat) => quorum.readBarrier(awaitsHeartbeat),
       members: () => deps.known.members(),
@@ -166,6 +173,7 @@ export function createController(
     controller,
     admin,
     deletions,
+    degradations,
     loadReports: loadRoute(load, controller, publisher),
   };
 }

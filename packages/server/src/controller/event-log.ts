@@ -5,6 +5,7 @@
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Counter, Logger, Metrics } from '@relevo/base/ports';
+import { describeDegradation } from '@relevo/controller/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isNeverLed, preferredLeader } from '@relevo/controller/image';
 import { targetOf } from '@relevo/controller/moves';
@@ -78,8 +79,8 @@ export class EventLog {
       ({ before, after }) =>
         after.replicas.filter((id) => before?.isr.includes(id)).length > size(after),
     );
-    // Warn only if a serving broker has left an in-sync set. A broker that is gone has a log line
-    // of its own.
+    // Warn only if a serving broker has left an in-sync set. One that is gone or degraded has a
+    // log line of its own.
     const isLagging = shrunk.some((change) => differing(change).some((id) => serves(image, id)));
     this.#isr(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);
     this.#isr(
@@ -146,6 +147,12 @@ export class EventLog {
       this.#logger[level]('broker fenced', { ...facts, reason });
     } else if (!after.fenced && before?.fenced !== false) {
       this.#logger.info('broker unfenced', facts);
+    }
+    if (after.degradation !== undefined && before?.degradation?.cause !== after.degradation.cause) {
+      const level = after.degradation.cause === 'operator' ? 'info' : 'warn';
+      this.#logger[level]('broker degraded', { ...facts, reason: describeDegradation(after) });
+    } else if (after.degradation === undefined && before?.degradation !== undefined) {
+      this.#logger.info('broker is no longer degraded', facts);
     }
     if (after.shuttingDown && before?.shuttingDown !== true) {
       this.#logger.info('broker is shutting down', facts);
@@ -238,7 +245,7 @@ const differing = ({ before, after }: PartitionDelta): BrokerId[] =>
 
 function serves(image: ClusterImage, id: BrokerId): boolean {
   const broker = image.brokers.get(id);
-  return broker !== undefined && !broker.fenced && !broker.shuttingDown;
+  return broker !== undefined && !broker.fenced && !broker.shuttingDown && !broker.degradation;
 }
 
 /** `2: 850, 3: 850`: how often each broker occurs. */

@@ -98,6 +98,8 @@ interface Connection {
   brokerId: BrokerId;
   brokerEpoch: BrokerEpoch;
   lastSequence: number;
+  /** When the heartbeat `lastSequence` arrived. */
+  lastReceivedMs: number;
   /**
    * The sequence number of the last heartbeat that extends the broker's lease: it renewed the
    * session, and a majority has since confirmed that this controller leads.
@@ -301,6 +303,7 @@ export class SessionStreams {
       brokerId: checked(first.brokerId, brokerId),
       brokerEpoch: checked(first.brokerEpoch, brokerEpoch),
       lastSequence: 0,
+      lastReceivedMs: 0,
       lastCounted: 0,
       receivedMs: new Map(),
       unconfirmed: 0,
@@ -369,6 +372,7 @@ export class SessionStreams {
     const { receivedMs } = connection;
     const { sequence, heard } = heartbeat;
     connection.lastSequence = sequence;
+    connection.lastReceivedMs = nowMs;
     const heardMs = receivedMs.get(heard) ?? -Infinity;
     for (const earlier of receivedMs.keys()) if (earlier < heard) receivedMs.delete(earlier);
     // Limit the remembered heartbeat arrival times, which would pile up for a broker that never
@@ -410,6 +414,7 @@ export class SessionStreams {
         sessionTimeoutMs: this.#options.sessionTimeoutMs,
         answers: connection.lastSequence,
         counted: connection.lastCounted,
+        heldMs: Math.ceil(this.#deps.clock.monotonicMs() - connection.lastReceivedMs),
         metadataIndex: this.#deps.image().index,
       }),
     );

@@ -55,6 +55,8 @@ import type {
   CanStopRequest,
   CanStopResponse,
   DecommissionBrokerRequest,
+  DegradeBrokerRequest,
+  DegradeBrokerResponse,
   ListMovesResponse,
   MovePlan,
   PlanDecommissionRequest,
@@ -346,6 +348,10 @@ export class ControllerAdminClient {
 
   decommissionBroker(request: DecommissionBrokerRequest): Promise<MovePlan> {
     return this.#send(methods.decommissionBroker, request, claimOfNode(request.brokerId));
+  }
+
+  degradeBroker(request: DegradeBrokerRequest): Promise<DegradeBrokerResponse> {
+    return this.#call(methods.degradeBroker, request, claimOfNode(request.brokerId));
   }
 
   planDecommission(request: PlanDecommissionRequest): Promise<MovePlan> {

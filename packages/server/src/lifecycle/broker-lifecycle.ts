@@ -108,6 +108,8 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
   readonly isAddressPending?: () => boolean;
   /** Called with the time from sending each heartbeat to the reply that confirms it. */
   readonly onCounted?: (tookMs: number) => void;
+  /** Called with each measured round trip to the active controller. */
+  readonly onRoundTrip?: (tookMs: number) => void;
 }
 
 /** A heartbeat that is sent late by more than this fraction of the session timeout is logged. */
@@ -164,6 +166,8 @@ export class BrokerLifecycle {
   #retry: { readonly timer: TimerHandle; readonly run: () => void } | undefined;
   #beat: TimerHandle | undefined;
   #beatSoon = false;
+  #roundTripMs = 0;
+  #loopDelayMs = 0;
   #waitingSinceMs: number | undefined;
   #nextLineMs = 0;
   #predecessorSinceMs: number | undefined;
@@ -484,7 +488,8 @@ export class BrokerLifecycle {
     if (session === undefined || epoch === undefined) return;
     const dueMs = clock.monotonicMs() + heartbeatIntervalMs;
     this.#beat = timers.after(heartbeatIntervalMs, () => {
-      this.#tellLate(clock.monotonicMs() - dueMs);
+      this.#loopDelayMs = Math.max(0, Math.floor(clock.monotonicMs() - dueMs));
+      this.#tellLate(this.#loopDelayMs);
       this.#heartbeat();
     });
     this.#tellFenced();
@@ -507,6 +512,8 @@ export class BrokerLifecycle {
         brokerEpoch: epoch,
         metadataIndex: publisher.image().index,
         diskSyncMs,
+        roundTripMs: this.#roundTripMs,
+        loopDelayMs: this.#loopDelayMs,
         wantsShutdown: this.#wantsShutdown,
         sequence: session.sequence,
         heard: session.heard,
@@ -535,7 +542,7 @@ export class BrokerLifecycle {
   #tellLate(lateMs: number): void {
     if (lateMs <= this.#options.sessionTimeoutMs * LATE_SHARE) return;
     this.#deps.logger.warn('a heartbeat is late: the event loop was blocked', {
-      lateMs: Math.round(lateMs),
+      lateMs,
     });
   }
 
@@ -565,6 +572,12 @@ export class BrokerLifecycle {
       // Send another heartbeat at once. Only a heartbeat that acknowledges a reply of the
       // controller renews the broker's lease, and the first one on a stream cannot do that.
       this.#heartbeatNow();
+    }
+    const sentMs = session.sent.get(reply.answers)?.atMs;
+    if (sentMs !== undefined && reply.heldMs !== undefined) {
+      const tookMs = this.#deps.clock.monotonicMs() - sentMs - reply.heldMs;
+      this.#roundTripMs = Math.max(0, Math.floor(tookMs));
+      this.#deps.onRoundTrip?.(this.#roundTripMs);
     }
     this.#informed = this.#lastInformed();
     session.heard = Math.max(session.heard, reply.answers);

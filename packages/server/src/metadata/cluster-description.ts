@@ -1,5 +1,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
+import { describeDegradation } from '@relevo/controller/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -26,6 +27,8 @@ export interface BrokerDescription {
   readonly brokerEpoch: number;
   readonly fenced: boolean;
   readonly shuttingDown: boolean;
+  /** Why the broker is degraded, and what ends that; empty if it is not. */
+  readonly degradation: string;
   readonly leaders: number;
   readonly preferredLeaders: number;
   readonly replicas: number;
@@ -151,6 +154,7 @@ export function describeCluster(
         brokerEpoch: broker.epoch,
         fenced: broker.fenced,
         shuttingDown: broker.shuttingDown,
+        degradation: describeDegradation(broker),
         leaders,
         preferredLeaders: preferred,
         replicas,

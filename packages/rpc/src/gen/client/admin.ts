@@ -1969,6 +1969,8 @@ export interface BrokerDescription {
   readonly inSync: number;
   /** The last log index that the broker has reported as applied; 0: none yet. */
   readonly metadataIndex: number;
+  /** Why the broker is degraded, and what ends that; empty: it is not. */
+  readonly degradation: string;
 }
 
 /** Creates a BrokerDescription. Missing fields get proto3's default. */
@@ -1984,6 +1986,7 @@ export const brokerDescription = (init: Partial<BrokerDescription> = {}): Broker
   replicas: init.replicas ?? 0,
   inSync: init.inSync ?? 0,
   metadataIndex: init.metadataIndex ?? 0,
+  degradation: init.degradation ?? '',
 });
 
 export const BrokerDescriptionCodec: MessageCodec<BrokerDescription> = messageCodec(
@@ -2005,6 +2008,7 @@ function sizeBrokerDescription(message: BrokerDescription, encoder: Encoder): nu
   if (message.replicas !== 0) size += 1 + int32Size(message.replicas);
   if (message.inSync !== 0) size += 1 + int32Size(message.inSync);
   if (message.metadataIndex !== 0) size += 1 + int64Size(message.metadataIndex);
+  if (message.degradation !== '') size += 1 + encoder.stringSize(message.degradation);
   return size;
 }
 
@@ -2053,6 +2057,10 @@ function writeBrokerDescription(message: BrokerDescription, encoder: Encoder): v
     encoder.byte(88);
     encoder.int64(message.metadataIndex);
   }
+  if (message.degradation !== '') {
+    encoder.byte(98);
+    encoder.string(message.degradation);
+  }
 }
 
 function readBrokerDescription(decoder: Decoder, end: number): BrokerDescription {
@@ -2067,6 +2075,7 @@ function readBrokerDescription(decoder: Decoder, end: number): BrokerDescription
   let replicas: number = 0;
   let inSync: number = 0;
   let metadataIndex: number = 0;
+  let degradation: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2103,6 +2112,9 @@ function readBrokerDescription(decoder: Decoder, end: number): BrokerDescription
       case 88:
         metadataIndex = decoder.int64();
         break;
+      case 98:
+        degradation = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -2120,6 +2132,7 @@ function readBrokerDescription(decoder: Decoder, end: number): BrokerDescription
     replicas,
     inSync,
     metadataIndex,
+    degradation,
   };
 }
 

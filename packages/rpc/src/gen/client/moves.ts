@@ -1199,6 +1199,93 @@ function readPlanDecommissionRequest(decoder: Decoder, end: number): PlanDecommi
   return { brokerId, force };
 }
 
+export interface DegradeBrokerRequest {
+  readonly brokerId: number;
+  /** End the degradation, also one that the controller began. */
+  readonly cancel: boolean;
+}
+
+/** Creates a DegradeBrokerRequest. Missing fields get proto3's default. */
+export const degradeBrokerRequest = (
+  init: Partial<DegradeBrokerRequest> = {},
+): DegradeBrokerRequest => ({
+  brokerId: init.brokerId ?? 0,
+  cancel: init.cancel ?? false,
+});
+
+export const DegradeBrokerRequestCodec: MessageCodec<DegradeBrokerRequest> = messageCodec(
+  sizeDegradeBrokerRequest,
+  writeDegradeBrokerRequest,
+  readDegradeBrokerRequest,
+);
+
+function sizeDegradeBrokerRequest(message: DegradeBrokerRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  if (message.cancel) size += 1 + 1;
+  return size;
+}
+
+function writeDegradeBrokerRequest(message: DegradeBrokerRequest, encoder: Encoder): void {
+  if (message.brokerId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  if (message.cancel) {
+    encoder.byte(16);
+    encoder.bool(message.cancel);
+  }
+}
+
+function readDegradeBrokerRequest(decoder: Decoder, end: number): DegradeBrokerRequest {
+  let brokerId: number = 0;
+  let cancel: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 16:
+        cancel = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, cancel };
+}
+
+export interface DegradeBrokerResponse {}
+
+/** Creates a DegradeBrokerResponse. Missing fields get proto3's default. */
+export const degradeBrokerResponse = (): DegradeBrokerResponse => ({});
+
+export const DegradeBrokerResponseCodec: MessageCodec<DegradeBrokerResponse> = messageCodec(
+  sizeDegradeBrokerResponse,
+  writeDegradeBrokerResponse,
+  readDegradeBrokerResponse,
+);
+
+function sizeDegradeBrokerResponse(_message: DegradeBrokerResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeDegradeBrokerResponse(_message: DegradeBrokerResponse, _encoder: Encoder): void {}
+
+function readDegradeBrokerResponse(decoder: Decoder, end: number): DegradeBrokerResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
 export interface CanStopRequest {
   readonly brokerId: number;
 }
@@ -1347,6 +1434,10 @@ export interface BalancerService {
   readonly planDecommission: Method<PlanDecommissionRequest, MovePlan, 'unary'>;
   /** Whether stopping a broker now would cost availability. */
   readonly canStop: Method<CanStopRequest, CanStopResponse, 'unary'>;
+  /**
+   * Makes a broker lead and stay in sync only where it is needed, or ends that. Safe to repeat. Needs metadata.version 19.
+   */
+  readonly degradeBroker: Method<DegradeBrokerRequest, DegradeBrokerResponse, 'unary'>;
 }
 export const BalancerService: BalancerService = {
   rebalance: {
@@ -1376,5 +1467,12 @@ export const BalancerService: BalancerService = {
     audience: 'client',
     request: fromClients(CanStopRequestCodec),
     response: CanStopResponseCodec,
+  },
+  degradeBroker: {
+    path: '/relevo.client.v1.Balancer/DegradeBroker',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(DegradeBrokerRequestCodec),
+    response: DegradeBrokerResponseCodec,
   },
 };

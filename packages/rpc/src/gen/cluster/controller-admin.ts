@@ -70,6 +70,10 @@ import {
   CanStopResponseCodec,
   type DecommissionBrokerRequest,
   DecommissionBrokerRequestCodec,
+  type DegradeBrokerRequest,
+  DegradeBrokerRequestCodec,
+  type DegradeBrokerResponse,
+  DegradeBrokerResponseCodec,
   type ListMovesRequest,
   ListMovesRequestCodec,
   type ListMovesResponse,
@@ -2195,6 +2199,8 @@ export interface ControllerAdminService {
   readonly canStop: Method<CanStopRequest, CanStopResponse, 'unary'>;
   /** Needs metadata.version 12. */
   readonly planDecommission: Method<PlanDecommissionRequest, MovePlan, 'unary'>;
+  /** Needs metadata.version 19. */
+  readonly degradeBroker: Method<DegradeBrokerRequest, DegradeBrokerResponse, 'unary'>;
   /** For a broker that is to say what does not exist: it may not have heard of it yet. */
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;
 }
@@ -2380,6 +2386,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: PlanDecommissionRequestCodec,
     response: MovePlanCodec,
+  },
+  degradeBroker: {
+    path: '/relevo.cluster.v1.ControllerAdmin/DegradeBroker',
+    kind: 'unary',
+    audience: 'cluster',
+    request: DegradeBrokerRequestCodec,
+    response: DegradeBrokerResponseCodec,
   },
   getCommittedIndex: {
     path: '/relevo.cluster.v1.ControllerAdmin/GetCommittedIndex',

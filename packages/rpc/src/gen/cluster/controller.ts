@@ -279,6 +279,12 @@ export interface BrokerHeartbeat {
    * The broker has a new IP address that not all know yet, so no leadership should be handed back to it.
    */
   readonly addressPending: boolean;
+  /** The time from an earlier heartbeat to its reply, without held_ms. */
+  readonly roundTripMs: number;
+  /**
+   * How late the timer of the last regular heartbeat ran, which shows how busy the event loop is.
+   */
+  readonly loopDelayMs: number;
 }
 
 /** Creates a BrokerHeartbeat. Missing fields get proto3's default. */
@@ -291,6 +297,8 @@ export const brokerHeartbeat = (init: Partial<BrokerHeartbeat> = {}): BrokerHear
   sequence: init.sequence ?? 0,
   heard: init.heard ?? 0,
   addressPending: init.addressPending ?? false,
+  roundTripMs: init.roundTripMs ?? 0,
+  loopDelayMs: init.loopDelayMs ?? 0,
 });
 
 export const BrokerHeartbeatCodec: MessageCodec<BrokerHeartbeat> = messageCodec(
@@ -309,6 +317,8 @@ function sizeBrokerHeartbeat(message: BrokerHeartbeat, _encoder: Encoder): numbe
   if (message.sequence !== 0) size += 1 + int64Size(message.sequence);
   if (message.heard !== 0) size += 1 + int64Size(message.heard);
   if (message.addressPending) size += 1 + 1;
+  if (message.roundTripMs !== 0) size += 1 + uint32Size(message.roundTripMs);
+  if (message.loopDelayMs !== 0) size += 1 + uint32Size(message.loopDelayMs);
   return size;
 }
 
@@ -345,6 +355,14 @@ function writeBrokerHeartbeat(message: BrokerHeartbeat, encoder: Encoder): void 
     encoder.byte(64);
     encoder.bool(message.addressPending);
   }
+  if (message.roundTripMs !== 0) {
+    encoder.byte(72);
+    encoder.uint32(message.roundTripMs);
+  }
+  if (message.loopDelayMs !== 0) {
+    encoder.byte(80);
+    encoder.uint32(message.loopDelayMs);
+  }
 }
 
 function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
@@ -356,6 +374,8 @@ function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
   let sequence: number = 0;
   let heard: number = 0;
   let addressPending: boolean = false;
+  let roundTripMs: number = 0;
+  let loopDelayMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -383,6 +403,12 @@ function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
       case 64:
         addressPending = decoder.bool();
         break;
+      case 72:
+        roundTripMs = decoder.uint32();
+        break;
+      case 80:
+        loopDelayMs = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -397,6 +423,8 @@ function readBrokerHeartbeat(decoder: Decoder, end: number): BrokerHeartbeat {
     sequence,
     heard,
     addressPending,
+    roundTripMs,
+    loopDelayMs,
   };
 }
 
@@ -418,6 +446,8 @@ export interface HeartbeatReply {
    * The controller's metadata has this index. It includes all elections from before the counted heartbeat was sent.
    */
   readonly metadataIndex: number;
+  /** How long ago the heartbeat `answers` arrived. Absent from older versions. */
+  readonly heldMs: number | undefined;
 }
 
 /** Creates a HeartbeatReply. Missing fields get proto3's default. */
@@ -429,6 +459,7 @@ export const heartbeatReply = (init: Partial<HeartbeatReply> = {}): HeartbeatRep
   answers: init.answers ?? 0,
   counted: init.counted ?? 0,
   metadataIndex: init.metadataIndex ?? 0,
+  heldMs: init.heldMs,
 });
 
 export const HeartbeatReplyCodec: MessageCodec<HeartbeatReply> = messageCodec(
@@ -446,6 +477,7 @@ function sizeHeartbeatReply(message: HeartbeatReply, _encoder: Encoder): number 
   if (message.answers !== 0) size += 1 + int64Size(message.answers);
   if (message.counted !== 0) size += 1 + int64Size(message.counted);
   if (message.metadataIndex !== 0) size += 1 + int64Size(message.metadataIndex);
+  if (message.heldMs !== undefined) size += 1 + uint32Size(message.heldMs);
   return size;
 }
 
@@ -478,6 +510,10 @@ function writeHeartbeatReply(message: HeartbeatReply, encoder: Encoder): void {
     encoder.byte(56);
     encoder.int64(message.metadataIndex);
   }
+  if (message.heldMs !== undefined) {
+    encoder.byte(64);
+    encoder.uint32(message.heldMs);
+  }
 }
 
 function readHeartbeatReply(decoder: Decoder, end: number): HeartbeatReply {
@@ -488,6 +524,7 @@ function readHeartbeatReply(decoder: Decoder, end: number): HeartbeatReply {
   let answers: number = 0;
   let counted: number = 0;
   let metadataIndex: number = 0;
+  let heldMs: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -512,12 +549,15 @@ function readHeartbeatReply(decoder: Decoder, end: number): HeartbeatReply {
       case 56:
         metadataIndex = decoder.int64();
         break;
+      case 64:
+        heldMs = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { error, fenced, mayShutDown, sessionTimeoutMs, answers, counted, metadataIndex };
+  return { error, fenced, mayShutDown, sessionTimeoutMs, answers, counted, metadataIndex, heldMs };
 }
 
 export interface AlterPartitionsRequest {

@@ -197,6 +197,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'topicTimeline'; readonly value: TopicTimeline }
   | { readonly case: 'topicRewind'; readonly value: TopicRewind }
   | { readonly case: 'mirrorMoment'; readonly value: MirrorMoment }
+  | { readonly case: 'brokerDegradation'; readonly value: BrokerDegradation }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -345,6 +346,10 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'mirrorMoment':
       size += 2 + encoder.close(encoder.open(), sizeMirrorMoment(message.record.value, encoder));
+      break;
+    case 'brokerDegradation':
+      size +=
+        2 + encoder.close(encoder.open(), sizeBrokerDegradation(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -564,6 +569,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeMirrorMoment(message.record.value, encoder);
       break;
+    case 'brokerDegradation':
+      encoder.varint(386);
+      encoder.nested();
+      writeBrokerDegradation(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -717,6 +727,12 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 378:
         record = { case: 'mirrorMoment', value: readMirrorMoment(decoder, decoder.end()) };
+        break;
+      case 386:
+        record = {
+          case: 'brokerDegradation',
+          value: readBrokerDegradation(decoder, decoder.end()),
+        };
         break;
       default:
         decoder.skip(tag);
@@ -1195,6 +1211,143 @@ function readBrokerState(decoder: Decoder, end: number): BrokerState {
   }
   decoder.close(end);
   return { brokerId, brokerEpoch, fenced, shuttingDown };
+}
+
+/** Needs metadata.version 19. */
+export interface BrokerDegradation {
+  readonly brokerId: number;
+  /** Absent: the broker is no longer degraded. */
+  readonly degradation: Degradation | undefined;
+}
+
+/** Creates a BrokerDegradation. Missing fields get proto3's default. */
+export const brokerDegradation = (init: Partial<BrokerDegradation> = {}): BrokerDegradation => ({
+  brokerId: init.brokerId ?? 0,
+  degradation: init.degradation,
+});
+
+export const BrokerDegradationCodec: MessageCodec<BrokerDegradation> = messageCodec(
+  sizeBrokerDegradation,
+  writeBrokerDegradation,
+  readBrokerDegradation,
+);
+
+function sizeBrokerDegradation(message: BrokerDegradation, encoder: Encoder): number {
+  let size = 0;
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  if (message.degradation !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeDegradation(message.degradation, encoder));
+  return size;
+}
+
+function writeBrokerDegradation(message: BrokerDegradation, encoder: Encoder): void {
+  if (message.brokerId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  if (message.degradation !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    writeDegradation(message.degradation, encoder);
+  }
+}
+
+function readBrokerDegradation(decoder: Decoder, end: number): BrokerDegradation {
+  let brokerId: number = 0;
+  let degradation: Degradation | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 18:
+        degradation = readDegradation(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, degradation };
+}
+
+/** See `Degradation` in controller/src/parts/brokers.ts. */
+export interface Degradation {
+  readonly cause: string;
+  readonly reason: string;
+  readonly usualMs: number;
+  readonly probationMs: number;
+}
+
+/** Creates a Degradation. Missing fields get proto3's default. */
+export const degradation = (init: Partial<Degradation> = {}): Degradation => ({
+  cause: init.cause ?? '',
+  reason: init.reason ?? '',
+  usualMs: init.usualMs ?? 0,
+  probationMs: init.probationMs ?? 0,
+});
+
+export const DegradationCodec: MessageCodec<Degradation> = messageCodec(
+  sizeDegradation,
+  writeDegradation,
+  readDegradation,
+);
+
+function sizeDegradation(message: Degradation, encoder: Encoder): number {
+  let size = 0;
+  if (message.cause !== '') size += 1 + encoder.stringSize(message.cause);
+  if (message.reason !== '') size += 1 + encoder.stringSize(message.reason);
+  if (message.usualMs !== 0) size += 1 + uint32Size(message.usualMs);
+  if (message.probationMs !== 0) size += 1 + uint32Size(message.probationMs);
+  return size;
+}
+
+function writeDegradation(message: Degradation, encoder: Encoder): void {
+  if (message.cause !== '') {
+    encoder.byte(10);
+    encoder.string(message.cause);
+  }
+  if (message.reason !== '') {
+    encoder.byte(18);
+    encoder.string(message.reason);
+  }
+  if (message.usualMs !== 0) {
+    encoder.byte(24);
+    encoder.uint32(message.usualMs);
+  }
+  if (message.probationMs !== 0) {
+    encoder.byte(32);
+    encoder.uint32(message.probationMs);
+  }
+}
+
+function readDegradation(decoder: Decoder, end: number): Degradation {
+  let cause: string = '';
+  let reason: string = '';
+  let usualMs: number = 0;
+  let probationMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        cause = decoder.string();
+        break;
+      case 18:
+        reason = decoder.string();
+        break;
+      case 24:
+        usualMs = decoder.uint32();
+        break;
+      case 32:
+        probationMs = decoder.uint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { cause, reason, usualMs, probationMs };
 }
 
 /** Forgets a fenced broker without replicas. Needs metadata.version 2. */

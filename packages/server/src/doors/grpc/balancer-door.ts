@@ -17,5 +17,8 @@ export const balancerRoutes = ({ balancing }: BalancerDoorDeps): Route[] => [
   route(methods.planDecommission, (request, context) =>
     balancing.planDecommission(grpcCaller(context), request),
   ),
+  route(methods.degradeBroker, (request, context) =>
+    balancing.degrade(grpcCaller(context), request),
+  ),
   route(methods.canStop, (request, context) => balancing.canStop(grpcCaller(context), request)),
 ];

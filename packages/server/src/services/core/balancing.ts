@@ -1,15 +1,16 @@
 /**
- * Admin calls to rebalance the cluster, decommission a broker, and ask whether a broker can stop.
+ * Admin calls to rebalance the cluster, decommission or degrade a broker, and ask whether it can stop.
  * Any node authorizes them, and forwards them to the active controller.
  */
 import { ApiError } from '@relevo/base/errors';
+import { checkDegradationLevel } from '@relevo/controller/degradation';
 import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { Caller } from './caller.ts';
 import { untilMovesLevel } from './moves.ts';
 import type { MovesDeps } from './moves.ts';
 
-type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'canStop';
+type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'degradeBroker' | 'canStop';
 type RequestOf<One extends Call> = Parameters<ControllerAdminClient[One]>[0];
 type AnswerOf<One extends Call> = ReturnType<ControllerAdminClient[One]>;
 
@@ -58,6 +59,16 @@ export class Balancing {
       );
     }
     return controller.planDecommission(request);
+  }
+
+  async degrade(caller: Caller, request: RequestOf<'degradeBroker'>): AnswerOf<'degradeBroker'> {
+    const { access, freshness, image, controller } = this.#deps;
+    access.check(caller, 'alterCluster', 'cluster');
+    checkId(request.brokerId);
+    await freshness.untilCurrent();
+    checkDegradationLevel(image());
+    const done = controller.for(caller).degradeBroker(request);
+    return access.audited(caller, 'degradeBroker', request, done);
   }
 
   async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {

@@ -1,0 +1,117 @@
+import { expect, test } from 'vitest';
+import { BY_OPERATOR } from '#compiled/degradation';
+import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/features';
+import { imageHash } from '#compiled/image-hash';
+import type { Degradation } from '#compiled/parts/brokers';
+import { SlowBrokers } from '#compiled/slow-brokers';
+import type { Latencies } from '#compiled/slow-brokers';
+import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { Cluster, id, ids } from './cluster.ts';
+
+const SLOW: Degradation = { cause: 'disk', reason: 'slow', usualMs: 2, probationMs: 10_000 };
+
+const degrade = (broker: number, degradation: Degradation | undefined) =>
+  ({
+    kind: 'degradeBroker',
+    brokerId: id(broker),
+    degradation,
+    isAutomatic: degradation !== BY_OPERATOR,
+  }) as const;
+
+function start(): Cluster {
+  const cluster = new Cluster().start(1, 2, 3);
+  expect(cluster.refusal(degrade(1, BY_OPERATOR))).toBe('UNSUPPORTED_VERSION');
+  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: DEGRADATION_LEVEL }]);
+  cluster.create('orders', { assignment: [ids(1, 2, 3)] });
+  return cluster;
+}
+
+test('a degraded broker leads only where nobody else can', () => {
+  const cluster = start();
+  const leaders = () =>
+    [...cluster.image.topicsByName.values()].map(({ partitions }) => partitions[0]?.leader);
+  cluster.run(degrade(1, SLOW));
+  cluster.create('new', { assignment: [ids(1, 3)] });
+  cluster.create('single', { assignment: [ids(1)] });
+  expect(leaders()).toEqual([2, 3, 1]);
+  cluster.fence(3);
+  expect(leaders()).toEqual([2, 1, 1]);
+});
+
+test("only an operator's degradation outlasts restarts and the controller's verdicts", () => {
+  const cluster = start();
+  const causes = () =>
+    ids(1, 2, 3).map((one) => cluster.image.brokers.get(one)?.degradation?.cause);
+  for (const command of [
+    degrade(1, SLOW),
+    degrade(2, SLOW),
+    degrade(3, BY_OPERATOR),
+    degrade(3, undefined),
+  ])
+    cluster.run(command);
+  expect(causes()).toEqual(['disk', undefined, 'operator']);
+  const { image } = cluster;
+  expect(imageHash(imageFromRecords(imageToRecords(image), image))).toBe(imageHash(image));
+  expect(imageFromRecords(imageToRecords(image), image).brokers.get(id(1))?.degradation).toEqual(
+    SLOW,
+  );
+  cluster.restart(1);
+  cluster.restart(3);
+  expect(causes()).toEqual([undefined, undefined, 'operator']);
+});
+
+interface Story {
+  /** The latencies of broker 3 before and after the change, and those of its peers after it. */
+  readonly before?: Partial<Latencies>;
+  readonly after: Partial<Latencies>;
+  readonly peers?: Partial<Latencies>;
+  readonly forMs?: number;
+  readonly writeBytesPerSecond?: number;
+}
+
+test.each<[string, string | undefined, Story]>([
+  [
+    'a slow disk',
+    'its syncs took 50 ms, against 2 ms on its peers and 2 ms before',
+    { after: { diskSyncMs: 50 } },
+  ],
+  [
+    'a disk that was never seen well',
+    'its syncs took 400 ms, against 2 ms on its peers and 400 ms before',
+    { before: { diskSyncMs: 400 }, after: { diskSyncMs: 400 } },
+  ],
+  ['a hiccup', undefined, { after: { diskSyncMs: 1000 }, forMs: 2500 }],
+  [
+    'a disk that was always slower',
+    undefined,
+    { before: { diskSyncMs: 30 }, after: { diskSyncMs: 60 } },
+  ],
+  [
+    'that disk under a load on all',
+    undefined,
+    { before: { diskSyncMs: 12 }, after: { diskSyncMs: 120 }, peers: { diskSyncMs: 20 } },
+  ],
+  ['a busy event loop', undefined, { after: { diskSyncMs: 50, roundTripMs: 50, loopDelayMs: 8 } }],
+  [
+    'far more writes than the peers have',
+    undefined,
+    { after: { diskSyncMs: 200 }, writeBytesPerSecond: 50e6 },
+  ],
+])(
+  'the verdict on %s is: %s',
+  (_, reason, { before, after, peers, forMs = 5000, writeBytesPerSecond = 0 }) => {
+    const { image } = start();
+    const disk = { diskBytes: 0, freeBytes: 0, reserveBytes: 0, logBytes: 0, copies: () => [] };
+    const report = { ...disk, replica: () => ({ bytes: 0, writeBytesPerSecond }) };
+    const load = { broker: (one: number) => (one === 3 ? report : undefined) };
+    const slow = new SlowBrokers({ nodeId: id(1), roundTripMs: 0, load });
+    const well = { diskSyncMs: 2, roundTripMs: 0, loopDelayMs: 0 };
+    let verdict;
+    for (let nowMs = -5000; nowMs < forMs; nowMs += 250) {
+      for (const one of ids(1, 2)) slow.heard(one, { ...well, ...(nowMs >= 0 && peers) }, nowMs);
+      slow.heard(id(3), { ...well, ...(nowMs >= 0 ? after : before) }, nowMs);
+      verdict ??= slow.judge(image, nowMs);
+    }
+    expect(verdict?.degradation?.reason).toBe(reason);
+  },
+);

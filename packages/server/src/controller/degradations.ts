@@ -1,0 +1,123 @@
+/**
+ * Carries out the verdicts of `SlowBrokers` on the active controller, and hands the quorum's
+ * leadership over if this node is the slow one. The brokers' heartbeats drive it, so it has no timer.
+ */
+import type { DistanceDeps } from '@relevo/base/distance';
+import { messageOf } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { isMutated } from '@relevo/base/mutations';
+import type { Ports } from '@relevo/base/ports';
+import type { ClusterLoad } from '@relevo/controller/cluster-load';
+import { degradedBrokers, knowsDegradation } from '@relevo/controller/degradation';
+import { isDegraded, isEligible } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import { SlowBrokers } from '@relevo/controller/slow-brokers';
+import type { Latencies, Verdict } from '@relevo/controller/slow-brokers';
+import { VOTER_TIMEOUT_MS } from '@relevo/quorum/member-upkeep';
+import type { RaftDriver } from '@relevo/quorum/raft-driver';
+import type { NodeSettings } from '../config/node-settings.ts';
+import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
+import type { ControllerService } from './controller-service.ts';
+import { quorumView } from './quorum-view.ts';
+
+const REVIEW_GAP_MS = 200;
+/** The quorum takes no proposals during a transfer, so one that fails is not repeated at once. */
+const TRANSFER_GAP_MS = 5_000;
+/** If the whole network is slow, each controller suspects its own link, and they must not take turns. */
+const SUSPICION_GAP_MS = 600_000;
+
+interface DegradationsDeps extends DistanceDeps, LocalHealthDeps, Pick<Ports, 'clock' | 'logger'> {
+  readonly publisher: MetadataPublisher;
+  readonly settings: NodeSettings;
+  readonly load: ClusterLoad;
+  readonly execute: ControllerService['execute'];
+  readonly quorum: () => RaftDriver;
+}
+
+export class Degradations {
+  readonly #deps: DegradationsDeps;
+  readonly #nodeId: BrokerId;
+  readonly #slow: SlowBrokers;
+  #isDeciding = false;
+  #reviewedMs = -Infinity;
+  #transferredMs = -Infinity;
+
+  constructor(deps: DegradationsDeps, nodeId: BrokerId) {
+    this.#deps = deps;
+    this.#nodeId = nodeId;
+    this.#slow = new SlowBrokers({ nodeId, load: deps.load, roundTripMs: deps.roundTripMs ?? 0 });
+  }
+
+  takeOver(image: ClusterImage): void {
+    this.#slow.takeOver(image, this.#deps.clock.monotonicMs());
+  }
+
+  observe(delta: MetadataDelta): void {
+    this.#slow.observe(delta, this.#deps.clock.monotonicMs(), stretched(this.#deps, 1) > 1);
+  }
+
+  /** Notes a round trip of this node's broker, so that a standby knows that link once it takes over. */
+  noteOwnRoundTrip(roundTripMs: number): void {
+    const { publisher, clock } = this.#deps;
+    const active = publisher.controller();
+    if (active !== undefined) this.#slow.noteRoundTrip(active.id, roundTripMs, clock.monotonicMs());
+  }
+
+  /** Called on the active controller with each heartbeat. */
+  heard(id: BrokerId, latencies: Latencies): void {
+    const { publisher, clock, settings } = this.#deps;
+    const image = publisher.image();
+    const nowMs = clock.monotonicMs();
+    // An older broker reports no round trips, which would pass for a fast link.
+    if (!knowsDegradation(image)) return;
+    this.#slow.heard(id, latencies, nowMs);
+    if (this.#isDeciding || nowMs - this.#reviewedMs < REVIEW_GAP_MS) return;
+    this.#reviewedMs = nowMs;
+    const isEnabled = settings.current['broker.auto.degrade.enable'];
+    const verdict = isEnabled ? this.#slow.judge(image, nowMs) : endOfAutomatic(image);
+    const sinceMs = nowMs - this.#transferredMs;
+    if (verdict !== undefined) {
+      this.#carryOut(verdict);
+    } else if (isDegraded(image, this.#nodeId) && sinceMs >= TRANSFER_GAP_MS) {
+      this.#handOver(image, 'this broker is degraded');
+    } else if (isEnabled && sinceMs >= SUSPICION_GAP_MS && this.#slow.suspectsOwnLink(image)) {
+      this.#handOver(image, 'the round trips to all brokers have become slow');
+    }
+  }
+
+  #carryOut(verdict: Verdict): void {
+    const { execute, logger } = this.#deps;
+    this.#isDeciding = true;
+    execute({ kind: 'degradeBroker', ...verdict, isAutomatic: true })
+      .finally(() => (this.#isDeciding = false))
+      .catch((error: unknown) =>
+        logger.info('could not begin or end a degradation', { error: messageOf(error) }),
+      );
+  }
+
+  #handOver(image: ClusterImage, why: string): void {
+    const { clock, logger } = this.#deps;
+    const quorum = this.#deps.quorum();
+    this.#transferredMs = clock.monotonicMs();
+    const to = quorumView(quorum)
+      .voters.filter(({ silentForMs }) => silentForMs >= 0 && silentForMs < VOTER_TIMEOUT_MS)
+      .sort((a, b) => b.matchIndex - a.matchIndex)
+      .map(({ id }) => brokerId(id))
+      .filter((id) => id !== this.#nodeId && !isDegraded(image, id))
+      .find((id) => isEligible(image, id) || !image.brokers.has(id));
+    if (to === undefined || isMutated('degraded-controller-stays')) return;
+    logger.info('handing over leadership of the quorum', { why, to });
+    quorum.transferLeadership(to).catch((error: unknown) => {
+      logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });
+    });
+  }
+}
+
+function endOfAutomatic(image: ClusterImage): Verdict | undefined {
+  const broker = degradedBrokers(image).find((one) => one.degradation?.cause !== 'operator');
+  return broker && { brokerId: broker.id, degradation: undefined };
+}
