@@ -585,6 +585,22 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: a broker is degraded and returns
+    interval: 1m
+    input_series:
+      - series: 'relevo_controller_brokers_degraded{job="relevo", instance="a"}'
+        values: '0 1x5 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoBrokerDegraded", alertstate="firing"}) or vector(0)
+        eval_time: 2m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoBrokerDegraded", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoBrokerDegraded", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a broker is fenced and comes back
     interval: 1m
     input_series:

@@ -1,6 +1,12 @@
 /** What `cluster status --check` reports. */
 import type { DescribedCluster } from '@relevo/client';
-import { damageLines, shortageLines, underMinText, type Nodes } from './cluster-view.ts';
+import {
+  damageLines,
+  degradedLines,
+  shortageLines,
+  underMinText,
+  type Nodes,
+} from './cluster-view.ts';
 import { durationText, plural } from './units.ts';
 
 /** A controller that was silent for longer is reported. It normally answers several times per second. */
@@ -24,6 +30,7 @@ export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readon
     else if (fenced) problems.push(`broker ${id} is down or starting`);
     else if (controllerId < 0 && !nodes.has(id)) problems.push(`broker ${id} does not answer`);
   }
+  problems.push(...degradedLines(cluster));
   // Only the active controller hears from the others.
   for (const { id, silentForMs } of controllerId < 0 ? [] : voters) {
     if (id === controllerId) continue;

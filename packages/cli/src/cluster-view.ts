@@ -39,6 +39,7 @@ const brokersTable = (
         broker.address,
         broker.rack === '' ? '-' : broker.rack,
         brokerState(broker, cluster.controllerId >= 0 || nodes.has(broker.id), style) +
+          (broker.degradation === '' ? '' : style.yellow(', degraded')) +
           (leaving.includes(broker.id) ? style.yellow(', leaving') : ''),
         broker.leaders,
         broker.preferredLeaders,
@@ -69,6 +70,11 @@ const brokerState = (
   if (shuttingDown) return style.yellow('stopping');
   return fenced ? style.red('fenced') : style.green('serving');
 };
+
+export const degradedLines = ({ brokers }: DescribedCluster): string[] =>
+  brokers
+    .filter(({ degradation }) => degradation !== '')
+    .map(({ id, degradation }) => `broker ${id} is degraded: ${degradation}`);
 
 /** The controllers. */
 const quorumTable = (cluster: DescribedCluster, style: Style): string =>
@@ -178,6 +184,7 @@ export const clusterText = (
     '',
     (cluster.controllerId < 0 ? 'last known: ' : '') + partitionsLine(cluster),
     ...activityLines(activity),
+    ...degradedLines(cluster),
     ...offlineLines(cluster),
     ...shortageLines(nodes),
     ...damageLines(nodes),

@@ -1,4 +1,4 @@
-/** Bad input to the commands that move replicas and retire brokers, against a cluster in this process. */
+/** `cluster degrade`, and bad input to the commands that move replicas and retire brokers, against a cluster in this process. */
 import { Relevo } from '@relevo/client';
 import { startCluster, type TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -36,6 +36,7 @@ test.each([
   ['cluster rebalance --wait', 2, /--wait needs --execute/],
   ['cluster decommission 9', 1, /broker 9/],
   ['cluster decommission 3', 1, /broker 3.*orders/],
+  ['cluster degrade 9', 1, /broker 9/],
   ['cluster can-stop 9', 1, /broker 9/],
   ['topic alter orders --replication-factor 1', 1, /min\.insync\.replicas.*force/],
   ['topic alter orders --replication-factor 4', 1, /3 /],
@@ -55,3 +56,23 @@ test.each([
   },
   BEFORE_RETRIES_END_MS,
 );
+
+test('an operator degrades a broker, all checks say so, and --end brings it back in sync', async () => {
+  const second = async (): Promise<unknown> =>
+    (await client.admin.describeCluster()).brokers.find(({ id }) => id === 2);
+  const patiently = { timeout: 20_000 };
+  expect(await relevo('cluster degrade 2')).toMatchObject({ exitCode: 0 });
+  await expect.poll(second, patiently).toMatchObject({ leaders: 0, inSync: 0 });
+  for (const [line, exitCode] of [
+    ['cluster status --check', 1],
+    ['cluster can-stop 1', 1],
+    ['doctor', 0],
+  ] as const) {
+    const outcome = await relevo(line);
+    expect(outcome.stdout).toMatch(/broker 2.*degraded: an operator asked for it/);
+    expect(outcome).toMatchObject({ exitCode });
+  }
+  expect(await relevo('cluster can-stop 2')).toMatchObject({ exitCode: 0 });
+  expect(await relevo('cluster degrade 2 --end')).toMatchObject({ exitCode: 0 });
+  await expect.poll(second, patiently).toMatchObject({ degradation: '', inSync: 4 });
+});

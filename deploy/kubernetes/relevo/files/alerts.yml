@@ -239,6 +239,17 @@ groups:
             may send clients to former leaders. Check its event loop and its network to the
             controllers. If both are fine, restart it.
 
+      - alert: RelevoBrokerDegraded
+        expr: max by (namespace, job) (relevo_controller_brokers_degraded) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} brokers of {{ $labels.job }} are degraded'
+          description: >-
+            Writes no longer wait for {{ $value }} brokers that are slow, pause repeatedly or are in
+            maintenance, so new records may have one copy fewer. `relevo cluster status` names them,
+            with the figures that caused it. Check their disks and network.
+
       - alert: RelevoBrokerFenced
         expr: max by (namespace, job) (relevo_controller_brokers_fenced) > 0
         for: 2m

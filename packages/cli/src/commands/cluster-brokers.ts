@@ -1,4 +1,4 @@
-/** `relevo cluster decommission` and `can-stop`. */
+/** `relevo cluster decommission`, `degrade` and `can-stop`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { RelevoError } from '@relevo/client';
 import { Argument, Option, type Command } from 'commander';
@@ -38,6 +38,14 @@ export function addBrokerCommands(cluster: Command, host: Host): void {
         ]),
       )
       .action(action(host, decommission)),
+  );
+  withClusterOptions(
+    cluster
+      .command('degrade')
+      .description('let a broker lead and stay in sync only where it is needed; it keeps copying')
+      .addArgument(idArgument())
+      .option('--end', 'end that, also if the controller began it')
+      .action(action(host, degrade)),
   );
   withClusterOptions(
     cluster
@@ -108,6 +116,20 @@ async function decommission(
 function noneIfOld(error: unknown): readonly string[] {
   if (error instanceof RelevoError && error.code === 'UNSUPPORTED_VERSION') return [];
   throw error;
+}
+
+async function degrade(
+  context: CommandContext,
+  broker: number,
+  { end = false }: { readonly end?: boolean },
+): Promise<void> {
+  const { brokers } = (await context.connect()).admin;
+  await (end ? brokers.endDegradation(broker) : brokers.degrade(broker));
+  context.out.result({ broker, degraded: !end }, () =>
+    end
+      ? `broker ${broker} is not degraded`
+      : `broker ${broker} is degraded, until: relevo cluster degrade ${broker} --end`,
+  );
 }
 
 async function canStop(

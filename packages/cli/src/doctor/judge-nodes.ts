@@ -1,4 +1,5 @@
 /** Checks each broker: whether it is ready, its version, its clock, its round-trip time. */
+import { printable } from '@relevo/base/printable';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 import { knownNodes, firstMetadata, type Facts, type KnownNode, type Sample } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';
@@ -25,6 +26,7 @@ export function judgeBrokers(facts: Facts): Finding[] {
       const unready = nodes.find(({ node }) => node.nodeId === broker.id)?.node.unready;
       return judgeBroker(broker, unready);
     });
+  findings.push(...judgeDegraded(facts));
   const offline = nodes
     .filter(({ node }) => node.offlineReplicas.length > 0)
     .map(({ node }) => {
@@ -34,6 +36,19 @@ export function judgeBrokers(facts: Facts): Finding[] {
     });
   if (findings.length + offline.length > 0) return [...findings, ...offline];
   return [well('brokers', 'cluster', `${plural(brokers.length, 'broker')}, none fenced`)];
+}
+
+function judgeDegraded({ given }: Facts): Finding[] {
+  const brokers = given.find(({ cluster }) => cluster !== undefined)?.cluster?.brokers ?? [];
+  return brokers
+    .filter(({ degradation }) => degradation !== '')
+    .map(({ id, degradation }) =>
+      trouble('warn', 'brokers', `broker ${id}`, {
+        found: `degraded: ${printable(degradation)}`,
+        change:
+          'unless this is maintenance, check its disk, network and machine; stop no other broker meanwhile',
+      }),
+    );
 }
 
 /** `unready`: undefined if the broker does not answer. */

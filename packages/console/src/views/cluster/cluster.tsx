@@ -30,6 +30,13 @@ export function Cluster(): VNode {
                 </Notice>
               )),
             )}
+            {data.brokers
+              .filter(({ degradation }) => degradation)
+              .map(({ id, degradation }) => (
+                <Notice tone="warning">
+                  Broker {id} is degraded: {degradation}.
+                </Notice>
+              ))}
             <Stats
               of={{
                 'Brokers up': `${data.brokers.filter(({ fenced }) => !fenced).length} of ${data.brokers.length}`,
@@ -73,7 +80,9 @@ function Health({
       <Badge tone="bad">Too few replicas to write to {plural(underMinIsr, 'partition')}</Badge>
     );
   const isDegraded =
-    underReplicated > 0 || ailing.length > 0 || brokers.some(({ fenced }) => fenced);
+    underReplicated > 0 ||
+    ailing.length > 0 ||
+    brokers.some(({ fenced, degradation }) => fenced || degradation);
   if (!isDegraded && brokers.some(({ overloads = [] }) => overloads.length > 0))
     return <Badge tone="warning">Overloaded</Badge>;
   return isDegraded ? (

@@ -83,11 +83,14 @@ export function LiveMap({ cluster, topics }: Props): VNode {
 export function BrokerState({
   fenced,
   shuttingDown,
+  degradation,
 }: {
   fenced: boolean;
   shuttingDown: boolean;
+  degradation: string;
 }): VNode {
   if (fenced) return <Badge tone="bad">down</Badge>;
+  if (degradation && !shuttingDown) return <Badge tone="warning">degraded</Badge>;
   return shuttingDown ? <Badge tone="warning">stopping</Badge> : <Badge tone="good">up</Badge>;
 }
 
