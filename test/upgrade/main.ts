@@ -14,6 +14,8 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
+import { DEADLINE_MS } from '../lib/wait.ts';
+import { untilHandedBack } from '../lib/workload.ts';
 import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordFailover } from './failover.ts';
@@ -94,6 +96,9 @@ try {
   await recordSecurity(relevo);
   await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
+  await admin.brokers.degrade(2);
+  await admin.brokers.endDegradation(2);
+  await untilHandedBack(relevo, DEADLINE_MS);
   records.push(...(await recordMoves(relevo)));
   const { features } = await admin.describeCluster();
   await relevo.close();

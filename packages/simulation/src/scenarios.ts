@@ -7,6 +7,7 @@ import { compactionRun } from './scenarios/compaction.ts';
 import { controllerAnswersRun } from './scenarios/controller-answers.ts';
 import { damagedRestartRun } from './scenarios/damaged-restart.ts';
 import { damagedVotersRun } from './scenarios/damaged-voters.ts';
+import { DEGRADATIONS, degradedBrokersRun } from './scenarios/degraded-brokers.ts';
 import { failoverRun } from './scenarios/failover.ts';
 import type { FailoverOptions } from './scenarios/failover.ts';
 import { flippedBitsRun } from './scenarios/flipped-bits.ts';
@@ -48,6 +49,7 @@ export type ScenarioName =
   | 'controller-answers'
   | 'damaged-restart'
   | 'damaged-voters'
+  | 'degraded-brokers'
   | 'drills'
   | 'failover'
   | 'flipped-bits'
@@ -85,6 +87,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'controller-answers': controllerAnswersRun,
   'damaged-restart': damagedRestartRun,
   'damaged-voters': damagedVotersRun,
+  'degraded-brokers': degradedBrokersRun,
   drills: drillsRun,
   failover: failoverRun,
   'flipped-bits': flippedBitsRun,
@@ -121,6 +124,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
 
 /** The names that `--profile` accepts. */
 export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
+  'degraded-brokers': Object.keys(DEGRADATIONS),
   drills: Object.keys(DRILLS),
   'log-injuries': [UNSYNCED_TAILS],
   'replaced-leaders': Object.keys(REPLACEMENTS),

@@ -1,6 +1,7 @@
 /**
  * The zone of the active controller is cut off under load, and returns with empty disks. Each kind of client reads twice:
  * in a zone that stays, and in the one that is cut off. All must get every record once and in order.
+ * Neither the distance nor the cut may degrade a broker.
  */
 import { appendFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -25,6 +26,7 @@ type Commands = Readonly<Record<(typeof CLIENTS)[number], Command>>;
 export const ZONE_BARS: Bars = {
   ...bars,
   readerAnomalies: 0,
+  degradations: 0,
   cutProducerStallMsMax: 10_000,
   // librdkafka would wait for a minute if it were sent to a silent leader.
   cutReaderLagMsMax: 25_000,
@@ -92,9 +94,13 @@ export async function zones(
     const verdict = await verdictFigures('', workload, { ...context, relevo });
     await untilRead(readers, workload.acks);
     const readerAnomalies = readers.flatMap((reader) => differences(reader, workload.acks));
+    const degradations = cluster.brokers
+      .flatMap((broker) => broker.logLines())
+      .filter(({ event }) => event === 'broker degraded')
+      .map((line) => JSON.stringify(line));
     return {
       ...verdict,
-      ...anomalyFigures('', { readerAnomalies }, say),
+      ...anomalyFigures('', { readerAnomalies, degradations }, say),
       cutProducerStallMsMax: workload.longestProducerStall(cutMs, returnMs),
       cutReaderLagMsMax,
       returnProducerStallMsMax: workload.longestProducerStall(returnMs, endMs),

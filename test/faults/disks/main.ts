@@ -48,6 +48,12 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     run: onFuse((stage, disks) => powerCuts(stage, disks, { cuts, prng: new Prng(values.seed) })),
     settings: { 'replica.quiet.ms': 1000 },
   },
+  'degraded-power-cuts': {
+    run: onFuse((stage, disks) =>
+      powerCuts(stage, disks, { cuts, prng: new Prng(values.seed), degraded: 2 }),
+    ),
+    settings: { 'replica.quiet.ms': 1000 },
+  },
   failing: {
     run: onFuse((stage, disks) => failingDisks(stage, disks, faults)),
     settings: FAILING_SETTINGS,

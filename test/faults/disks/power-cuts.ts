@@ -3,7 +3,7 @@ import type { Prng } from '@relevo/simulation/prng';
 import { nowMs, type BrokerProcess } from '../../lib/cluster.ts';
 import { QuietTopic } from '../../lib/quiet-topic.ts';
 import { hasTails } from '../../lib/tails.ts';
-import { pause } from '../../lib/wait.ts';
+import { pause, until } from '../../lib/wait.ts';
 import { Churn } from './churn.ts';
 import { BROKER_IDS, type FaultyDisks, type Operation } from './faulty-disks.ts';
 import type { Stage } from './stage.ts';
@@ -24,21 +24,31 @@ const INJURED = 'injured';
 /** A power cut is not damage. Healing from another replica would hide a missing sync. */
 const DAMAGE = /offline|has lost|log is unreadable|damaged replica|is damaged|unclean leader/;
 
+interface PowerCutOptions {
+  readonly cuts: number;
+  readonly prng: Prng;
+  /** The broker that is degraded during all cuts. Default: none. */
+  readonly degraded?: number;
+}
+
 /** Nothing that was acknowledged may be lost, not even in a topic with one replica. */
 export async function powerCuts(
   stage: Stage,
   disks: FaultyDisks,
-  { cuts, prng }: { readonly cuts: number; readonly prng: Prng },
+  { cuts, prng, degraded }: PowerCutOptions,
 ): Promise<void> {
   await stage.start([3, 1]);
   const quiet = new QuietTopic(stage.relevo, stage.cluster.brokers, 'quiet');
   const injured = new QuietTopic(stage.relevo, stage.cluster.brokers, INJURED);
   await Promise.all([quiet.create(1), injured.create(3)]);
+  const { admin } = stage.relevo;
+  if (degraded !== undefined) await admin.brokers.degrade(degraded);
   let waking: Promise<unknown> = Promise.resolve();
   const churn = new Churn(stage);
   for (let cut = 1; cut <= cuts && stage.problems.length === 0; cut++) {
     const inRecovery = cut % RECOVERY_CUT_EVERY === 0;
     if (!inRecovery) await stage.untilAcknowledged();
+    if (!inRecovery && degraded !== undefined) await untilSpared(stage, degraded);
     if (cut % LONG_RUN_EVERY === 1) await pause(prng.integer(4000, 7000));
     if (cut % QUIET_EVERY === 1) {
       const random = prng.split(`quiet/${cut}`);
@@ -70,6 +80,7 @@ export async function powerCuts(
     stage.startBrokers();
   }
   await stage.untilAcknowledged();
+  if (degraded !== undefined) await admin.brokers.endDegradation(degraded);
   await churn.finish();
   await waking;
   await Promise.all([quiet.verify(), injured.verify()]);
@@ -92,6 +103,15 @@ export async function ignoredSyncs(stage: Stage, disks: FaultyDisks): Promise<vo
   stage.count('lostRecords', lost.length);
   if (lost.length === 0)
     stage.problems.push('no loss was found: the disks or the checker do not work');
+}
+
+/** Waits until records are acknowledged without the degraded broker. */
+async function untilSpared(stage: Stage, degraded: number): Promise<void> {
+  await until(`broker ${degraded} to leave the in-sync sets`, async () => {
+    const { partitions } = await stage.relevo.admin.describeTopic('copies-3');
+    return partitions.every(({ isr }) => !isr.includes(degraded));
+  });
+  await stage.untilAcknowledged();
 }
 
 /** Returns whether the disks have stopped. */

@@ -26,6 +26,8 @@ export interface DiskFault {
 
 /** Delays of one kind of operation: exponential around `meanMs`, with a long tail. */
 export interface LatencyRange {
+  /** Added to every delay. Default: 0. */
+  readonly minMs?: number;
   readonly meanMs: number;
   readonly tailChance: number;
   readonly tailMs: number;
@@ -355,7 +357,7 @@ export class SimulatedDisk implements PortedDisk {
 
   #delayUs(range: LatencyRange): number {
     const tail = this.#prng.chance(range.tailChance) ? this.#prng.float() * range.tailMs : 0;
-    return 1000 * (this.#prng.exponential(range.meanMs) + tail);
+    return 1000 * (this.#prng.exponential(range.meanMs) + tail + (range.minMs ?? 0));
   }
 }
 
