@@ -25,6 +25,7 @@ const WORDS: Readonly<Record<string, string>> = {
   action: 'write',
   type: 'group',
   phase: 'promoting',
+  cause: 'disk',
   'ClientQuota.name': 'consumer_byte_rate',
 };
 
