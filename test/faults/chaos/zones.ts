@@ -96,7 +96,7 @@ export async function zones(
     const readerAnomalies = readers.flatMap((reader) => differences(reader, workload.acks));
     const degradations = cluster.brokers
       .flatMap((broker) => broker.logLines())
-      .filter(({ event }) => event === 'broker degraded')
+      .filter(({ event }) => event.endsWith(' degraded'))
       .map((line) => JSON.stringify(line));
     return {
       ...verdict,

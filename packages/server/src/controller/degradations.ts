@@ -11,7 +11,12 @@ import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/cluster-load';
-import { degradedBrokers, knowsDegradation } from '@relevo/controller/degradation';
+import type { DegradeBroker } from '@relevo/controller/commands';
+import {
+  degradedBrokers,
+  describeDegradation,
+  knowsDegradation,
+} from '@relevo/controller/degradation';
 import { isDegraded, isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -21,7 +26,6 @@ import { VOTER_TIMEOUT_MS } from '@relevo/quorum/member-upkeep';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import type { ControllerService } from './controller-service.ts';
 import { quorumView } from './quorum-view.ts';
 
 const REVIEW_GAP_MS = 200;
@@ -34,7 +38,7 @@ interface DegradationsDeps extends DistanceDeps, LocalHealthDeps, Pick<Ports, 'c
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly load: ClusterLoad;
-  readonly execute: ControllerService['execute'];
+  readonly execute: (command: DegradeBroker) => Promise<unknown>;
   readonly quorum: () => RaftDriver;
 }
 
@@ -54,6 +58,11 @@ export class Degradations {
 
   takeOver(image: ClusterImage): void {
     this.#slow.takeOver(image, this.#deps.clock.monotonicMs());
+    // A controller that degrades its own broker may be replaced before it can log that.
+    for (const broker of degradedBrokers(image)) {
+      const facts = { broker: broker.id, reason: describeDegradation(broker) };
+      this.#deps.logger.info('a broker is still degraded', facts);
+    }
   }
 
   observe(delta: MetadataDelta): void {
