@@ -37,9 +37,9 @@ interface Client {
   close(): Promise<void>;
 }
 
-export async function startCanary(site: Site, protocol: Protocol) {
+export async function startCanary(site: Site, protocol: Protocol, create = createTopics) {
   const topic = `canary-${randomUUID()}`;
-  await createTopics(site, { name: topic, count: 1, partitions: PARTITIONS });
+  await create(site, { name: topic, count: 1, partitions: PARTITIONS });
   const records: Sent[] = [];
   const client = await (protocol === 'kafka' ? onLibrdkafka : onSdk)(site, topic, {
     acked: (number) => (records[number].ackedMs = nowMs()),

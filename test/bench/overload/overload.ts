@@ -8,11 +8,15 @@
  * A row fails on an election, a fencing, a lost lease, a dead broker, a lost or doubled record, or a load that got too
  * little done. A slow canary or a low rate fails only with --strict. Kafka and --before are shown, but not judged.
  * --set gives this version's brokers a setting, and --profile keeps their CPU profiles.
+ *
+ * The rows of `faults/rows.ts` follow, in which one broker is slow. `--only faults` selects them all.
  */
 import { parseArgs } from 'node:util';
 import { chosen, countOf, refuse, writeJson } from '../../lib/command.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { workspaceOf } from '../other-commit.ts';
+import { FAULT_ROWS, faultRowsOf } from './faults/rows.ts';
+import { runFaults } from './faults/run.ts';
 import { startKafkaSite } from './kafka-site.ts';
 import { measure, warmUp } from './measure.ts';
 import { startRelevoSite } from './relevo-site.ts';
@@ -38,12 +42,19 @@ const { values } = parseArgs({
 
 const seconds = countOf('seconds', values.seconds ?? (values.quick ? '3' : '60'), 3600);
 const asked = chosen('protocol', values.protocols, PROTOCOLS).map(([name]) => name);
-const rows = chosen('load', values.only, rowsOf(values.quick ? 0.1 : 1))
-  .map(([, row]) => ({ ...row, protocols: row.protocols.filter((one) => asked.includes(one)) }))
+const rows = chosen('load', values.only, { ...rowsOf(values.quick ? 0.1 : 1), ...FAULT_ROWS })
+  .flatMap(([, row]) => (Array.isArray(row) ? [] : [row]))
+  .map((row) => ({ ...row, protocols: row.protocols.filter((one) => asked.includes(one)) }))
   .filter(({ protocols }) => protocols.length > 0);
 const results: Result[] = [];
 
 export async function run(): Promise<boolean> {
+  const faults = faultRowsOf(values);
+  const loadsPass = (rows.length === 0 && faults.length > 0) || (await runLoads());
+  return (await runFaults(faults, { ...values, seconds })) && loadsPass;
+}
+
+async function runLoads(): Promise<boolean> {
   if (rows.length === 0) refuse('none of these loads exists for these protocols');
   const before = await workspaceOf(values.before);
   const systems = chosen('system', values.systems ?? (values.quick ? 'relevo' : undefined), {

@@ -99,7 +99,7 @@ export async function startRelevoSite(
   return site;
 }
 
-function incidentsOf(brokers: readonly BrokerProcess[], metrics: readonly string[]): Incidents {
+export function incidentsOf(brokers: readonly BrokerProcess[], metrics: readonly string[]): Incidents {
   const valuesOf = (name: string): number[] =>
     metrics.map((page) => {
       const value = new RegExp(`^relevo_${name}(?:\\{.*\\})? (\\d+)`, 'm').exec(page)?.[1];
