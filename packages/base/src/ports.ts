@@ -110,6 +110,16 @@ export interface DiskFile {
   setModifiedMs?(wallMs: number): void;
   /** Writes all `bytes` at `position`, or throws a DiskError. */
   write(bytes: Uint8Array, position: number): void;
+  /**
+   * Like `write`, but off the event loop, which a blocked disk would stop. Until it has settled,
+   * `bytes` must not change, and the file must not be truncated or get other bytes at that place.
+   */
+  writeOffLoop?(bytes: Uint8Array, position: number): Promise<void>;
+  /**
+   * Like `writeOffLoop`, but these bytes are also durable when it resolves. Earlier writes may not
+   * be. A failure counts as one of `datasync`.
+   */
+  writeDurably?(bytes: Uint8Array, position: number): Promise<void>;
   /** Announces bytes that a later `write` will append. The simulator's checkers follow appends by it. */
   willAppend?(bytes: Uint8Array): void;
   /**
@@ -138,6 +148,12 @@ export interface DirectoryEntry {
   readonly directory: boolean;
 }
 
+export type ReplaceOffLoop = (
+  paths: { readonly from: string; readonly to: string },
+  bytes: Uint8Array,
+  isCurrent: () => boolean,
+) => Promise<void>;
+
 /** Paths use '/'. The parent directory must exist unless stated otherwise. */
 export interface Disk {
   /**
@@ -157,6 +173,12 @@ export interface Disk {
   makeFiles(directory: string, files: ReadonlyMap<string, Uint8Array>): Promise<void>;
   /** Atomic; replaces `to`. Durable only after the directory is synced. */
   rename(from: string, to: string): void;
+  /**
+   * Writes and syncs the file `from`. If `isCurrent` then agrees, renames it to `to` and syncs the
+   * directory. All of that runs off the event loop. To overtake it, make `isCurrent` false and
+   * remove `from`.
+   */
+  readonly replaceOffLoop?: ReplaceOffLoop | undefined;
   /** Removes a file. No error if it does not exist. */
   remove(path: string): void;
   /** Removes a directory and its contents. No error if it does not exist. */

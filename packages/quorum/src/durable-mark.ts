@@ -14,7 +14,7 @@ import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 import { logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
-import { readFile, replaceFileNow } from '@relevo/log/files/checkpoint-file';
+import { readFile, replaceFileNow, writeOffLoop } from '@relevo/log/files/checkpoint-file';
 
 export const MARK_FILE = 'durable-mark';
 const SLOT_BYTES = 512;
@@ -84,7 +84,9 @@ export class DurableMark {
 
   /** Durable when it resolves. Must not be called again before that. */
   async write(mark: Mark): Promise<void> {
-    const slot = this.#put(mark);
+    const slot = { ...mark, sequence: this.#slot.sequence + 1 };
+    const position = (slot.sequence % 2) * SLOT_BYTES;
+    await writeOffLoop(this.#file, encodeSlot(slot, this.#deps.crc32c), position);
     await this.#file.datasync();
     this.#slot = slot;
   }
@@ -96,13 +98,6 @@ export class DurableMark {
 
   close(): void {
     this.#file.close();
-  }
-
-  #put(mark: Mark): WrittenMark {
-    const slot = { ...mark, sequence: this.#slot.sequence + 1 };
-    const position = (slot.sequence % 2) * SLOT_BYTES;
-    this.#file.write(encodeSlot(slot, this.#deps.crc32c), position);
-    return slot;
   }
 }
 

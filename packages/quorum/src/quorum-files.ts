@@ -14,7 +14,7 @@ import { brokerId, logIndex, term as toTerm, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { readFile, replaceFileDurably, replaceFileNow } from '@relevo/log/files/checkpoint-file';
+import { readFile, replaceFileDurably, replaceFileNow, replaceFileOffLoop } from '@relevo/log/files/checkpoint-file';
 import { LogError } from '@relevo/log/files/log-error';
 import {
   decodeConfiguration,
@@ -147,7 +147,7 @@ export const writeState = (
   identity: VoterIdentity,
   state: HardState,
 ): Promise<void> =>
-  replaceFileDurably(
+  replaceFileOffLoop(
     deps.disk,
     statePath(directory),
     encodeState(owner, identity, state, deps.crc32c),

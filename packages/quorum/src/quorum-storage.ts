@@ -249,6 +249,7 @@ export class QuorumStorage {
       if (ready.truncateFrom !== undefined) await this.#truncate(ready.truncateFrom);
       for (const entry of ready.entries) this.#append(entry);
     }
+    await this.#log.writeOffLoop();
     await this.#log.sync();
     await this.#mark(this.#log.logEndOffset - 1);
   }
@@ -348,7 +349,7 @@ async function openStorage(
   const problem = validateTerm(found.hardState.term);
   if (problem !== undefined) throw damaged(directory, problem);
   let isOpen = false;
-  const log = openLog(directory, { ...deps, continuesAfterDamage: () => isOpen });
+  const log = openLog(directory, { ...deps, buffersAppends: true, continuesAfterDamage: () => isOpen });
   try {
     const inLog = await readEntries(log, directory);
     checkBeginning(log.localLogStartOffset, snapshot, directory);

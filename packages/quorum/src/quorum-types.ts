@@ -41,6 +41,10 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   readonly restoreSnapshot: (bytes: Uint8Array, index: LogIndex) => void;
   /** The state after the entries that are applied at the call. A large one may take several turns to encode. */
   readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
+  /** Whether the state machine has got entries after `index` from another node. Default: never. */
+  readonly isAheadOf?: (index: LogIndex) => boolean;
+  /** Called at each message from a voter, with the age of the running write, or 0 if there is none. */
+  readonly onWriting?: (forMs: number) => void;
   readonly onLeadership: (leadership: QuorumLeadership) => void;
   /** The quorum has stopped because of a disk error or a bug. The process should exit. */
   readonly onFailure?: (error: unknown) => void;

@@ -187,7 +187,7 @@ export class RaftDriver {
       },
     );
     this.#snapshots = new Snapshots(
-      { storage, core, takeSnapshot: this.#deps.takeSnapshot, logger: this.#deps.logger },
+      { ...this.#deps, storage, core },
       { ...this.#options, onFailure: (error) => this.#fail(error) },
     );
     this.#scrubber = new QuorumScrubber(
@@ -377,6 +377,7 @@ export class RaftDriver {
     // A leader was accepted by those that elected it, and must not keep its learners waiting.
     if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
     this.#with((core, nowMs) => {
+      this.#deps.onWriting?.(this.#writer?.stalledForMs() ?? 0);
       const before = core.term;
       core.step(message, nowMs);
       this.#growth.grown(before, core.term, message.from.id);

@@ -15,6 +15,7 @@ export interface SnapshotsDeps {
   readonly core: RaftNode;
   /** The state after the entries that are applied at the call. A large one may take several turns to encode. */
   readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
+  readonly isAheadOf?: (index: LogIndex) => boolean;
   readonly logger: Logger;
 }
 
@@ -80,7 +81,9 @@ export class Snapshots {
   }
 
   #createSnapshot(index: LogIndex): void {
-    const { core, takeSnapshot } = this.#deps;
+    const { core, takeSnapshot, isAheadOf } = this.#deps;
+    // The snapshot stays due until the log has caught up with the state machine.
+    if (isAheadOf?.(index) === true) return;
     const metadata = core.snapshotMetadata(
       isMutated('snapshot-index-behind') ? logIndex(index - 1) : index,
     );

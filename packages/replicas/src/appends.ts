@@ -63,6 +63,11 @@ import { checkContinuable, checkGuard, checkKind, encodeMarker } from './transac
  * out, a producer without sequence numbers would write the batch twice.
  */
 const OWN_TIMEOUT_MIN_MS = 30_000;
+/**
+ * How long appends go on waiting after the lease has ended. After a pause of this process, their
+ * confirmations may be in the socket already.
+ */
+const LEASELESS_MS_MAX = 400;
 /** Transactions always wait for all in-sync replicas. */
 const IN_TRANSACTION = { acks: -1, leaderEpoch: -1 } as const;
 
@@ -329,7 +334,21 @@ export class Appends {
       const message = `${partition.name}: the batch was not appended before its timeout, nothing was written`;
       done(notWritten('REQUEST_TIMED_OUT', message));
     });
-    for (const partition of this.#deps.table.active()) partition.leader?.expire(nowMs);
+    for (const partition of this.#deps.table.active()) {
+      partition.leader?.expire(nowMs);
+      this.#reviewLease(partition, nowMs);
+    }
+  }
+
+  /** A leader that is cut off never hears of its successor, so it must give up its waiting appends by itself. */
+  #reviewLease(partition: Partition, nowMs: number): void {
+    const { lease, extendedLeases } = this.#deps;
+    const role = partition.leader;
+    if (role === undefined) return;
+    const waitsForOthers = role.waitingForAll.size > 0 && role.replica.isr.length > 1;
+    if (!waitsForOthers || lease.isValidOrExtended() || extendedLeases.covers(partition))
+      role.leaselessSinceMs = undefined;
+    else if (nowMs - (role.leaselessSinceMs ??= nowMs) >= LEASELESS_MS_MAX) role.sendAway();
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */

@@ -41,6 +41,7 @@ export class ExtendedLeases {
   readonly #deps: ExtendedLeasesDeps;
   readonly #witnesses = new Map<BrokerId, EpochWitness>();
   #timer: TimerHandle | undefined;
+  #wasUnconfirmed = false;
 
   constructor(sessionTimeoutMs: number, deps: ExtendedLeasesDeps) {
     this.#sessionTimeoutMs = sessionTimeoutMs;
@@ -55,7 +56,9 @@ export class ExtendedLeases {
   review(): void {
     const { lease, timers } = this.#deps;
     const leftMs = lease.leftMs() ?? Infinity;
+    if (leftMs > 0) this.#wasUnconfirmed = false;
     if (this.#timer !== undefined || leftMs > FIRST_ROUND_PART * this.#sessionTimeoutMs) return;
+    this.#wasUnconfirmed = leftMs <= 0 && this.#isUnconfirmed();
     this.#askAll();
     this.#timer = timers.after(this.#sessionTimeoutMs / ROUNDS_PER_SESSION, () => {
       this.#timer = undefined;
@@ -66,6 +69,11 @@ export class ExtendedLeases {
   close(): void {
     this.#timer?.cancel();
     for (const witness of this.#witnesses.values()) witness.close();
+  }
+
+  /** See `PartitionIo.isIsolated`. */
+  get isIsolated(): boolean {
+    return this.#wasUnconfirmed && !this.#deps.lease.isValidOrExtended();
   }
 
   /** Whether this broker leads the partition, and its followers extend the lease for it now. */
@@ -79,7 +87,7 @@ export class ExtendedLeases {
     const ageMsMax = isMutated('confirmations-never-expire') ? Infinity : this.#timeoutMs();
     const oldestMs = this.#deps.clock.monotonicMs() - ageMsMax;
     const isRecent = (id: BrokerId): boolean =>
-      (this.#witnesses.get(id)?.confirmedMs.get(replica) ?? -Infinity) > oldestMs;
+      this.#confirmedMs(id, replica) > oldestMs;
     if (isMutated('one-follower-extends-lease')) return replica.successors.some(isRecent);
     return replica.successors.every(isRecent);
   }
@@ -94,6 +102,24 @@ export class ExtendedLeases {
     if (partition === undefined || replica === undefined) return false;
     const calls = replica.successors.map((id) => this.#witness(id).ask(partition, replica));
     return (await Promise.all(calls)).every((confirmed) => confirmed.has(replica));
+  }
+
+  /** Whether this broker leads partitions that others could take over, and none of those brokers confirms any. */
+  #isUnconfirmed(): boolean {
+    const oldestMs = this.#deps.clock.monotonicMs() - this.#timeoutMs();
+    let isReplaceable = false;
+    for (const { leader } of this.#deps.table.values()) {
+      if (leader === undefined) continue;
+      for (const id of leader.replica.successors) {
+        if (this.#confirmedMs(id, leader.replica) > oldestMs) return false;
+        isReplaceable = true;
+      }
+    }
+    return isReplaceable;
+  }
+
+  #confirmedMs(id: BrokerId, replica: LeaderReplica): number {
+    return this.#witnesses.get(id)?.confirmedMs.get(replica) ?? -Infinity;
   }
 
   #askAll(): void {

@@ -66,6 +66,8 @@ export class LeaderRole {
   appendedBytes = 0;
   /** When this leader last asked to resign, as long as that request may still take effect. */
   resignedMs?: number | undefined;
+  /** Since when appends have waited while this leader had no lease of any kind. */
+  leaselessSinceMs: number | undefined;
   readonly #partition: Owner;
   /** Sizes of appended batches that are not committed yet. */
   readonly #uncommitted: ProducePurgatory<number> = new ProducePurgatory();
@@ -154,6 +156,11 @@ export class LeaderRole {
     const timedOut = (waiting: WaitingAppend): void => this.#refuse(waiting, 'REQUEST_TIMED_OUT');
     this.waitingForAll.expire(nowMs, timedOut);
     this.waitingForOwn.expire(nowMs, timedOut);
+  }
+
+  /** Refuses the appends that wait for followers, so that their producers look for another leader. */
+  sendAway(): void {
+    this.waitingForAll.drain((waiting) => this.#refuse(waiting, 'NOT_LEADER_OR_FOLLOWER'));
   }
 
   /**

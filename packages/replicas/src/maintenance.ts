@@ -55,6 +55,10 @@ const REBUILD_PAUSE_MAX_MS = 3_600_000;
  * counts as refused.
  */
 const RESIGNATION_MS = 5_000;
+/** While a single write takes longer than this, periodic work with blocking writes is put off. */
+const SLOW_WRITE_MS = 250;
+/** It is put off for no longer than this, unless the disk hangs, so that the journal is still emptied. */
+const PUT_OFF_MS_MAX = 30_000;
 
 export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly clock: Clock;
@@ -74,6 +78,9 @@ export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly retention: Retention;
   readonly reviewIsr: (partition: Partition) => void;
   readonly reviewQuiescence: (nowMs: number) => void;
+  readonly reviewPause: () => void;
+  readonly writeMs?: () => Promise<number>;
+  readonly diskHangs?: () => boolean;
   readonly retentionCheckMs: number;
   readonly quietMs: number;
 }
@@ -110,17 +117,17 @@ export class Maintenance implements BackgroundWork {
     const tickMs = (): number => Math.max(TICK_MS, table.active().size / VISITS_PER_MS);
     this.#every(tickMs, () => this.#tick());
     // A replica falls quiet only after a checkpoint.
-    this.#every(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
+    this.#writeEvery(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
     this.#every(SPACE_CHECK_MS, () => {
       this.#deps.directory.space.check();
       this.#deps.retention.reviewSpace();
     });
-    this.#every(FLUSH_INTERVAL_MS, () => {
+    this.#writeEvery(FLUSH_INTERVAL_MS, () => {
       const { directory, image } = this.#deps;
       if (levelOf(image().features, METADATA_VERSION) >= JOURNAL_LEVEL) directory.journalAppends();
       directory.flushSome(this.#pace, (FLUSH_AFTER_QUIET_TIMES * quietMs) / FLUSH_INTERVAL_MS);
     });
-    this.#every(this.#deps.retentionCheckMs, () => this.#deps.retention.run());
+    this.#writeEvery(this.#deps.retentionCheckMs, () => this.#deps.retention.run());
   }
 
   close(): void {
@@ -138,6 +145,25 @@ export class Maintenance implements BackgroundWork {
     return needsCheckpoint(partition) ? 0 : Infinity;
   }
 
+  /** Like `#every`, for work that writes on the event loop. A write off the loop tries the disk first. */
+  #writeEvery(intervalMs: number, run: () => void): void {
+    const { clock, writeMs, diskHangs } = this.#deps;
+    let ranMs = clock.monotonicMs();
+    let isTrying = false;
+    const attempt = async (): Promise<void> => {
+      isTrying = true;
+      const isSlow = writeMs !== undefined && (await writeMs()) > SLOW_WRITE_MS;
+      isTrying = false;
+      const canWait = clock.monotonicMs() - ranMs < PUT_OFF_MS_MAX || diskHangs?.() === true;
+      if (this.#closed || (isSlow && canWait)) return;
+      ranMs = clock.monotonicMs();
+      run();
+    };
+    this.#every(intervalMs, () => {
+      if (!isTrying) void attempt();
+    });
+  }
+
   #every(interval: number | (() => number), run: () => void): void {
     const intervalMs = typeof interval === 'number' ? (): number => interval : interval;
     const slot = this.#timers.length;
@@ -153,6 +179,7 @@ export class Maintenance implements BackgroundWork {
 
   #tick(): void {
     this.#deps.extendedLeases.review();
+    this.#deps.reviewPause();
     const { clock, table, appends, metrics, reviewIsr, directory } = this.#deps;
     const nowMs = clock.monotonicMs();
     appends.expire(nowMs);

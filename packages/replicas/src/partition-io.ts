@@ -462,6 +462,11 @@ export interface PartitionIo {
   hasLease(): boolean;
   /** Whether the partition's followers extend the lease, for committed reads and acks=all. */
   hasExtendedLease(at: PartitionAddress): boolean;
+  /**
+   * Whether this broker's lease has ended, and no follower confirms any of its leaderships. It has
+   * probably been fenced without hearing of it, so its clients should try other brokers.
+   */
+  isIsolated(): boolean;
   /** Resolves with true if the followers confirm that no other broker led the partition before this call. */
   confirmLeadership(at: PartitionAddress): Promise<boolean>;
 

@@ -125,6 +125,10 @@ export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
   readonly lease: Lease;
   /** Called with the duration of a successful sync of a log, which shows that the disk works. */
   readonly synced: (tookMs: number) => void;
+  /** Measures a write to the disk, off the event loop. Default: 0. */
+  readonly writeMs?: () => Promise<number>;
+  /** Whether the disk is too slow for this broker to be unfenced. Default: never. */
+  readonly diskHangs?: () => boolean;
   /** Looks up a broker's throttle for reassignments. Default: no broker has a throttle. */
   readonly throttleOf?: ThrottleOf;
 }
@@ -340,6 +344,7 @@ export class PartitionManager implements PartitionIo {
       proposals: this.#proposals,
       reports: this.#reports,
       reconciler: this.#reconciler,
+      reviewPause: () => this.#client.reviewPause(shared.image()),
       reviewQuiescence: (nowMs) => this.#quiescence.review(nowMs),
       retentionCheckMs: options.retentionCheckMs,
       quietMs: options.quietMs,
@@ -457,6 +462,10 @@ export class PartitionManager implements PartitionIo {
 
   hasExtendedLease({ topicId, partition }: PartitionAddress): boolean {
     return this.#extendedLeases.covers(this.#table.find(topicId, partition));
+  }
+
+  isIsolated(): boolean {
+    return this.#extendedLeases.isIsolated;
   }
 
   confirmLeadership({ topicId, partition }: PartitionAddress): Promise<boolean> {

@@ -1,6 +1,6 @@
 /**
  * The `Disk` port on Node's file system. Writes, truncations and directory changes are synchronous, because
- * the page cache takes them in microseconds. `read`, `datasync` and `syncDirectory` run on the thread pool.
+ * the page cache takes them in microseconds. The methods that return a promise use the thread pool.
  */
 import {
   closeSync,
@@ -28,9 +28,10 @@ import {
   write as writeCallback,
   writeSync,
 } from 'node:fs';
+import { open, rename } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { DiskError } from '@relevo/base/ports';
-import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
+import type { DirectoryEntry, Disk, DiskFile, ReplaceOffLoop } from '@relevo/base/ports';
 import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { newBytes } from './memory.ts';
@@ -71,6 +72,8 @@ class NodeFile implements DiskFile {
   /** Running calls on the thread pool. The descriptor is closed after the last one. */
   #pending = 0;
   #closed = false;
+  /** A second descriptor whose writes are synced. Null if the system has given none. */
+  #durableFd: number | null | undefined;
 
   constructor(path: string, fd: number) {
     this.path = path;
@@ -109,6 +112,42 @@ class NodeFile implements DiskFile {
         done += writeSync(fd, bytes, done, bytes.length - done, position + done);
       }
     });
+  }
+
+  writeOffLoop(bytes: Uint8Array, position: number): Promise<void> {
+    return this.#writeThrough(this.#fd, bytes, position);
+  }
+
+  async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
+    if (this.#durableFd === undefined) await this.#openDurable();
+    const fd = this.#durableFd ?? this.#fd;
+    await this.#writeThrough(fd, bytes, position);
+    if (fd === this.#fd) await this.datasync();
+  }
+
+  /**
+   * With O_DSYNC, a write and its sync are one trip to the thread pool. Only Linux has this path,
+   * which is as well, because on macOS that flag does not flush the drive's cache.
+   */
+  #openDurable(): Promise<void> {
+    const path = `/proc/self/fd/${this.#open('write')}`;
+    this.#durableFd = null;
+    return this.#offLoop<void>('open', (settle) => {
+      openCallback(path, constants.O_WRONLY | constants.O_DSYNC, (error, fd) => {
+        if (error === null) this.#durableFd = fd;
+        settle(null);
+      });
+    });
+  }
+
+  async #writeThrough(fd: number, bytes: Uint8Array, position: number): Promise<void> {
+    for (let done = 0; done < bytes.length; ) {
+      const from = done;
+      this.#open('write');
+      done += await this.#offLoop<number>('write', (settle) => {
+        writeCallback(fd, bytes, from, bytes.length - from, position + from, settle);
+      });
+    }
   }
 
   readSync(into: Uint8Array, position: number): number {
@@ -168,7 +207,8 @@ class NodeFile implements DiskFile {
 
   #release(): void {
     openFiles.delete(this.#fd);
-    attempt('close', this.path, () => closeSync(this.#fd));
+    for (const fd of [this.#fd, this.#durableFd])
+      if (fd != null) attempt('close', this.path, () => closeSync(fd));
   }
 
   /** Runs one call on the thread pool and keeps the descriptor open until it has finished. */
@@ -209,6 +249,16 @@ function writeOffLoop(path: string, bytes: Uint8Array): Promise<void> {
       writeFrom(0);
     });
   });
+}
+
+async function writeAndSync(path: string, bytes: Uint8Array): Promise<void> {
+  const file = await open(path, 'w', 0o644);
+  try {
+    await file.writeFile(bytes);
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
 }
 
 /** Without links. */
@@ -286,6 +336,20 @@ export class NodeDisk implements Disk {
       this.#freer.around([to], dirname(to), () => renameSync(from, to)),
     );
   }
+
+  readonly replaceOffLoop: ReplaceOffLoop | undefined = async ({ from, to }, bytes, isCurrent) => {
+    try {
+      await writeAndSync(from, bytes);
+      if (!isCurrent()) return;
+      await rename(from, to);
+      const directory = await open(dirname(to), constants.O_RDONLY | constants.O_DIRECTORY);
+      await directory.sync().finally(() => directory.close());
+    } catch (thrown) {
+      const error = diskErrorFrom(thrown, 'replace', to);
+      if (error.code !== 'NOT_FOUND' || isCurrent()) throw error;
+    }
+    this.#report(dirname(to));
+  };
 
   remove(path: string): void {
     try {

@@ -25,6 +25,7 @@ type OpenMode = Parameters<Disk['open']>[1];
 
 export class WindowsDisk extends NodeDisk {
   readonly #files = new Set<ReopenedFile>();
+  override readonly replaceOffLoop: undefined = undefined;
 
   override open(path: string, mode: OpenMode): DiskFile {
     const again = mode === 'create' ? 'existing' : mode;

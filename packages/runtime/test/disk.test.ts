@@ -31,6 +31,32 @@ diskContract('NodeDisk', () => ({ disk: new NodeDisk(), ...temporary() }));
 
 diskContract('WindowsDisk', () => ({ disk: new WindowsDisk(), ...temporary() }));
 
+test('NodeDisk: writes off the event loop land at their positions, also if the file is closed meanwhile', async () => {
+  const { root, dispose } = temporary();
+  onTestFinished(dispose);
+  const file = new NodeDisk().open(`${root}/a`, 'create');
+  await file.writeDurably?.(Buffer.from('cd'), 2);
+  const last = file.writeOffLoop?.(Buffer.from('ab'), 0);
+  file.close();
+  await last;
+  await expect(file.writeDurably?.(Buffer.from('x'), 0)).rejects.toThrow('closed');
+  expect(readFileSync(`${root}/a`, 'utf8')).toBe('abcd');
+});
+
+test('NodeDisk: a replacement that is overtaken just before its rename changes nothing', async () => {
+  const { root, dispose } = temporary();
+  onTestFinished(dispose);
+  const disk = new NodeDisk();
+  const paths = { from: `${root}/a.tmp`, to: `${root}/a` };
+  await disk.replaceOffLoop?.(paths, Buffer.from('first'), () => true);
+  await disk.replaceOffLoop?.(paths, Buffer.from('second'), () => {
+    const isCurrent = disk.exists(paths.from);
+    disk.remove(paths.from);
+    return isCurrent;
+  });
+  expect(readFileSync(paths.to, 'utf8')).toBe('first');
+});
+
 test('WindowsDisk: open files keep their content when they are replaced or their directory is renamed', async () => {
   const { root, dispose } = temporary();
   onTestFinished(dispose);

@@ -100,7 +100,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
 /**
  * The dependencies that every service gets. All other dependencies are passed to a service by name.
  */
-type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'>;
+type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'> & { readonly isIsolated: () => boolean };
 
 /** What every builder of a service or a door is given. */
 interface Wiring {
@@ -596,6 +596,7 @@ function environmentOf(node: ClientServicesDeps): Environment {
     threadBudget,
     codecs,
     image,
+    isIsolated: () => node.partitions.isIsolated(),
   };
 }
 

@@ -47,6 +47,8 @@ export function createPartitions(
       brokerEpoch: () => lifecycle.brokerEpoch,
       lease: freshness.leaseOf(lifecycle),
       synced: (tookMs) => diskHealthCheck.synced(tookMs),
+      writeMs: () => diskHealthCheck.writeMs(),
+      diskHangs: () => lifecycle.diskHangs,
       // The configuration files of other brokers are not known here, so their throttles are
       // computed as if they had this broker's file.
       throttleOf: (id, side) =>

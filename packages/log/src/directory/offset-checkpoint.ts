@@ -11,8 +11,8 @@ import {
   encodeCheckpoint,
   isOurCheckpoint,
   readHint,
-  replaceFileDurably,
-  replaceFileNow,
+  replaceFileOffLoop,
+  overtakeFileNow,
 } from '../files/checkpoint-file.ts';
 import { parsePartitionName } from '../files/file-names.ts';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -95,7 +95,7 @@ export class OffsetCheckpoint {
     this.discard(name);
     if (!this.#discarded.has(name)) return;
     this.#forgotten++;
-    replaceFileNow(this.#disk, this.#path, this.#encode());
+    overtakeFileNow(this.#disk, this.#path, this.#encode());
     this.#durableLines.clear();
     this.#discarded.clear();
   }
@@ -143,7 +143,7 @@ export class OffsetCheckpoint {
     const discarded = [...this.#discarded];
     const bytes = this.#encode();
     try {
-      await replaceFileDurably(this.#disk, this.#path, bytes, isCurrent);
+      await replaceFileOffLoop(this.#disk, this.#path, bytes, isCurrent);
     } catch (error) {
       this.#changed = true;
       throw error;

@@ -50,7 +50,7 @@ export function replaceFileNow(disk: Disk, path: string, bytes: Uint8Array): voi
 }
 
 /**
- * Replaces the file durably without blocking the event loop. Only one call per path at a time.
+ * Replaces the file durably, with the syncs off the event loop. Only one call per path at a time.
  * `isCurrent` is called right before the rename; if it returns false, the old file stays.
  */
 export async function replaceFileDurably(
@@ -70,6 +70,30 @@ export async function replaceFileDurably(
   disk.rename(aside, path);
   await disk.syncDirectory(parentOf(path));
 }
+
+/**
+ * Like `replaceFileDurably`, but a blocked disk cannot stop the event loop. The directory must not
+ * be renamed meanwhile, and only `overtakeFileNow` may write the same path.
+ */
+export const replaceFileOffLoop = (
+  disk: Disk,
+  path: string,
+  bytes: Uint8Array,
+  isCurrent: () => boolean = () => true,
+): Promise<void> =>
+  disk.replaceOffLoop?.({ from: path + TEMPORARY_SUFFIX, to: path }, bytes, isCurrent) ??
+  replaceFileDurably(disk, path, bytes, isCurrent);
+
+/** Like `replaceFileNow`, while a `replaceFileOffLoop` that is no longer current may be running. */
+export function overtakeFileNow(disk: Disk, path: string, bytes: Uint8Array): void {
+  // A rename that is on its way has either happened after this, or fails.
+  if (disk.replaceOffLoop !== undefined) disk.remove(path + TEMPORARY_SUFFIX);
+  replaceFileNow(disk, path, bytes);
+}
+
+/** Writes off the event loop, if the disk can. */
+export const writeOffLoop = async (file: DiskFile, bytes: Uint8Array, position: number): Promise<void> =>
+  file.writeOffLoop ? file.writeOffLoop(bytes, position) : file.write(bytes, position);
 
 /** Overwrites a file and returns it open. */
 export function overwrite(disk: Disk, path: string, bytes: Uint8Array): DiskFile {

@@ -2,8 +2,12 @@
  * One file of the journal, the write-ahead log that all partitions of a broker share. Entries
  * collect in memory. Each sync writes, with one call, all entries that were appended while the
  * previous sync ran. After a failed write or sync, nothing more is appended.
+ *
+ * That write runs off the event loop. A blocking write that overtakes it writes its bytes too, so
+ * that a killed process leaves no gap before an entry that it has handed to the page cache.
  */
 import { assert } from '@relevo/base/assert';
+import { concatBytes } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
 import { parentOf } from '../files/checkpoint-file.ts';
@@ -22,6 +26,8 @@ export class JournalFile {
   readonly #entries: EntryWriter;
   readonly #commit: GroupCommit = new GroupCommit(() => (this.#lastSync = this.#sync()));
   #writtenBytes = 0;
+  /** The entries after `#writtenBytes` that the running sync is writing. */
+  #inFlight: Uint8Array | undefined;
   #syncedBytes = 0;
   /** The running or most recent sync. It covers the first `#lastSyncBytes` bytes of the file. */
   #lastSync: Promise<void> = Promise.resolve();
@@ -45,7 +51,7 @@ export class JournalFile {
   }
 
   get sizeBytes(): number {
-    return this.#writtenBytes + this.#entries.length;
+    return this.#writtenBytes + (this.#inFlight?.length ?? 0) + this.#entries.length;
   }
   get writtenBytes(): number {
     return this.#writtenBytes;
@@ -103,6 +109,9 @@ export class JournalFile {
   }
 
   async #sync(): Promise<void> {
+    // A durable write covers only its own bytes, so all earlier ones must be synced.
+    const isAllSynced = this.#syncedBytes > 0 && this.#syncedBytes === this.#writtenBytes;
+    if (isAllSynced && this.#failure === undefined && this.#file.writeDurably) return this.#writeDurably();
     this.#write();
     const end = this.#writtenBytes;
     this.#lastSyncBytes = end;
@@ -118,8 +127,26 @@ export class JournalFile {
     this.#syncedBytes = end;
   }
 
+  async #writeDurably(): Promise<void> {
+    const end = this.sizeBytes;
+    this.#lastSyncBytes = end;
+    // The bytes are copied, because the next entries reuse their memory.
+    this.#inFlight = new Uint8Array(this.#entries.take());
+    try {
+      await this.#file.writeDurably?.(this.#inFlight, this.#writtenBytes);
+      this.#writtenBytes = Math.max(this.#writtenBytes, end);
+    } catch (error) {
+      this.#failed(error, this.#syncedBytes);
+    }
+    this.#inFlight = undefined;
+    this.#check(end);
+    this.#syncedBytes = end;
+  }
+
   #write(): void {
-    const bytes = this.#entries.take();
+    const taken = this.#entries.take();
+    const bytes = this.#inFlight === undefined ? taken : concatBytes([this.#inFlight, taken]);
+    this.#inFlight = undefined;
     if (bytes.length === 0 || this.#failure !== undefined) return;
     try {
       this.#file.write(bytes, this.#writtenBytes);

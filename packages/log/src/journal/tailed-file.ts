@@ -7,6 +7,7 @@
 import { assert } from '@relevo/base/assert';
 import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
+import { writeOffLoop } from '../files/checkpoint-file.ts';
 import type { Tail, Tails } from './tails.ts';
 
 const TAIL_BYTES_MAX = 256 * 2 ** 10;
@@ -64,6 +65,15 @@ export class TailedFile implements DiskFile, Tail {
     this.#file.write(tail, this.#from);
     this.#setLength(0);
     this.ageSteps = 0;
+  }
+
+  /** Writes the tail off the event loop, and frees its memory. No append or truncation may come between. */
+  async writeTailOffLoop(): Promise<void> {
+    const length = this.#length;
+    if (length === 0) return;
+    await writeOffLoop(this.#file, this.#buffer.subarray(0, length), this.#from);
+    assert(this.#length === length || !this.hasTail, 'a tail does not change while it is written');
+    this.#free();
   }
 
   expire(): void {

@@ -452,6 +452,19 @@ export class PartitionLog {
   }
 
   /**
+   * Writes the buffered appends off the event loop, so that the next `sync` need not write. The
+   * caller must not append or truncate meanwhile. Rejects with a LogError if the log goes offline.
+   */
+  async writeOffLoop(): Promise<void> {
+    try {
+      await this.#parts.segments.active.tailed?.writeTailOffLoop();
+    } catch (error) {
+      // On a full disk the appends stay buffered, and the sync reports that.
+      if (!isDiskError(error, 'FULL')) throw this.#parts.health.fail('a write failed', error);
+    }
+  }
+
+  /**
    * Raises the recovery point to the synced end, but not above the high watermark. Replicas are not
    * truncated below the high watermark, and so rarely below the recovery point.
    */

@@ -12,6 +12,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { TailOwner } from '../journal/tailed-file.ts';
+import { Tails } from '../journal/tails.ts';
 import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
@@ -56,8 +57,9 @@ export class SegmentWriter {
     this.#rollIfNeeded(bytes.length, last.lastOffset, first.maxTimestamp, nowMs);
     const segment = log.segments.active;
     const usesJournal = log.journalChoice.add(bytes.length, headers.length) && this.#mayJournal();
+    const buffers = usesJournal || log.deps.buffersAppends === true;
     try {
-      segment.write(bytes, nowMs, usesJournal ? (this.#tailOwner ??= tailOwnerOf(log)) : undefined);
+      segment.write(bytes, nowMs, buffers ? (this.#tailOwner ??= tailOwnerOf(log)) : undefined);
     } catch (error) {
       throw this.#writeFailed(segment, bytes.length, error);
     }
@@ -170,15 +172,15 @@ export class SegmentWriter {
   }
 }
 
-function tailOwnerOf(log: LogParts): TailOwner | undefined {
+function tailOwnerOf(log: LogParts): TailOwner {
   const { journal } = log.deps;
-  if (journal === undefined) return undefined;
   return {
-    tails: journal.tails,
+    // Without a journal there is one tail, which has a limit of its own.
+    tails: journal?.tails ?? new Tails(Infinity),
     expired: () => log.tryWriteTail(),
     leftOver: (position, records) => {
       const segment = log.segments.active.baseOffset;
-      journal.account.leftOver = { kind: 'append', segment, position, records };
+      if (journal) journal.account.leftOver = { kind: 'append', segment, position, records };
     },
   };
 }

@@ -61,6 +61,8 @@ export interface PartitionLogOptions extends RecoveryOptions {
 }
 
 export interface PartitionLogDeps {
+  /** A log without a journal keeps small appends in memory until `writeOffLoop` or a sync. Default: false. */
+  readonly buffersAppends?: boolean;
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;

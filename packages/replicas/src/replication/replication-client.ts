@@ -8,13 +8,18 @@ import { LeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 
+interface Deps extends LeaderLinkDeps {
+  readonly diskHangs?: () => boolean;
+}
+
 export class ReplicationClient {
-  readonly #deps: LeaderLinkDeps;
+  readonly #deps: Deps;
   readonly #links = new Map<BrokerId, LeaderLink>();
   readonly #followed = new Map<Partition, FollowerRole>();
+  #isPaused = false;
   #closed = false;
 
-  constructor(deps: LeaderLinkDeps) {
+  constructor(deps: Deps) {
     this.#deps = deps;
   }
 
@@ -61,9 +66,11 @@ export class ReplicationClient {
   applyImage(image: ClusterImage): void {
     if (this.#closed) return;
     const epoch = this.#deps.brokerEpoch();
+    this.#isPaused = this.#mustPause(image);
     for (const [leaderId, link] of this.#links) {
       const address = image.brokers.get(leaderId)?.peerAddress;
-      if (link.size > 0 && link.address === address && link.brokerEpoch === epoch) continue;
+      const isNeeded = link.size > 0 && !this.#isPaused;
+      if (isNeeded && link.address === address && link.brokerEpoch === epoch) continue;
       link.close();
       this.#links.delete(leaderId);
     }
@@ -79,6 +86,19 @@ export class ReplicationClient {
     }
   }
 
+  /** Must be called regularly, because a disk hangs and recovers without a change of the image. */
+  reviewPause(image: ClusterImage): void {
+    if (this.#isPaused !== this.#mustPause(image)) this.applyImage(image);
+  }
+
+  /**
+   * A broker that is fenced for its disk copies nothing. It could not join an in-sync set, and its
+   * truncations and large appends would block the event loop while clients ask it for the new leaders.
+   */
+  #mustPause({ brokers }: ClusterImage): boolean {
+    return this.#deps.diskHangs?.() === true && brokers.get(this.#deps.localId)?.fenced === true;
+  }
+
   close(): void {
     this.#closed = true;
     for (const link of this.#links.values()) link.close();
@@ -91,7 +111,7 @@ export class ReplicationClient {
     if (link !== undefined) return link;
     // The leader is not registered in this image; a later image may have it.
     const address = image.brokers.get(leaderId)?.peerAddress;
-    if (address === undefined) return undefined;
+    if (address === undefined || this.#isPaused) return undefined;
     link = new LeaderLink(leaderId, address, this.#deps);
     this.#links.set(leaderId, link);
     return link;

@@ -34,6 +34,7 @@ import type {
   CommandOf,
   PartitionProposal,
 } from '@relevo/controller/commands';
+import type { ClusterImage } from '@relevo/controller/image';
 import { highestLevels } from '@relevo/controller/features';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/hand-back';
@@ -230,8 +231,15 @@ export class ControllerService {
   // ------------------------------------------------------------------------------ called by the quorum
 
   onCommitted(entries: readonly CommittedEntry[]): void {
-    this.#deps.publisher.applyCommitted(entries);
-    this.#streams.committed(entries);
+    // The `MetadataBypass` and the quorum may bring the same entries.
+    const fresh = entries.filter(({ index }) => index > this.#deps.publisher.image().index);
+    this.#deps.publisher.applyCommitted(fresh);
+    this.#streams.committed(fresh);
+  }
+
+  restoreImage(image: ClusterImage): void {
+    this.#deps.publisher.restoreImage(image);
+    this.#streams.restored();
   }
 
   restoreSnapshot(bytes: Uint8Array, index: LogIndex): void {

@@ -16,6 +16,7 @@ import type { Component } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
+import { MetadataBypass } from '../metadata/metadata-bypass.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { validateData, validateSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
@@ -47,6 +48,7 @@ export interface ControllerParts {
   readonly deletions: TopicDeletions;
   readonly degradations: Degradations;
   readonly loadReports: Route;
+  readonly bypass: MetadataBypass;
 }
 
 export function createController(
@@ -98,12 +100,28 @@ export function createController(
       controllers: () => controllersOf(quorum, voters),
     },
   );
+  const bypass = new MetadataBypass(
+    {
+      ...deps,
+      publisher: {
+        image: () => publisher.image(),
+        controller: () => publisher.controller(),
+        applyCommitted: (entries) => controller.onCommitted(entries),
+        restoreImage: (image) => controller.restoreImage(image),
+        // A voter learns the active controller from Raft alone.
+        setController: () => undefined,
+      },
+    },
+    { nodeId, clusterId },
+  );
   const quorum: RaftDriver = new RaftDriver(
     {
       ...deps,
       onCommitted: (entries) => controller.onCommitted(entries),
       restoreSnapshot: (bytes, index) => controller.restoreSnapshot(bytes, index),
       takeSnapshot: () => controller.takeSnapshot(),
+      isAheadOf: (index) => publisher.image().index > index,
+      onWriting: (forMs) => bypass.review(forMs),
       validateData,
       validateSnapshot,
       onLeadership: (leadership) => controller.onLeadership(leadership),
@@ -174,6 +192,7 @@ export function createController(
     admin,
     deletions,
     degradations,
+    bypass,
     loadReports: loadRoute(load, controller, publisher),
   };
 }
@@ -197,12 +216,14 @@ export const controllerComponent = ({
   admin,
   deletions,
   loadReports,
+  bypass,
 }: ControllerParts): Component => ({
   name: 'controller',
   routes: () => [...controller.routes(), ...admin.routes(), ...quorum.routes(), loadReports],
   start: () => quorum.start(),
   stop: async () => {
     deletions.stop();
+    bypass.close();
     controller.close();
     await quorum.stop();
   },

@@ -160,6 +160,7 @@ export class BrokerLifecycle {
   #certainWaiters: (() => void)[] = [];
   /** When a heartbeat last reported a hung or failed disk. */
   #badDiskMs = -Infinity;
+  #diskHangs = false;
   #informed: Sending | undefined;
   #wasFenced = true;
   #attempts = 0;
@@ -210,6 +211,11 @@ export class BrokerLifecycle {
    */
   get hasStrictLease(): boolean {
     return !this.fenced && (this.leaseLeftMs ?? 0) > 0;
+  }
+
+  /** Whether the last heartbeat has reported a sync that takes longer than a session. */
+  get diskHangs(): boolean {
+    return this.#diskHangs;
   }
 
   /** The time until `hasStrictLease` ends. See `Lease.leftMs`. */
@@ -501,7 +507,8 @@ export class BrokerLifecycle {
       return;
     }
     const diskSyncMs = diskHealthCheck.syncMs();
-    if (diskSyncMs < 0 || diskSyncMs > sessionTimeoutMs) this.#badDiskMs = nowMs;
+    this.#diskHangs = diskSyncMs > sessionTimeoutMs;
+    if (diskSyncMs < 0 || this.#diskHangs) this.#badDiskMs = nowMs;
     this.#reportedChange = publisher.image().appliedChanges.at(-1);
     session.sequence++;
     session.sent.set(session.sequence, { atMs: nowMs, wallMs: clock.wallMs() });

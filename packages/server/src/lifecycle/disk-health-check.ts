@@ -14,6 +14,7 @@ import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { writeOffLoop } from '@relevo/log/files/checkpoint-file';
 
 /** How long a successful fsync counts as proof that the disk is healthy. */
 const FRESH_MS = 500;
@@ -76,6 +77,21 @@ export class DiskHealthCheck {
     return Math.ceil(Math.max(0, tookMs - (this.#deps.localHealth?.stalledMs(beganMs) ?? 0)));
   }
 
+  /** Measures a write without a sync: the time for which each blocking write would stop the broker now. */
+  async writeMs(): Promise<number> {
+    const { clock } = this.#deps;
+    if (this.#failed || this.#file === undefined) return 0;
+    const beganMs = clock.monotonicMs();
+    // A failure is left to the next check, which repeats the write.
+    await this.#write().catch(() => undefined);
+    return this.#diskTimeMs(beganMs, clock.monotonicMs() - beganMs);
+  }
+
+  #write(): Promise<void> {
+    this.#file ??= this.#deps.disk.open(this.#path, 'create');
+    return writeOffLoop(this.#file, Uint8Array.of(this.#count++ & 255), 0);
+  }
+
   close(): void {
     this.#closed = true;
     this.#file?.close();
@@ -94,12 +110,11 @@ export class DiskHealthCheck {
   }
 
   async #writeAndSync(nowMs: number): Promise<void> {
-    const { clock, disk, logger } = this.#deps;
+    const { clock, logger } = this.#deps;
     this.#beganAtMs = nowMs;
     try {
-      this.#file ??= disk.open(this.#path, 'create');
-      this.#file.write(Uint8Array.of(this.#count++ & 255), 0);
-      await this.#file.datasync();
+      await this.#write();
+      await this.#file?.datasync();
       this.synced(clock.monotonicMs() - nowMs);
     } catch (error) {
       if (error instanceof DiskError && error.code === 'FULL') {

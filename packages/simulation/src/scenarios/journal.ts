@@ -78,6 +78,7 @@ class History {
     this.#world = world;
     this.#prng = prng;
     this.#disk = new SimulatedDisk({ prng: prng.split('disk') });
+    this.#disk.delaysWrites = prng.split('writes').chance(0.5);
     this.#segmentBytes = prng.pick([3000, 500_000]);
     this.#directory = this.#boot();
     for (const model of this.#models) this.#open(model);

@@ -20,6 +20,7 @@ export interface PortedDisk {
   readonly image: DiskImage;
   readonly capacityBytes: number;
   readonly usedBytes: number;
+  readonly delaysWrites: boolean;
   readonly tails: Set<DiskFile>;
   readonly writeListeners: ReadonlySet<(path: string, bytes: Uint8Array) => void>;
   lookup(path: string): TreeNode | undefined;
@@ -226,12 +227,28 @@ class SimulatedFile implements DiskFile {
 
   write(bytes: Uint8Array, position: number): void {
     this.#checkWritable('write');
+    this.#write(bytes, position);
+  }
+
+  #write(bytes: Uint8Array, position: number): void {
     this.#disk.check('write', this.path);
     const size = this.#node.visible.size;
     this.#disk.account(this.#node, this.path, Math.max(size, position + bytes.length));
     this.#disk.image.write(this.#node, bytes, position);
     if (!this.#disk.tails.delete(this)) this.#tell(bytes);
     this.#spend(bytes.length);
+  }
+
+  async writeOffLoop(bytes: Uint8Array, position: number): Promise<void> {
+    if (!this.#disk.delaysWrites) return this.write(bytes, position);
+    this.#checkWritable('write');
+    await this.#disk.offLoop('sync', this.path, this.#owner, () => this.#write(bytes, position));
+  }
+
+  async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
+    if (this.#disk.delaysWrites) await this.writeOffLoop(bytes, position);
+    else this.write(bytes, position);
+    await this.datasync();
   }
 
   willAppend(bytes: Uint8Array): void {

@@ -69,6 +69,8 @@ export class SimulatedDisk implements PortedDisk {
   readonly #prng: Prng;
   readonly #scheduler: Scheduler | undefined;
   latency: DiskLatency;
+  /** Whether writes off the event loop take as long as syncs, and hang with them. Otherwise they take no time. */
+  delaysWrites = false;
   capacityBytes: number;
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
   /** For checkers. They get the path that the file was opened with, and must copy what they keep. */

@@ -10,6 +10,8 @@ import type { Endpoint, KafkaClient } from './api.ts';
 export interface EndpointsDeps {
   readonly topics: Pick<Topics, 'brokers' | 'broker' | 'leader'>;
   readonly brokerId: BrokerId;
+  /** See `PartitionIo.isIsolated`. Default: never. */
+  readonly isIsolated?: () => boolean;
   /** Whether a listener advertises the host that the client dialed, not the registered one. */
   readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
 }
@@ -42,7 +44,10 @@ export class Endpoints {
     const registered = addressOf(broker);
     const at = registered && (this.#asReached(broker, registered, client) ?? registered);
     const rack = broker.rack === '' ? null : broker.rack;
-    return at && { nodeId: broker.id, ...at, rack, isFenced: broker.fenced };
+    // Clients ask the broker that they are connected to for metadata, until it leaves the list.
+    const { brokerId, isIsolated } = this.#deps;
+    const isFenced = broker.fenced || (broker.id === brokerId && isIsolated?.() === true);
+    return at && { nodeId: broker.id, ...at, rack, isFenced };
   }
 
   /**

@@ -98,6 +98,7 @@ export interface KafkaDoorDeps
   readonly metrics: Metrics;
   readonly sockets: Sockets;
   readonly routing: Routing;
+  readonly isIsolated: () => boolean;
   readonly brokerCalls: ForwardingDeps['brokerCalls'];
   readonly shareSessions: ShareSessions;
 }

@@ -58,6 +58,7 @@ export const clientIdProblem = (clientId: string): string | undefined =>
 
 export interface ConnectionsDeps extends SessionDeps {
   readonly nodeId: BrokerId;
+  readonly isIsolated: () => boolean;
   readonly brokerCalls: BrokerCalls;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
@@ -283,7 +284,7 @@ export class Connections {
     this.#timer ??= timers.after(HEARTBEAT_MS, () => {
       this.#timer = undefined;
       const nowMs = clock.monotonicMs();
-      for (const { session } of this.#slots.values()) session?.review(nowMs);
+      for (const { session } of this.#slots.values()) session?.review(nowMs, this.#deps.isIsolated());
       this.#beatAll(nowMs);
       if (this.#slots.size > 0) this.#beatLater();
     });

@@ -46,7 +46,7 @@ export interface MqttServices {
 
 type Deps = CoordinatorsDeps &
   Omit<MappedLogsDeps, 'retained' | 'mapping'> &
-  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'freshness'> &
+  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'freshness' | 'isIsolated'> &
   Pick<JointWritesDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
 

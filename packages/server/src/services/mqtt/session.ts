@@ -219,8 +219,8 @@ export class Session implements DeviceSession {
    * Fails the session if its coordinator has not confirmed it for too long, and stores its progress
    * when due. Call it every second.
    */
-  review(nowMs: number): void {
-    if (nowMs - this.confirmedMs > UNCONFIRMED_MAX_MS)
+  review(nowMs: number, isBrokerIsolated: boolean): void {
+    if (nowMs - this.confirmedMs > (isBrokerIsolated ? CONFIRMED_MS : UNCONFIRMED_MAX_MS))
       this.fail(
         new ApiError(
           'COORDINATOR_NOT_AVAILABLE',

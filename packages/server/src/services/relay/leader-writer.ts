@@ -33,6 +33,8 @@ export interface LeaderWriterDeps {
   readonly crc32c: Crc32c;
   readonly image: () => ClusterImage;
   readonly leaders: Pick<Leaders, 'append'>;
+  /** See `PartitionIo.isIsolated`. Default: never. */
+  readonly isIsolated?: () => boolean;
 }
 
 export interface WriterOptions {
@@ -69,6 +71,10 @@ const NOT_ISSUED: Reason = {
   code: 'LEADER_NOT_AVAILABLE',
   message: 'this broker does not know yet that the producer_id was issued',
 };
+const ISOLATED: Reason = {
+  code: 'LEADER_NOT_AVAILABLE',
+  message: 'this broker is cut off from the others: use another broker',
+};
 
 export class LeaderWriter {
   readonly #options: WriterOptions;
@@ -89,9 +95,12 @@ export class LeaderWriter {
     const { clock, random, timers } = this.#deps;
     let pending = this.#producer.add(batchOf(parts));
     let last = NO_LEADER;
+    const beganMs = clock.monotonicMs();
     try {
       for (let attempt = 0; ; attempt++) {
         const nowMs = clock.monotonicMs();
+        if (nowMs - beganMs >= ATTEMPT_MS && this.#deps.isIsolated?.() === true)
+          throw this.#gaveUp(pending, ISOLATED);
         pending = this.#withoutLate(pending, nowMs, last);
         const endsMs = pending.batch.parts.map(({ call }) => call.endMs);
         const leftMs = Math.min(...endsMs.filter((endMs) => endMs > nowMs)) - nowMs;
@@ -119,6 +128,10 @@ export class LeaderWriter {
     );
   }
 
+  #gaveUp({ isInDoubt }: PendingBatch, reason: Reason): ApiError {
+    return isInDoubt ? new ApiError('REQUEST_TIMED_OUT', reason.message) : this.timedOut(reason);
+  }
+
   get #name(): string {
     return partitionName(this.#options.topic, this.#options.partition);
   }
@@ -131,9 +144,7 @@ export class LeaderWriter {
     const { parts } = pending.batch;
     const inTime = parts.filter(({ call }) => call.endMs > nowMs);
     if (inTime.length === parts.length) return pending;
-    const error = pending.isInDoubt
-      ? new ApiError('REQUEST_TIMED_OUT', last.message)
-      : this.timedOut(last);
+    const error = this.#gaveUp(pending, last);
     if (inTime.length === 0) throw error;
     for (const { call, reject } of parts) {
       if (call.endMs <= nowMs) reject(this.#outcome(pending, error));

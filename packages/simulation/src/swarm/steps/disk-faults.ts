@@ -19,7 +19,9 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
     const { disk } = cluster.replica(id);
     const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
     disk.latency = { sync: slow, read: slow };
+    disk.delaysWrites = true;
     await wait();
+    disk.delaysWrites = false;
     disk.latency = plan.diskLatency;
   }),
   hungDisk: exclusive('latency', 'node', async ({ cluster, id, wait }) => {
