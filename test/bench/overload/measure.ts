@@ -74,6 +74,7 @@ export async function measure(
     fencings: after.fencings - before.fencings,
     ...(after.lostLeases !== undefined && {
       lostLeases: after.lostLeases - (before.lostLeases ?? 0),
+      degradations: (after.degradations ?? 0) - (before.degradations ?? 0),
     }),
   };
 }

@@ -5,7 +5,7 @@
  * Puts each load of `rows.ts` on three brokers with their default timeouts, beside a canary. The loads run at a lower
  * priority than the brokers. A warm Apache Kafka gets those of its protocol. Only one cluster runs at a time.
  *
- * A row fails on an election, a fencing, a lost lease, a dead broker, a lost or doubled record, or a load that got too
+ * A row fails on an election, a fencing, a lost lease, a degradation, a dead broker, a lost or doubled record, or a load that got too
  * little done. A slow canary or a low rate fails only with --strict. Kafka and --before are shown, but not judged.
  * --set gives this version's brokers a setting, and --profile keeps their CPU profiles.
  *

@@ -99,7 +99,10 @@ export async function startRelevoSite(
   return site;
 }
 
-export function incidentsOf(brokers: readonly BrokerProcess[], metrics: readonly string[]): Incidents {
+export function incidentsOf(
+  brokers: readonly BrokerProcess[],
+  metrics: readonly string[],
+): Incidents {
   const valuesOf = (name: string): number[] =>
     metrics.map((page) => {
       const value = new RegExp(`^relevo_${name}(?:\\{.*\\})? (\\d+)`, 'm').exec(page)?.[1];
@@ -110,6 +113,9 @@ export function incidentsOf(brokers: readonly BrokerProcess[], metrics: readonly
   return {
     elections: Math.max(...valuesOf('quorum_term')) + sumOf('controller_leader_elections_total'),
     fencings: sumOf('controller_fenced_brokers_total'),
+    degradations: brokers
+      .flatMap((broker) => broker.logLines())
+      .filter(({ event }) => event === 'broker degraded').length,
     lostLeases: brokers
       .flatMap((broker) => broker.logLines())
       .filter(({ event }) => LEASE_LOST.test(event)).length,

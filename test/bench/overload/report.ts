@@ -36,7 +36,17 @@ export function lineOf({ system, row, protocol, outcome }: Result): string {
 /** The bars of correctness that a row has failed. */
 export function faultsOf({ row, outcome }: Result): string[] {
   if (typeof outcome === 'string') return [outcome];
-  const faults = (['elections', 'fencings', 'lostLeases', 'lost', 'doubled', 'unanswered'] as const)
+  const faults = (
+    [
+      'elections',
+      'fencings',
+      'lostLeases',
+      'degradations',
+      'lost',
+      'doubled',
+      'unanswered',
+    ] as const
+  )
     .filter((name) => (outcome[name] ?? 0) !== 0)
     .map((name) => `${name} is ${outcome[name]}`);
   const workMin = (row.workPerMinuteMin * outcome.seconds) / 60;

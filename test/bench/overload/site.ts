@@ -24,6 +24,7 @@ export interface Incidents {
   readonly fencings: number;
   /** Kafka's brokers have no leases. */
   readonly lostLeases?: number;
+  readonly degradations?: number;
 }
 
 export interface Site {

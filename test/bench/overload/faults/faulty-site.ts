@@ -4,7 +4,12 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { activeController } from '../../../lib/active-controller.ts';
-import { TestCluster, nowMs, type BrokerProcess, type ClusterOptions } from '../../../lib/cluster.ts';
+import {
+  TestCluster,
+  nowMs,
+  type BrokerProcess,
+  type ClusterOptions,
+} from '../../../lib/cluster.ts';
 import { CLI, ROOT } from '../../../lib/paths.ts';
 import { pause, until } from '../../../lib/wait.ts';
 import { incidentsOf } from '../relevo-site.ts';
@@ -19,23 +24,30 @@ const RETURN_MS_MAX = 20 * 60_000;
 const listenersOf = (hasProxies: boolean): ClusterOptions => ({
   listeners: ['kafka', 'peers', 'proxy'],
   settingsOf: (id, at) => ({
-  'listener.kafka': at(id, 'kafka'), ...(hasProxies && {
-    'listener.grpc': `${at(id)},peers://${at(id, 'peers')}`,
-    'advertised.grpc': `${at(id)},peers://${at(id, 'proxy')}`,
-    'inter.broker.listener.name': 'peers',
-    'controller.quorum.voters': IDS.map((voter) => `${voter}@${at(voter, 'proxy')}`).join(),
-  })}),
+    'listener.kafka': at(id, 'kafka'),
+    ...(hasProxies && {
+      'listener.grpc': `${at(id)},peers://${at(id, 'peers')}`,
+      'advertised.grpc': `${at(id)},peers://${at(id, 'proxy')}`,
+      'inter.broker.listener.name': 'peers',
+      'controller.quorum.voters': IDS.map((voter) => `${voter}@${at(voter, 'proxy')}`).join(),
+    }),
+  }),
 });
 
 export type FaultySite = Awaited<ReturnType<typeof startFaultySite>>;
 
-export async function startFaultySite(root: string, row: FaultRow, settings: Record<string, string>) {
+export async function startFaultySite(
+  root: string,
+  row: FaultRow,
+  settings: Record<string, string>,
+) {
   const { syncMs = 0, writeMs = 0, linkMs = 0, pauses, role } = row;
   const cli = join(root, relative(ROOT, CLI));
   const cluster = await TestCluster.create({ cli, settings, ...listenersOf(linkMs > 0) });
   const { brokers, addressOf } = cluster;
   const links = new Links();
-  for (const id of linkMs > 0 ? IDS : []) await links.add(id, addressOf(id, 'proxy'), addressOf(id, 'peers'));
+  for (const id of linkMs > 0 ? IDS : [])
+    await links.add(id, addressOf(id, 'proxy'), addressOf(id, 'peers'));
   const { control, blocked } = startPreloaded(cluster);
   await cluster.ready();
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
@@ -47,7 +59,8 @@ export async function startFaultySite(root: string, row: FaultRow, settings: Rec
   const site: Site = {
     pids: brokers.flatMap(({ pid }) => pid ?? []),
     ca: '',
-    addresses: (protocol) => (protocol === 'kafka' ? IDS.map((id) => addressOf(id, 'kafka')) : cluster.bootstrap),
+    addresses: (protocol) =>
+      protocol === 'kafka' ? IDS.map((id) => addressOf(id, 'kafka')) : cluster.bootstrap,
     incidents: async () => incidentsOf(brokers, await Promise.all(brokers.map(metricsOf))),
     async end({ keepsLogs } = { keepsLogs: false }) {
       await relevo.close();
@@ -60,7 +73,9 @@ export async function startFaultySite(root: string, row: FaultRow, settings: Rec
     ...site,
     /** Places the leaders as the row's role says. */
     createTopic: async (_: Site, { name: topic, partitions }: Topics): Promise<void> => {
-      const assignment = Array.from({ length: partitions }, (__, at) => [...new Set([leaders[at % leaders.length], ...IDS])]);
+      const assignment = Array.from({ length: partitions }, (__, at) => [
+        ...new Set([leaders[at % leaders.length], ...IDS]),
+      ]);
       topics.push(topic);
       await relevo.admin.createTopic({ topic, assignment });
     },
@@ -69,7 +84,7 @@ export async function startFaultySite(root: string, row: FaultRow, settings: Rec
       writeFileSync(control, `${victim.directory} ${syncMs} ${writeMs}`);
       links.slow = { id: victim.id, delayMs: linkMs };
       if (pauses === undefined) return pause(forMs);
-      for (const endMs = nowMs() + forMs; nowMs() < endMs; ) {
+      for (const endMs = nowMs() + forMs; nowMs() < endMs;) {
         victim.signal('SIGSTOP');
         await pause(pauses.forMs);
         victim.signal('SIGCONT');
@@ -96,8 +111,17 @@ const metricsOf = async ({ httpAddress }: BrokerProcess): Promise<string> =>
   (await fetch(`http://${httpAddress}/metrics`)).text();
 
 function startPreloaded({ directory, brokers }: TestCluster): { control: string; blocked: string } {
-  const [library, control, blocked] = ['preload.so', 'control', 'blocked'].map((name) => join(directory, name));
-  execFileSync('cc', ['-shared', '-fPIC', '-o', library, join(import.meta.dirname, 'preload.c'), '-ldl']);
+  const [library, control, blocked] = ['preload.so', 'control', 'blocked'].map((name) =>
+    join(directory, name),
+  );
+  execFileSync('cc', [
+    '-shared',
+    '-fPIC',
+    '-o',
+    library,
+    join(import.meta.dirname, 'preload.c'),
+    '-ldl',
+  ]);
   writeFileSync(blocked, '');
   const { env } = process;
   for (const broker of brokers) {

@@ -18,7 +18,10 @@ import { startCanary, type Sent } from '../canary.ts';
 import { startFaultySite, type FaultySite } from './faulty-site.ts';
 import type { FaultRow } from './rows.ts';
 
-const CLIENTS = [['SDK', 'grpc'], ['librdkafka', 'kafka']] as const;
+const CLIENTS = [
+  ['SDK', 'grpc'],
+  ['librdkafka', 'kafka'],
+] as const;
 const BASELINE_MS = 3000;
 const RECOVERY_MS = 10_000;
 const RECOVERED_MS = 2000;
@@ -42,12 +45,13 @@ type Outcome = Awaited<ReturnType<typeof measure>>;
 
 const COLUMNS: Record<string, (figures: Figures, outcome: Outcome) => string | number> = {
   client: ({ client }) => client,
-  'median before → after 10 s, ms': (one) => `${one.baselineMs.toFixed(1)} → ${one.medianMs.toFixed(1)}`,
+  'median before → after 10 s, ms': (one) =>
+    `${one.baselineMs.toFixed(1)} → ${one.medianMs.toFixed(1)}`,
   'longest write, ms': ({ longestMs }) => Math.round(longestMs),
   'longest until read, ms': ({ longestReadMs }) => Math.round(longestReadMs),
   disturbances: ({ disturbances }) => disturbances,
   'lost, doubled': ({ lost, doubled }) => `${lost}, ${doubled}`,
-  fencings: (_, { fencings }) => fencings,
+  'fencings, degradations': (_, { fencings, degradations }) => `${fencings}, ${degradations}`,
   'blocking calls': (_, { blocked }) => blocked.length,
 };
 
@@ -76,7 +80,9 @@ export async function runFaults(rows: readonly FaultRow[], options: Options): Pr
 }
 
 async function measure(site: FaultySite, { pauses }: FaultRow, seconds: number) {
-  const canaries = await Promise.all(CLIENTS.map(([, protocol]) => startCanary(site, protocol, site.createTopic)));
+  const canaries = await Promise.all(
+    CLIENTS.map(([, protocol]) => startCanary(site, protocol, site.createTopic)),
+  );
   await pause(BASELINE_MS);
   const beganMs = nowMs();
   let records: Sent[][], returnedS: number | undefined;
@@ -100,7 +106,9 @@ function figuresOf(client: string, records: readonly Sent[], beganMs: number) {
   const waitOf = ({ sentMs, ackedMs = Infinity }: Sent): number => ackedMs - sentMs;
   const measured = between(-BASELINE_MS);
   let [disturbances, disturbedToMs] = [0, 0];
-  for (const { sentMs, ackedMs = Infinity } of measured.filter((one) => waitOf(one) > DISTURBED_MS)) {
+  for (const { sentMs, ackedMs = Infinity } of measured.filter(
+    (one) => waitOf(one) > DISTURBED_MS,
+  )) {
     if (sentMs > disturbedToMs) disturbances++;
     disturbedToMs = Math.max(disturbedToMs, ackedMs);
   }
@@ -119,14 +127,24 @@ function figuresOf(client: string, records: readonly Sent[], beganMs: number) {
 }
 
 /** Prints a row, with remarks on stderr, and returns whether it has passed. */
-function report(system: string, row: FaultRow, outcome: Outcome | string, isStrict: boolean): boolean {
+function report(
+  system: string,
+  row: FaultRow,
+  outcome: Outcome | string,
+  isStrict: boolean,
+): boolean {
   if (typeof outcome === 'string') {
     console.error(`  FAILED: ${row.name} on the ${row.role}: ${outcome}`);
     return false;
   }
   let passes = true;
   for (const one of outcome.clients) {
-    print([row.name, row.role, system, ...Object.values(COLUMNS).map((cell) => cell(one, outcome))]);
+    print([
+      row.name,
+      row.role,
+      system,
+      ...Object.values(COLUMNS).map((cell) => cell(one, outcome)),
+    ]);
     const faults = (['lost', 'doubled', 'unanswered'] as const).filter((name) => one[name] > 0);
     const misses = [
       one.medianMs > SLOWDOWN_MAX * one.baselineMs && 'the median',
