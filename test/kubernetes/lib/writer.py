@@ -5,8 +5,8 @@ import threading
 from confluent_kafka import Producer
 
 brokers, topic = sys.argv[1:]
-# By default, a request to a dead node would wait for a minute.
-producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True, "socket.timeout.ms": 15000})
+# A request to a dead node waits for this timeout, a minute by default. The chart's README.md recommends the value.
+producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True, "socket.timeout.ms": 3000})
 
 
 def report(error, record):

@@ -87,7 +87,8 @@ export async function upgrade(releases: Releases): Promise<void> {
     assert.deepEqual(tags, [tag, tag, tag]);
   };
 
-  await underLoad(release, async () => {
+  await underLoad(release, async (load) => {
+    const beganMs = Date.now();
     const oldLevel = await version();
     const notes = await release.type('image.tag=NEW', { settings: DNS_SETTINGS });
     await assertRuns(current);
@@ -98,6 +99,12 @@ export async function upgrade(releases: Releases): Promise<void> {
       release.logs.events().filter(({ event }) => warnings.test(event)),
       [],
     );
+    // The rollback is slower, because the old brokers lead before DNS has their new addresses.
+    for (const writer of ['sdk', 'librdkafka'] as const) {
+      const endMs = Date.now();
+      await load.flows();
+      console.log(`  before the rollback, ${writer}: ${load.longestMs(writer, beganMs, endMs)} ms`);
+    }
     await release.type('helm rollback');
     await assertRuns(previous);
 
