@@ -14,7 +14,12 @@ import { brokerId, logIndex, term as toTerm, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { readFile, replaceFileDurably, replaceFileNow, replaceFileOffLoop } from '@relevo/log/files/checkpoint-file';
+import {
+  readFile,
+  replaceFileDurably,
+  replaceFileNow,
+  replaceFileOffLoop,
+} from '@relevo/log/files/checkpoint-file';
 import { LogError } from '@relevo/log/files/log-error';
 import {
   decodeConfiguration,

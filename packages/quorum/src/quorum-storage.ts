@@ -349,7 +349,11 @@ async function openStorage(
   const problem = validateTerm(found.hardState.term);
   if (problem !== undefined) throw damaged(directory, problem);
   let isOpen = false;
-  const log = openLog(directory, { ...deps, buffersAppends: true, continuesAfterDamage: () => isOpen });
+  const log = openLog(directory, {
+    ...deps,
+    buffersAppends: true,
+    continuesAfterDamage: () => isOpen,
+  });
   try {
     const inLog = await readEntries(log, directory);
     checkBeginning(log.localLogStartOffset, snapshot, directory);

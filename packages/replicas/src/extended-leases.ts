@@ -86,8 +86,7 @@ export class ExtendedLeases {
     if (isOutdated && !isMutated('later-epoch-ignored')) return false;
     const ageMsMax = isMutated('confirmations-never-expire') ? Infinity : this.#timeoutMs();
     const oldestMs = this.#deps.clock.monotonicMs() - ageMsMax;
-    const isRecent = (id: BrokerId): boolean =>
-      this.#confirmedMs(id, replica) > oldestMs;
+    const isRecent = (id: BrokerId): boolean => this.#confirmedMs(id, replica) > oldestMs;
     if (isMutated('one-follower-extends-lease')) return replica.successors.some(isRecent);
     return replica.successors.every(isRecent);
   }

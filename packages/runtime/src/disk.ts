@@ -141,7 +141,7 @@ class NodeFile implements DiskFile {
   }
 
   async #writeThrough(fd: number, bytes: Uint8Array, position: number): Promise<void> {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const from = done;
       this.#open('write');
       done += await this.#offLoop<number>('write', (settle) => {

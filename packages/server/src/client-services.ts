@@ -100,7 +100,10 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
 /**
  * The dependencies that every service gets. All other dependencies are passed to a service by name.
  */
-type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'> & { readonly isIsolated: () => boolean };
+type Environment = Ports &
+  Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'> & {
+    readonly isIsolated: () => boolean;
+  };
 
 /** What every builder of a service or a door is given. */
 interface Wiring {

@@ -21,7 +21,10 @@ async function connectDevice(world: World, host: string) {
   const incoming = parser().on('packet', ({ cmd }) => answered(cmd));
   await sockets.connect(`${host}:1883`, 1000, (opened) => {
     socket = opened;
-    return { onBytes: (bytes) => void incoming.parse(Buffer.from(bytes)), onEnd: () => answered('closed') };
+    return {
+      onBytes: (bytes) => void incoming.parse(Buffer.from(bytes)),
+      onEnd: () => answered('closed'),
+    };
   });
   const ask = (packet) =>
     new Promise<string>((resolve) => {
@@ -35,7 +38,7 @@ async function connectDevice(world: World, host: string) {
 async function start(world: World, isController: boolean) {
   const settings = { ...KAFKA_SETTINGS, 'listener.mqtt': '0.0.0.0:1883', 'mqtt.topics': '#=door' };
   const cluster = new SimulatedCluster(world, {
-    snapshotEntries: 3,
+    snapshotEntries: 1,
     settings: (id) => JSON.parse(JSON.stringify(settings).replaceAll('{host}', `broker-${id}`)),
   });
   await cluster.start();
@@ -52,14 +55,18 @@ async function start(world: World, isController: boolean) {
     Promise.all(
       Object.entries({
         Kafka: producer.send({ topic, partition: 0, key: 'k', value: 'v' }).then(() => 'written'),
-        gRPC: plain.call(ProduceService.send, request, { deadlineMs: 60_000 }).then(() => 'written', String),
+        gRPC: plain
+          .call(ProduceService.send, request, { deadlineMs: 60_000 })
+          .then(() => 'written', String),
         MQTT: publishOne(),
       }).map(([name, answer]) => world.within(`a write over ${name}`, WAIT_MS_MAX, answer)),
     );
   await writeAll();
   await world.sleep(4000);
   const listsItself = async () =>
-    (await kafka.call(id, MetadataApi, metadataRequest())).brokers.some(({ nodeId }) => nodeId === id);
+    (await kafka.call(id, MetadataApi, metadataRequest())).brokers.some(
+      ({ nodeId }) => nodeId === id,
+    );
   return { cluster, admin, id, writeAll, listsItself };
 }
 
@@ -74,9 +81,15 @@ test.each([false, true])('a hung disk (active controller: %s)', async (isControl
 
     // The voter's log now lags behind its metadata, and must not get a snapshot of that.
     for (const name of 'abcd') await admin.createTopic({ topic: name, replicationFactor: 2 });
+    await world.sleep(500);
+    const lines = world.recordLines();
+    const { latency } = disk;
+    disk.latency = { ...latency, sync: { ...latency.sync, meanMs: 100 } };
     disk.unhang();
-    await world.sleep(3000);
-    await cluster.stop(id);
+    const isTaken = ({ event }) => event === 'snapshot of the metadata log taken';
+    await world.until('a snapshot', () => lines.some(isTaken), 10_000);
+    await cluster.process(id).kill({ unsynced: 'keep' });
+    disk.latency = latency;
     await cluster.start([id]);
   });
 });

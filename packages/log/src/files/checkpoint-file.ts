@@ -92,7 +92,11 @@ export function overtakeFileNow(disk: Disk, path: string, bytes: Uint8Array): vo
 }
 
 /** Writes off the event loop, if the disk can. */
-export const writeOffLoop = async (file: DiskFile, bytes: Uint8Array, position: number): Promise<void> =>
+export const writeOffLoop = async (
+  file: DiskFile,
+  bytes: Uint8Array,
+  position: number,
+): Promise<void> =>
   file.writeOffLoop ? file.writeOffLoop(bytes, position) : file.write(bytes, position);
 
 /** Overwrites a file and returns it open. */

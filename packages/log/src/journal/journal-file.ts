@@ -111,7 +111,8 @@ export class JournalFile {
   async #sync(): Promise<void> {
     // A durable write covers only its own bytes, so all earlier ones must be synced.
     const isAllSynced = this.#syncedBytes > 0 && this.#syncedBytes === this.#writtenBytes;
-    if (isAllSynced && this.#failure === undefined && this.#file.writeDurably) return this.#writeDurably();
+    if (isAllSynced && this.#failure === undefined && this.#file.writeDurably)
+      return this.#writeDurably();
     this.#write();
     const end = this.#writtenBytes;
     this.#lastSyncBytes = end;

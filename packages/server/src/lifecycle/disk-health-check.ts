@@ -84,7 +84,7 @@ export class DiskHealthCheck {
     const beganMs = clock.monotonicMs();
     // A failure is left to the next check, which repeats the write.
     await this.#write().catch(() => undefined);
-    return this.#diskTimeMs(beganMs, clock.monotonicMs() - beganMs);
+    return clock.monotonicMs() - beganMs;
   }
 
   #write(): Promise<void> {

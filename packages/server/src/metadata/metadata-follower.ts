@@ -44,7 +44,10 @@ export interface MetadataFollowerDeps extends DistanceDeps, LocalHealthDeps {
   readonly random: Random;
   readonly transport: Transport;
   readonly logger: Logger;
-  readonly publisher: Pick<MetadataPublisher, 'image' | 'controller' | 'applyCommitted' | 'restoreImage' | 'setController'>;
+  readonly publisher: Pick<
+    MetadataPublisher,
+    'image' | 'controller' | 'applyCommitted' | 'restoreImage' | 'setController'
+  >;
   readonly known: Pick<KnownVoters, 'addresses' | 'learn'>;
   /** Called if the metadata log contains something that this node cannot read. */
   readonly onFatal: (reason: StartError) => void;

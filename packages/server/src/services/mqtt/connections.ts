@@ -284,7 +284,8 @@ export class Connections {
     this.#timer ??= timers.after(HEARTBEAT_MS, () => {
       this.#timer = undefined;
       const nowMs = clock.monotonicMs();
-      for (const { session } of this.#slots.values()) session?.review(nowMs, this.#deps.isIsolated());
+      for (const { session } of this.#slots.values())
+        session?.review(nowMs, this.#deps.isIsolated());
       this.#beatAll(nowMs);
       if (this.#slots.size > 0) this.#beatLater();
     });
