@@ -343,7 +343,11 @@ export class NodeDisk implements Disk {
       if (!isCurrent()) return;
       await rename(from, to);
       const directory = await open(dirname(to), constants.O_RDONLY | constants.O_DIRECTORY);
-      await directory.sync().finally(() => directory.close());
+      try {
+        await directory.sync();
+      } finally {
+        await directory.close();
+      }
     } catch (thrown) {
       const error = diskErrorFrom(thrown, 'replace', to);
       if (error.code !== 'NOT_FOUND' || isCurrent()) throw error;
