@@ -21,6 +21,12 @@ import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
 const SLICE_MIN_MS = 2;
 const SLICE_MAX_MS = 10;
 /**
+ * The slice while at most `CALM_WAITING_MAX` connections wait. The requests that a producer sends in a row share a
+ * round of replication, and short slices would cost it a tenth of its rate.
+ */
+const CALM_SLICE_MS = 20;
+const CALM_WAITING_MAX = 2;
+/**
  * One request can take far longer than a slice, and a heartbeat needs dozens of turns on its way. So after a slice
  * that was this much too long, the cluster's own work has the thread to itself for as long.
  */
@@ -70,7 +76,7 @@ export class ThreadBudget {
   #running: Task | undefined;
   #unmeasured = 0;
   /** What is left of this turn's slice, before the running task. */
-  #leftMs = SLICE_MAX_MS;
+  #leftMs = CALM_SLICE_MS;
   #turn: 'idle' | 'scheduled' | 'serving' = 'idle';
   /** When the last slice ended, if tasks were still waiting then. */
   #yieldedMs: number | undefined;
@@ -203,7 +209,7 @@ export class ThreadBudget {
 
   readonly #beginTurn = (): void => {
     this.#endTask();
-    if (this.#yieldedMs !== undefined) {
+    if (this.#yieldedMs !== undefined && this.#queue.size > CALM_WAITING_MAX) {
       const othersMs = this.#deps.clock.monotonicMs() - this.#yieldedMs;
       this.#leftMs = Math.min(Math.max(othersMs, SLICE_MIN_MS), SLICE_MAX_MS);
     }
@@ -229,7 +235,7 @@ export class ThreadBudget {
   #endTurn(): void {
     const hasOverrun = this.#leftMs < -OVERRUN_MS;
     this.#turn = 'idle';
-    this.#leftMs = SLICE_MAX_MS;
+    this.#leftMs = CALM_SLICE_MS;
     if (this.#queue.size > 0) {
       this.#yieldedMs = this.#deps.clock.monotonicMs();
       if (!hasOverrun) return this.#scheduleTurn();
