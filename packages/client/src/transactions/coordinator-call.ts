@@ -17,6 +17,8 @@ export interface CoordinatorCall<Request, Response> {
   /** It must be harmless to repeat. */
   readonly method: Method<Request, Response, 'unary'>;
   readonly request: NoInfer<Request>;
+  /** Replaces `request` until the coordinators' topic is known. */
+  readonly requestForAnyBroker?: NoInfer<Request>;
   /** Throws if the response is a refusal. */
   readonly check?: (response: Response) => void;
   readonly timeoutMs: number;
@@ -68,13 +70,14 @@ export async function callCoordinator<Request, Response>(
 /** Ends as soon as there is a new coordinator, because the old one may hang. */
 async function callOnce<Request, Response>(
   { metadata, connections }: LinkDeps,
-  { what, topic, key, method, request, signal }: CoordinatorCall<Request, Response>,
+  call: CoordinatorCall<Request, Response>,
   deadlineMs: number,
 ): Promise<Response> {
+  const { what, topic, key, method, request, requestForAnyBroker = request, signal } = call;
   metadata.checkNotFailed();
   if (metadata.view.topic(topic) === undefined) {
     // The broker creates the topic, and passes the call on.
-    return metadata.anyBroker.call(method, request, {
+    return metadata.anyBroker.call(method, requestForAnyBroker, {
       what,
       timeoutMs: deadlineMs,
       attemptMs: deadlineMs,

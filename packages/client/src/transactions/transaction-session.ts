@@ -176,11 +176,12 @@ export class TransactionSession {
       signal: this.#closed.signal,
     };
     if (call === 'init') {
-      const request = { transactionalId, transactionTimeoutMs, current };
+      const request = { transactionalId, transactionTimeoutMs, current, coordinatorOnly: true };
       return callCoordinator(this.#deps, {
         ...to,
         method: TransactionsService.initTransactions,
         request,
+        requestForAnyBroker: { ...request, coordinatorOnly: false },
       });
     }
     assert(current !== undefined, 'only a transaction that has begun can end');

@@ -34,6 +34,11 @@ export interface InitTransactionsRequest {
    * with PRODUCER_FENCED if it has a successor, instead of fencing the successor.
    */
   readonly current: TransactionalProducer | undefined;
+  /**
+   * True: a broker that is not the coordinator answers NOT_COORDINATOR, and does not pass the call on. Set it if you repeat
+   * the call at a new coordinator, because a late copy would fence its own producer.
+   */
+  readonly coordinatorOnly: boolean | undefined;
 }
 
 /** Creates a InitTransactionsRequest. Missing fields get proto3's default. */
@@ -43,6 +48,7 @@ export const initTransactionsRequest = (
   transactionalId: init.transactionalId ?? '',
   transactionTimeoutMs: init.transactionTimeoutMs ?? 0,
   current: init.current,
+  coordinatorOnly: init.coordinatorOnly,
 });
 
 export const InitTransactionsRequestCodec: MessageCodec<InitTransactionsRequest> = messageCodec(
@@ -57,6 +63,7 @@ function sizeInitTransactionsRequest(message: InitTransactionsRequest, encoder: 
   if (message.transactionTimeoutMs !== 0) size += 1 + uint32Size(message.transactionTimeoutMs);
   if (message.current !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeTransactionalProducer(message.current, encoder));
+  if (message.coordinatorOnly !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -74,12 +81,17 @@ function writeInitTransactionsRequest(message: InitTransactionsRequest, encoder:
     encoder.nested();
     writeTransactionalProducer(message.current, encoder);
   }
+  if (message.coordinatorOnly !== undefined) {
+    encoder.byte(32);
+    encoder.bool(message.coordinatorOnly);
+  }
 }
 
 function readInitTransactionsRequest(decoder: Decoder, end: number): InitTransactionsRequest {
   let transactionalId: string = '';
   let transactionTimeoutMs: number = 0;
   let current: TransactionalProducer | undefined = undefined;
+  let coordinatorOnly: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -92,12 +104,15 @@ function readInitTransactionsRequest(decoder: Decoder, end: number): InitTransac
       case 26:
         current = readTransactionalProducer(decoder, decoder.end());
         break;
+      case 32:
+        coordinatorOnly = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { transactionalId, transactionTimeoutMs, current };
+  return { transactionalId, transactionTimeoutMs, current, coordinatorOnly };
 }
 
 export interface TransactionalProducer {

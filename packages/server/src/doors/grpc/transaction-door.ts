@@ -14,9 +14,11 @@ export const transactionsOverGrpc = (services: TransactionServices): Component =
 });
 
 const producerRoutes = ({ transactions }: TransactionServices): Route[] => [
-  route(TransactionsService.initTransactions, ({ transactionTimeoutMs, ...claim }, context) => {
+  route(TransactionsService.initTransactions, (request, context) => {
+    const { transactionTimeoutMs, coordinatorOnly, ...claim } = request;
+    const reach = coordinatorOnly === true ? 'here' : 'any';
     const timeoutMs = transactionTimeoutMs || transactions.defaultTimeoutMs;
-    return transactions.initProducer(grpcCaller(context), { ...claim, timeoutMs }, 'any');
+    return transactions.initProducer(grpcCaller(context), { ...claim, timeoutMs }, reach);
   }),
   route(TransactionsService.endTransaction, ({ commit, ...claim }, context) => {
     const result = commit ? 'commit' : 'abort';
