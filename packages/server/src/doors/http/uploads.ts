@@ -14,6 +14,8 @@ import type { Produces } from '../../services/core/produces.ts';
 /** So many bodies are read at a time. One that comes over a slow link makes room after `READING_MAX_MS`. */
 const READING_MAX = 4;
 const READING_MAX_MS = 10;
+/** More would only wait in the relay, which sends one batch at a time to each partition. */
+const UNANSWERED_BYTES_MAX = 8 * 1024 * 1024;
 /** A write that takes longer waits for a leader. It must not hold up the writes to other partitions. */
 const COUNTED_MAX_MS = 2_000;
 const WAIT_MAX_MS = 30_000;
@@ -23,6 +25,7 @@ export class Uploads {
   readonly #pool: ProducerPool;
   readonly #waiting = new FairQueue<() => void>();
   #reading = 0;
+  #unansweredBytes = 0;
 
   constructor({ timers, produces }: { timers: Timers; produces: Pick<Produces, 'pool'> }) {
     this.#timers = timers;
@@ -47,12 +50,22 @@ export class Uploads {
 
   /** Counts a large body as unanswered, until the result is called. */
   count(bytes: number): () => void {
+    this.#add(bytes);
+    return this.#once(COUNTED_MAX_MS, () => this.#add(-bytes));
+  }
+
+  #add(bytes: number): void {
+    this.#unansweredBytes += bytes;
     this.#pool.add(bytes);
-    return this.#once(COUNTED_MAX_MS, () => this.#pool.add(-bytes));
+    this.#admit();
+  }
+
+  get #hasRoom(): boolean {
+    return this.#unansweredBytes < UNANSWERED_BYTES_MAX && !this.#pool.isHeld;
   }
 
   #admit(): void {
-    while (this.#waiting.size > 0 && this.#reading < READING_MAX && !this.#pool.isHeld) {
+    while (this.#waiting.size > 0 && this.#reading < READING_MAX && this.#hasRoom) {
       this.#waiting.shift()?.();
       this.#waiting.charge(1);
     }
