@@ -1,10 +1,12 @@
 /** How the bytes of unanswered batches hold producers back. */
 import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { Access, CLUSTER } from '#compiled/services/core/access';
+import { ProduceWindow } from '#compiled/services/core/produce-window';
 import { ProducerGate } from '#compiled/services/core/producer-gate';
 import { Produces } from '#compiled/services/core/produces';
 import { HELD_BYTES_MAX, assertRoomInAll } from '#compiled/services/relay/plain-queue';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
+import { Prng } from '@relevo/simulation/prng';
 import { expect, test } from 'vitest';
 
 const LIMIT = 10_000;
@@ -135,6 +137,23 @@ test.each([
     expect(fairness).toBeGreaterThan(0.8);
   },
 );
+
+test('leaders that share their disks do not drive up the targets of each other', () => {
+  const windows = [1, 2, 3].map(() => new ProduceWindow(48e6));
+  const prng = new Prng(1);
+  const tookMs: number[] = [];
+  for (let fromMs = 0; fromMs < 300_000; fromMs += 50) {
+    // A write finds each queue somewhere between empty and full.
+    const queues = windows.map((one) =>
+      fromMs < 10_000 ? 0 : prng.pick([0, 0.5, 1]) * one.bytesAt(fromMs),
+    );
+    const waitMs = 5 + (queues[0] + queues[1] + queues[2]) / 10_000;
+    const at = (fromMs / 50) % 3;
+    windows[at].observe({ fromMs, nowMs: fromMs + waitMs, aheadBytes: queues[at] });
+    tookMs.push(waitMs);
+  }
+  expect(tookMs.slice(-1000).toSorted((a, b) => a - b)[500]).toBeLessThan(70);
+});
 
 test('a stuck partition pauses the heavy producers of other partitions only for seconds', () => {
   let nowMs = 0;

@@ -19,6 +19,12 @@ const FACTOR_MIN = 0.25;
 const FACTOR_MAX = 1.25;
 /** The weight of a new write in the moving average of `#unqueuedMs`. */
 const WEIGHT = 0.1;
+/**
+ * The average counts only up to this much above the fastest recent write. It includes the queues of other leaders on
+ * the same disks, so the brokers would otherwise raise each other's targets without end.
+ */
+const JITTER_MAX_MS = 30;
+const RECENT_MS = 30_000;
 /** The window opens when no light producer has been answered for this long. */
 const FORGET_MS = 3_000;
 
@@ -34,8 +40,8 @@ export class ProduceWindow {
   #bytes: number;
   /** How long a write takes behind a short queue. */
   #unqueuedMs = 0;
-  /** The fastest write behind a nearly short queue. With distant followers, the average would take too long to reach it. */
-  #fastestMs: number | undefined;
+  /** The fastest writes behind a nearly short queue, in this period of `RECENT_MS` and in the last. */
+  #fastest = { sinceMs: -Infinity, currentMs: Infinity, lastMs: Infinity };
   #observedMs = -Infinity;
   #period = { fromMs: -Infinity, writes: 0, tookMs: 0 };
 
@@ -62,20 +68,35 @@ export class ProduceWindow {
     const isUnqueued = aheadBytes <= WINDOW_BYTES_MIN;
     if (isUnqueued || this.#bytes === WINDOW_BYTES_MIN)
       this.#unqueuedMs += WEIGHT * (nowMs - fromMs - this.#unqueuedMs);
-    if (aheadBytes <= 2 * WINDOW_BYTES_MIN)
-      this.#fastestMs = Math.min(this.#fastestMs ?? Infinity, nowMs - fromMs);
+    if (aheadBytes <= 2 * WINDOW_BYTES_MIN) this.#noteFastest(nowMs - fromMs, nowMs);
     period.writes++;
     period.tookMs += nowMs - fromMs;
     if (nowMs < period.fromMs + PERIOD_MS) return;
     this.#period = { fromMs: nowMs, writes: 0, tookMs: 0 };
-    const usualMs = Math.max(this.#unqueuedMs, this.#fastestMs ?? 0);
-    const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * usualMs);
+    const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * this.#usualMs(nowMs));
     const factor = targetMs / (period.tookMs / period.writes);
     const isUnused = this.#bytes > Math.max(UNUSED_BYTES_MAX, 2 * aheadBytes);
     if (isUnused && (factor >= 1 || isUnqueued)) this.#resize(this.#bytes / FACTOR_MAX);
     else if (factor >= 1) this.#resize(this.#bytes * Math.min(factor, FACTOR_MAX));
     else if (!isUnqueued)
       this.#resize(Math.min(this.#bytes, aheadBytes) * Math.max(factor, FACTOR_MIN));
+  }
+
+  #noteFastest(tookMs: number, nowMs: number): void {
+    const { sinceMs, currentMs } = this.#fastest;
+    if (nowMs < sinceMs + RECENT_MS) this.#fastest.currentMs = Math.min(currentMs, tookMs);
+    else this.#fastest = { sinceMs: nowMs, currentMs: tookMs, lastMs: currentMs };
+  }
+
+  /** With distant followers, the average alone would take too long to reach the round trip. */
+  #usualMs(nowMs: number): number {
+    const { sinceMs, currentMs, lastMs } = this.#fastest;
+    // If batches are so large that the queue is never short, only the average notices slower disks.
+    const isStale = nowMs > sinceMs + 2 * RECENT_MS;
+    const fastestMs = Math.min(currentMs, lastMs);
+    if (fastestMs === Infinity) return this.#unqueuedMs;
+    const limitMs = isStale ? Infinity : fastestMs + JITTER_MAX_MS;
+    return Math.min(Math.max(this.#unqueuedMs, fastestMs), limitMs);
   }
 
   #resize(bytes: number): void {
