@@ -72,8 +72,6 @@ class NodeFile implements DiskFile {
   /** Running calls on the thread pool. The descriptor is closed after the last one. */
   #pending = 0;
   #closed = false;
-  /** A second descriptor whose writes are synced. Null if the system has given none. */
-  #durableFd: number | null | undefined;
 
   constructor(path: string, fd: number) {
     this.path = path;
@@ -114,36 +112,16 @@ class NodeFile implements DiskFile {
     });
   }
 
-  writeOffLoop(bytes: Uint8Array, position: number): Promise<void> {
-    return this.#writeThrough(this.#fd, bytes, position);
-  }
-
+  /** O_DSYNC would save a trip to the thread pool, but a FUSE file system may ignore it without an error. */
   async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
-    if (this.#durableFd === undefined) await this.#openDurable();
-    const fd = this.#durableFd ?? this.#fd;
-    await this.#writeThrough(fd, bytes, position);
-    if (fd === this.#fd) await this.datasync();
+    await this.writeOffLoop(bytes, position);
+    await this.datasync();
   }
 
-  /**
-   * With O_DSYNC, a write and its sync are one trip to the thread pool. Only Linux has this path,
-   * which is as well, because on macOS that flag does not flush the drive's cache.
-   */
-  #openDurable(): Promise<void> {
-    const path = `/proc/self/fd/${this.#open('write')}`;
-    this.#durableFd = null;
-    return this.#offLoop<void>('open', (settle) => {
-      openCallback(path, constants.O_WRONLY | constants.O_DSYNC, (error, fd) => {
-        if (error === null) this.#durableFd = fd;
-        settle(null);
-      });
-    });
-  }
-
-  async #writeThrough(fd: number, bytes: Uint8Array, position: number): Promise<void> {
+  async writeOffLoop(bytes: Uint8Array, position: number): Promise<void> {
     for (let done = 0; done < bytes.length;) {
       const from = done;
-      this.#open('write');
+      const fd = this.#open('write');
       done += await this.#offLoop<number>('write', (settle) => {
         writeCallback(fd, bytes, from, bytes.length - from, position + from, settle);
       });
@@ -207,8 +185,7 @@ class NodeFile implements DiskFile {
 
   #release(): void {
     openFiles.delete(this.#fd);
-    for (const fd of [this.#fd, this.#durableFd])
-      if (fd != null) attempt('close', this.path, () => closeSync(fd));
+    attempt('close', this.path, () => closeSync(this.#fd));
   }
 
   /** Runs one call on the thread pool and keeps the descriptor open until it has finished. */
