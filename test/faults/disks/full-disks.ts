@@ -9,6 +9,8 @@ import type { Stage } from './stage.ts';
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 16 * MIB;
+/** The SDK's advice for DISK_FULL, or the broker's if the followers are full too. */
+const ADVICE = /free space|the disk is full on broker .*: delete topics/;
 
 export const FULL_SETTINGS = { 'log.disk.reserve.bytes': 2 * MIB, 'log.segment.bytes': MIB };
 
@@ -55,7 +57,7 @@ async function fillWithRecords(stage: Stage): Promise<void> {
     producer.send(record).then(
       () => false,
       (error: unknown) => {
-        if (error instanceof RelevoError && error.message.includes('free space')) return true;
+        if (error instanceof RelevoError && ADVICE.test(error.message)) return true;
         throw error;
       },
     ),
