@@ -83,9 +83,10 @@ export async function ask<Request, Response>(
   address: string,
   api: KafkaMessages<Request, Response>,
   request: Request,
+  version?: number,
 ): Promise<Response> {
   const connection = await KafkaConnection.open(address);
-  return connection.call(api, request).finally(() => connection.close());
+  return connection.call(api, request, version).finally(() => connection.close());
 }
 
 async function servedPartitions(address: string, name: string): Promise<number> {

@@ -24,6 +24,8 @@ import {
 } from './wires.ts';
 
 const VALUE = Buffer.from('x');
+/** Kafka does not serve the next version, which is unstable. */
+const INIT_VERSION = 5;
 
 /** The whole life of one producer. */
 type Life = (address: string) => Promise<unknown>;
@@ -45,6 +47,7 @@ const LIVES: Record<Protocol, (order: Order) => Promise<Life> | Life> = {
         address,
         InitProducerIdApi,
         initProducerIdRequest({ transactionalId: null }),
+        INIT_VERSION,
       );
       checkCode(given);
       const builder = new BatchBuilder();
