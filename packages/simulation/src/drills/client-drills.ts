@@ -61,6 +61,8 @@ async function unawareLeader(drill: Drill): Promise<void> {
   const kafka = (await KafkaClients.start(drill.world)).connect('reader');
   await kafka.refresh([TOPIC]);
   drill.cluster.process(old).disk.hang(/quorum/);
+  // Otherwise the `MetadataBypass` would bring the news.
+  drill.world.network.stalledCalls = /FollowMetadata/;
   const repair = drill.cut(old, controller);
   await drill.untilLedBy(next);
   await drill.send(3);

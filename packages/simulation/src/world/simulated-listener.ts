@@ -152,6 +152,7 @@ class ServerSession implements PacketHandler {
 
   #open(packet: OpenPacket): void {
     const listener = this.#listener;
+    if (listener.network.stalledCalls?.test(packet.path) === true) return;
     const route = listener.routes.get(packet.path);
     if (listener.closed) {
       const error = new RpcError('UNAVAILABLE', `${listener.address} is shutting down`);

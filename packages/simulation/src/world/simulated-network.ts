@@ -99,6 +99,8 @@ export class SimulatedNetwork {
   readonly onBug: (error: unknown) => void;
   /** Gets every packet that is sent, with the names of both hosts. */
   overhear: ((from: string, to: string, packet: Packet) => void) | undefined;
+  /** New calls whose path matches are never served. */
+  stalledCalls: RegExp | undefined;
   #profile: LinkProfile;
   readonly #laneCount: number;
   readonly #hosts: Map<string, NetworkHost> = new Map();
