@@ -8,7 +8,7 @@ export interface Topics {
   /** The first topic has this name, and the others add a number to it. */
   readonly name: string;
   readonly count: number;
-  /** Of each topic. */
+  /** The number of partitions in each topic. */
   readonly partitions: number;
 }
 

@@ -19,7 +19,7 @@ export const RETENTION = {
 
 /** Counted since the cluster's start. */
 export interface Incidents {
-  /** Of the active controller, and on Relevo also of partitions' leaders. */
+  /** Elections of the active controller, and on Relevo also of partitions' leaders. */
   readonly elections: number;
   readonly fencings: number;
   /** Kafka's brokers have no leases. */

@@ -30,7 +30,7 @@ const STEPS = 60;
 const MIN_AGE_MS = 10_000;
 /** The budget of this heap holds about 100 producers. */
 const HEAP_BYTES = 320_000;
-/** So many producers may be lasting or have an open transaction. */
+/** Limit for the producers that are lasting or have an open transaction. */
 const KEPT_MAX = 12;
 
 export const producerBudgetRun: Scenario = async (seed) => {

@@ -11,7 +11,7 @@ import type { ThreadClient } from '@relevo/base/thread-usage';
 import type { ProducerPool } from '../../services/core/producer-gate.ts';
 import type { Produces } from '../../services/core/produces.ts';
 
-/** So many bodies are read at a time. One that comes over a slow link makes room after `READING_MAX_MS`. */
+/** Limit for concurrent reads of bodies. One that comes over a slow link makes room after `READING_MAX_MS`. */
 const READING_MAX = 4;
 const READING_MAX_MS = 10;
 /** More would only wait in the relay, which sends one batch at a time to each partition. */
