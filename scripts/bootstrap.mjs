@@ -352,7 +352,7 @@ async function main([command, ...args]) {
       checkNode();
       install('all');
       const { bundleSimulator } = await import('./bundle-simulator.mjs');
-      replaceProcess([await bundleSimulator(), ...args]);
+      replaceProcess([await bundleSimulator(ROOT), ...args]);
       return;
     }
     case 'run': {

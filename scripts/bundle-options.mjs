@@ -2,16 +2,6 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-/** Replaces the simulator's mutation switches by a constant false. */
-const WITHOUT_MUTATIONS = {
-  name: 'without-mutations',
-  setup(build) {
-    build.onLoad({ filter: /packages[\\/]base[\\/](dist|src)[\\/]mutations\.[jt]s$/ }, () => ({
-      contents: 'export const isMutated = () => false;',
-    }));
-  },
-};
-
 /** Microsoft's libraries are a bundle of their own beside each bundle with a broker, so only users of Azure read them. */
 export const AZURE_BUNDLE = {
   entry: '@relevo/runtime/stores/azure-library',
@@ -90,7 +80,7 @@ export const BUNDLE_OPTIONS = {
   // Latin-1. Names are kept for stack traces.
   minifyWhitespace: true,
   lineLimit: 200,
-  plugins: [WITHOUT_MUTATIONS, AZURE_APART, WASM_INSIDE],
+  plugins: [AZURE_APART, WASM_INSIDE],
   metafile: true,
   logLevel: 'warning',
 };

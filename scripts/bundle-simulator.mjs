@@ -1,16 +1,14 @@
-/** Bundles the simulator from the sources, with its mutations. Seeds run about twice as fast as with tsx. */
+/** Bundles the simulator from the sources. Seeds run about twice as fast as with tsx. */
+import { randomUUID } from 'node:crypto';
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { build } from 'esbuild';
-
-const ROOT = resolve(import.meta.dirname, '..');
 
 const ONLY_OWN_PACKAGES = {
   name: 'only-own-packages',
   setup(bundler) {
-    bundler.onResolve({ filter: /^[^./]/ }, ({ path }) =>
-      path.startsWith('@relevo/') ? undefined : { external: true },
-    );
+    // Matches every package but `@relevo/…`. esbuild's patterns have no lookahead.
+    bundler.onResolve({ filter: /^([^./@]|@[^r]|@r[^e]|@re[^l])/ }, () => ({ external: true }));
   },
 };
 
@@ -20,19 +18,36 @@ const ONLY_OWN_PACKAGES = {
  */
 const withSharedShapes = (code) => code.replaceAll(/\{(?=\s+\.\.\.[\w(])/g, '{ ...null,');
 
-/** Returns the path of the program. */
-export async function bundleSimulator() {
-  const outfile = join(ROOT, 'node_modules', '.cache', 'relevo', 'simulate.mjs');
+/** A plugin that takes these texts in place of the files. */
+const replacing = (replaced) => ({
+  name: 'replacing',
+  setup({ onLoad, onEnd }) {
+    const unused = new Set(replaced.keys());
+    const filter = new RegExp([...unused].map((path) => `${basename(path)}$`).join('|'));
+    onLoad({ filter }, ({ path }) =>
+      unused.delete(path) ? { contents: replaced.get(path), loader: 'ts' } : undefined,
+    );
+    onEnd(() => ({ errors: [...unused].map((path) => ({ text: `${path} is not simulated` })) }));
+  },
+});
+
+/**
+ * Returns the path of the program. `replaced` has the files of a mutation: their texts by their
+ * absolute paths. Such a program has a name of its own, and the caller deletes it.
+ */
+export async function bundleSimulator(root, replaced) {
+  const name = replaced === undefined ? 'simulate' : `mutant-${randomUUID()}`;
+  const outfile = join(root, 'node_modules', '.cache', 'relevo', `${name}.mjs`);
   const { outputFiles } = await build({
-    absWorkingDir: ROOT,
+    absWorkingDir: root,
     entryPoints: ['./test/simulate/main.ts'],
     outfile,
     bundle: true,
     platform: 'node',
     format: 'esm',
     conditions: ['@relevo/source'],
-    plugins: [ONLY_OWN_PACKAGES],
-    sourcemap: true,
+    plugins: [ONLY_OWN_PACKAGES, ...(replaced === undefined ? [] : [replacing(replaced)])],
+    sourcemap: replaced === undefined,
     sourcesContent: false,
     write: false,
   });

@@ -1,12 +1,13 @@
 /** The tables of the simulator match the code and the list of known mistakes, and its options are checked. */
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { MUTATIONS } from '@relevo/base/mutations';
 import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
 import { TRANSITIONS } from '@relevo/simulation/tools/coverage';
-import { SEEDS_MAX, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
+import { transform } from 'esbuild';
 import { describe, expect, test } from 'vitest';
-import { readOptions, rowsOf, seedsOf } from './simulate/options.ts';
+import { parse } from 'yaml';
+import { allMutations, mutatedSources, withSeed } from './simulate/mutation-list.ts';
+import { chosenMutations, readOptions, seedsOf } from './simulate/options.ts';
 import { VARIANTS, nameOf, nextShare } from './simulate/variants.ts';
 import type { Share } from './simulate/variants.ts';
 import { readWorkspace } from './rules/tidy-rules.ts';
@@ -23,20 +24,28 @@ const MISTAKES = 46;
 const numbersIn = (text: string): number[] =>
   [...text.matchAll(/^\| (?:mistake )?(\d+) /gm)].map(([, number]) => Number(number));
 
-describe('MUTATIONS.md', () => {
+describe('the list of mutations', () => {
   const page = readFileSync(join(root, 'packages/simulation/MUTATIONS.md'), 'utf8');
-  const rows = mutationRows(page);
+  const rows = allMutations();
   const listed = numbersIn(page);
 
-  test('has one row for each mutation, with a seed within the limit', () => {
-    expect(rows.map(({ mutation }) => mutation).sort()).toEqual(Object.keys(MUTATIONS).sort());
-    expect(rows.filter(({ seed }) => seed > SEEDS_MAX)).toEqual([]);
+  test('has each name once', () => {
+    expect(new Set(rows.map(({ name }) => name)).size).toBe(rows.length);
   });
 
-  test('has only mutations with a switch in the product', () => {
-    expect(rows.filter(({ mutation }) => !product.includes(`isMutated('${mutation}')`))).toEqual(
-      [],
-    );
+  test.each(rows)('$name fits the source exactly once, and compiles', async (mutation) => {
+    for (const [path, text] of mutatedSources(mutation)) {
+      expect(text).not.toBe(readFileSync(path, 'utf8'));
+      await transform(text, { loader: 'ts' });
+    }
+  });
+
+  test.each([
+    ['no such code', /fits .* 0 times/],
+    ['core', /fits .* \d\d+ times/],
+  ])('refuses an edit of "%s"', (right, message) => {
+    const edits = [{ file: 'raft/src/leader.ts', right, wrong: '' }];
+    expect(() => mutatedSources({ ...rows[0], edits })).toThrow(message);
   });
 
   test('lists all known mistakes', () => {
@@ -53,9 +62,10 @@ describe('MUTATIONS.md', () => {
   });
 
   test('keeps everything else when a seed is replaced', () => {
-    expect(mutationRows(withSeed(page, 'no-pre-vote', 77))).toEqual(
-      rows.map((row) => (row.mutation === 'no-pre-vote' ? { ...row, seed: 77 } : row)),
-    );
+    const list = readFileSync(join(root, 'packages/simulation/mutations/raft.yaml'), 'utf8');
+    const expected = parse(list);
+    expected[1].caughtBy.seed = 77;
+    expect(parse(withSeed(list, expected[1].name, 77))).toEqual(expected);
   });
 });
 
@@ -100,9 +110,11 @@ describe('--all', () => {
 
 describe('the options', () => {
   test('divide the mutations into parts that have each row once, and each seed in one part', () => {
-    const rows = [1, 2, 2, 3, 4, 1].map((seed) => ({ scenario: 'swarm', seed }));
+    const rows = [1, 2, 2, 3, 4, 1].map((seed) => ({ caughtBy: { scenario: 'swarm', seed } }));
     const part = (index: number): number[] =>
-      rowsOf(rows, readOptions(['--mutations', '--part', `${index}/3`])).map(({ seed }) => seed);
+      chosenMutations(rows, readOptions(['--mutations', '--part', `${index}/3`])).map(
+        ({ caughtBy }) => caughtBy.seed,
+      );
     expect([1, 2, 3].map(part)).toEqual([[1, 4, 1], [2, 2], [3]]);
   });
 

@@ -34,7 +34,7 @@ const IMAGE = [
   '.dockerignore',
 ];
 const RECORDINGS = ['test/upgrade'];
-const SIMULATOR = ['test/simulate', ...RECORDINGS, 'packages/simulation/MUTATIONS.md'];
+const SIMULATOR = ['test/simulate', ...RECORDINGS, 'packages/simulation/mutations'];
 const ALL = ['.'];
 
 const CLIENTS = ['java', 'python', 'go', 'apt'];

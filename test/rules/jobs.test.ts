@@ -1,9 +1,7 @@
 /** A check that never runs protects nobody, so each one must be in a job of `test/ci/jobs.ts`. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { MUTATIONS } from '@relevo/base/mutations';
 import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
-import { mutationRows } from '@relevo/simulation/tools/mutation-table';
 import { expect, test } from 'vitest';
 import { BENCHMARKS } from '../bench/benchmarks.ts';
 import { runsFile } from '../ci/job.ts';
@@ -16,7 +14,8 @@ import { CLIENTS_OF, MODES, SUBJECTS } from '../faults/chaos/modes.ts';
 import { FAULTS } from '../faults/containers/lib/faults.ts';
 import { SCENARIO_NAMES } from '../kubernetes/options.ts';
 import { ROOT } from '../lib/paths.ts';
-import { readOptions, rowsOf } from '../simulate/options.ts';
+import { allMutations } from '../simulate/mutation-list.ts';
+import { chosenMutations, readOptions } from '../simulate/options.ts';
 import { VARIANTS, nameOf } from '../simulate/variants.ts';
 
 const JOB_SECONDS_MAX = 300;
@@ -32,7 +31,7 @@ const scripts: Record<string, string> = JSON.parse(read('package.json')).scripts
 const testFiles = listTestFiles(ROOT);
 const sources = new Sources(ROOT, testFiles);
 const files = sources.files().filter((path) => existsSync(join(ROOT, path)));
-const mutations = mutationRows(read('packages/simulation/MUTATIONS.md'));
+const mutations = allMutations();
 
 const ALL_CHECKS = [
   ...files.filter(
@@ -44,7 +43,7 @@ const ALL_CHECKS = [
   ...Object.entries(PROFILES_OF).flatMap(([scenario, profiles]) =>
     profiles.map((profile) => `profile ${scenario}/${profile}`),
   ),
-  ...Object.keys(MUTATIONS).map((mutation) => `mutation ${mutation}`),
+  ...mutations.map(({ name }) => `mutation ${name}`),
   ...['brokers', ...MODES].map((mode) => `chaos ${mode}`),
   ...MODES.flatMap((mode) => CLIENTS_OF[mode].map((client) => `chaos ${mode} with ${client}`)),
   ...SUBJECTS.map((subject) => `connector ${subject}`),
@@ -78,7 +77,8 @@ function checksOf(job: Job): string[] {
 
 function simulated(args: string[]): string[] {
   const options = readOptions(args);
-  if (options.mutations) return rowsOf(mutations, options).map((row) => `mutation ${row.mutation}`);
+  if (options.mutations)
+    return chosenMutations(mutations, options).map(({ name }) => `mutation ${name}`);
   if (!options.all) return [];
   return VARIANTS.flatMap((one) => [`scenario ${one.scenario}`, `profile ${nameOf(one)}`]);
 }
@@ -111,7 +111,7 @@ test.each([
   ['long-mongodb', 'test/cluster/connect/mongodb.long.test.ts'],
   ['fresh-properties', 'fresh seeds for packages/log/test/crash.test.ts'],
   ['fresh-seeds', 'profile swarm/zones'],
-  ['mutations-2', `mutation ${mutations[1].mutation}`],
+  ['mutations-2', simulated(['--mutations', '--part', '2/4'])[0]],
   ['chaos-groups', 'chaos groups'],
   ['chaos-transactions-java', 'chaos transactions with java'],
   ['chaos-mongodb-cassandra', 'connector cassandra-out'],

@@ -13,7 +13,6 @@ import {
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { BUNDLE_OPTIONS } from '../../scripts/bundle-options.mjs';
 import { libraryWithProtoFiles } from '../../scripts/bundle-outside.mjs';
 
 const ROOT = resolve(import.meta.dirname, '..', '..');
@@ -138,12 +137,7 @@ describe('Windows', () => {
     expect([status, stderr]).toEqual([0, expect.stringContaining('npm got ci')]);
   });
 
-  test('bundles find the mutations and the .proto files in paths with backslashes', () => {
-    const filters: RegExp[] = [];
-    BUNDLE_OPTIONS.plugins[0]?.setup({
-      onLoad: ({ filter }: { filter: RegExp }) => filters.push(filter),
-    });
-    expect(String.raw`C:\relevo\packages\base\src\mutations.ts`).toMatch(filters[0] ?? /$./);
+  test('bundles find the .proto files in paths with backslashes', () => {
     expect(
       libraryWithProtoFiles(String.raw`C:\relevo\node_modules\@grpc\reflection\build\a.js`),
     ).toEqual({

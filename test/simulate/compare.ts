@@ -1,7 +1,6 @@
 /** `--compare`: a seed must give the same trace hash in two processes, whatever each of them has run before. */
-import { SCENARIOS } from '@relevo/simulation/scenarios';
+import { SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
 import type { Job, Outcome } from '@relevo/simulation/tools/job';
-import { isScenario } from '@relevo/simulation/tools/mutation-table';
 import { seedsOf } from './options.ts';
 import type { Options } from './options.ts';
 import { withWorker } from './workers.ts';

@@ -1,41 +1,67 @@
-/** `--mutations` runs each row of MUTATIONS.md. `--repin` also replaces the seeds that a change of timing has made useless. */
+/** `--mutations` runs each mutation with its seed. `--repin` also replaces the seeds that a change of timing has made useless. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import type { Outcome, RunJob } from '@relevo/simulation/tools/job';
-import { catchingSeed, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
-import { rowsOf } from './options.ts';
+import { allMutations, withSeed } from './mutation-list.ts';
+import type { Mutation } from './mutation-list.ts';
+import { chosenMutations } from './options.ts';
 import type { Options } from './options.ts';
 import { inWorkers } from './workers.ts';
-
-const PAGE = 'packages/simulation/MUTATIONS.md';
 
 /** Returns whether every mutation is caught. Writes each new seed at once, so it may be interrupted. */
 export async function runMutations(options: Options): Promise<boolean> {
   const { job, isScenarioGiven, jobs, repin } = options;
-  const rows = rowsOf(mutationRows(readFileSync(PAGE, 'utf8')), options)
-    .filter(({ mutation }) => job.mutation === undefined || mutation === job.mutation)
-    .filter(({ scenario }) => !isScenarioGiven || scenario === job.scenario);
+  const chosen = chosenMutations(allMutations(), options)
+    .filter(({ name }) => job.mutation === undefined || name === job.mutation)
+    .filter(({ caughtBy }) => !isScenarioGiven || caughtBy.scenario === job.scenario);
   const outcomes = new Map<string, Promise<Outcome>>();
   let caught = 0;
-  await inWorkers(jobs, rows.values(), async (row, run) => {
-    const name = row.mutation.padEnd(36);
+  await inWorkers(jobs, chosen.values(), async (mutation, run) => {
+    const { name, listedIn, caughtBy } = mutation;
     try {
-      const seed = await catchingSeed(row, cached(run, outcomes), repin ? options.seeds : 0);
-      if (seed !== row.seed)
-        writeFileSync(PAGE, withSeed(readFileSync(PAGE, 'utf8'), row.mutation, seed));
-      console.log(`${name} seed ${seed}${seed === row.seed ? '' : `, was ${row.seed}`}`);
+      const seed = await catchingSeed(mutation, cached(run, outcomes), repin ? options.seeds : 0);
+      const isNew = seed !== caughtBy.seed;
+      if (isNew) writeFileSync(listedIn, withSeed(readFileSync(listedIn, 'utf8'), name, seed));
+      console.log(`${name.padEnd(36)} seed ${seed}${isNew ? `, was ${caughtBy.seed}` : ''}`);
       caught++;
     } catch (error) {
-      console.log(`${name} NOT CAUGHT: ${messageOf(error)}`);
+      console.log(`${name.padEnd(36)} NOT CAUGHT: ${messageOf(error)}`);
     }
   });
-  console.log(`${caught} of ${rows.length} matching mutations in ${PAGE} are caught`);
-  if (caught < rows.length && !repin)
+  console.log(`${caught} of ${chosen.length} matching mutations are caught`);
+  if (caught < chosen.length && !repin)
     console.log('after a change of timing, "npm run simulate -- --repin" finds new seeds');
-  return caught > 0 && caught === rows.length;
+  return caught > 0 && caught === chosen.length;
 }
 
-/** Many rows have the same seed. Its run without a mutation always ends the same way, so once is enough. */
+/** The wrong text of a mutation is not type-checked. These errors mean that it no longer fits the code around it. */
+const OUTDATED = / is not defined| is not a function/;
+
+/**
+ * A seed that fails with the mutation as its entry says, and passes without it: that of the entry,
+ * or else the lowest one up to `seedsMax`. Rejects if there is none, or if the seed also fails
+ * without the mutation.
+ */
+async function catchingSeed(mutation: Mutation, run: RunJob, seedsMax: number): Promise<number> {
+  const { name, caughtBy, says } = mutation;
+  const { scenario, profile, seed: listed } = caughtBy;
+  let other = '';
+  for (const seed of new Set([listed, ...Array.from({ length: seedsMax }, (_, at) => at + 1)])) {
+    const { failure } = await run({ scenario, profile, seed, mutation: name });
+    if (failure === undefined) continue;
+    if (OUTDATED.test(failure.message))
+      throw new Error(`update its wrong text: ${failure.message}`);
+    other ||= `; another failure was: ${failure.message}`;
+    if (!new RegExp(says).test(failure.message)) continue;
+    const plain = await run({ scenario, profile, seed });
+    if (plain.failure === undefined) return seed;
+    throw new Error(`${scenario} fails without the mutation too: ${plain.failure.message}`);
+  }
+  const tried = seedsMax === 0 ? `seed ${listed}` : `seeds 1 to ${seedsMax}`;
+  throw new Error(`${scenario}, ${tried}: no failure matches /${says}/${other}`);
+}
+
+/** Many mutations have the same seed. Its run without a mutation always ends the same way, so once is enough. */
 function cached(run: RunJob, outcomes: Map<string, Promise<Outcome>>): RunJob {
   return (job) => {
     if (job.mutation !== undefined) return run(job);

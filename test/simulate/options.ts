@@ -3,12 +3,11 @@ import { randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { MUTATIONS } from '@relevo/base/mutations';
-import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
+import { PROFILES_OF, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
 import type { Job } from '@relevo/simulation/tools/job';
-import { SEEDS_MAX, isMutation, isScenario } from '@relevo/simulation/tools/mutation-table';
-import type { MutationRow } from '@relevo/simulation/tools/mutation-table';
 import { plannerOf } from '@relevo/simulation/tools/planners';
+import { SEEDS_MAX, allMutations } from './mutation-list.ts';
+import type { Mutation } from './mutation-list.ts';
 
 export const USAGE = `npm run simulate -- [options]
 
@@ -30,10 +29,10 @@ export const USAGE = `npm run simulate -- [options]
   --json FILE      writes the figures
   --compare NODE   runs each seed with this Node.js binary too, and compares the trace hashes;
                    default: one seed of every scenario
-  --mutations      runs each mutation with its seed from MUTATIONS.md; also --kept
+  --mutations      runs each mutation with its seed; also --kept
   --repin          does the same, and replaces the seeds that no longer catch their mutation;
                    --mutation, --scenario and --seeds limit the search
-  --every N        with these two: only every Nth row of the table
+  --every N        with these two: only every Nth mutation
   --part I/N       with these two: only part I of N, counted from 1`;
 
 export interface Options {
@@ -108,8 +107,10 @@ export function readOptions(args: string[]): Options {
     throw new Error('--part needs --mutations or --repin');
   const scenario = scenarioOf(values.scenario, profile);
   if (!isScenario(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
-  if (mutation !== undefined && !isMutation(mutation))
-    throw unknown('mutation', mutation, Object.keys(MUTATIONS));
+  if (mutation !== undefined) {
+    const names = allMutations().map(({ name }) => name);
+    if (!names.includes(mutation)) throw unknown('mutation', mutation, names);
+  }
   if (shrink || values.plan !== undefined) plannerOf(scenario);
   if (values.plan !== undefined && seed === undefined) throw new Error('--plan needs --seed');
   if (seed !== undefined && (values.seeds ?? values.from ?? values.minutes) !== undefined) {
@@ -150,13 +151,12 @@ export function* seedsOf({ seed, from, seeds }: Options): Generator<number | str
   for (let at = 0; at < seeds; at++) yield seed ?? from + at;
 }
 
-/** The rows that `--every` and `--part` leave. Rows with the same seed stay together, because they share its run without a mutation. */
-export function rowsOf(rows: readonly MutationRow[], { every, part }: Options): MutationRow[] {
-  const chosen = rows.filter((_, at) => at % every === 0);
-  const keyOf = ({ scenario, profile, seed }: MutationRow): string =>
-    `${scenario}/${profile}/${seed}`;
+/** The mutations that `--every` and `--part` leave. Those with the same seed stay together, because they share its run without a mutation. */
+export function chosenMutations(all: readonly Mutation[], { every, part }: Options): Mutation[] {
+  const chosen = all.filter((_, at) => at % every === 0);
+  const keyOf = ({ caughtBy }: Mutation): string => JSON.stringify(caughtBy);
   const keys = [...new Set(chosen.map(keyOf))];
-  return chosen.filter((row) => keys.indexOf(keyOf(row)) % part.of === part.index - 1);
+  return chosen.filter((one) => keys.indexOf(keyOf(one)) % part.of === part.index - 1);
 }
 
 function partOf(given: string): Options['part'] {

@@ -1,7 +1,6 @@
 /** What `--all` runs, and how it shares the time. The list is derived, so that a new scenario or profile is in it. */
-import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
+import { PROFILES_OF, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
 import type { ScenarioName } from '@relevo/simulation/scenarios';
-import { isScenario } from '@relevo/simulation/tools/mutation-table';
 
 export interface Variant {
   readonly scenario: ScenarioName;

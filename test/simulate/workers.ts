@@ -1,12 +1,16 @@
 /** Runs jobs in other processes. If one crashes or hangs, its seed has failed, and the next job gets a new process. */
 import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
+import { rmSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { setFlagsFromString } from 'node:v8';
+import { defined } from '@relevo/base/assert';
 import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
 import type { Job, Outcome, RunJob } from '@relevo/simulation/tools/job';
+import { bundleSimulator } from '../../scripts/bundle-simulator.mjs';
 import { readRecorded, recordingsIn } from '../upgrade/recorded-cluster.ts';
 import type { RecordedCluster } from '../upgrade/recorded-cluster.ts';
+import { allMutations, mutatedSources } from './mutation-list.ts';
 
 export const WORKER_ARGUMENT = '--worker';
 /**
@@ -35,15 +39,45 @@ export async function withWorker<Result>(
   body: (run: RunJob) => Promise<Result>,
   node: string = process.execPath,
 ): Promise<Result> {
-  let child: ChildProcess | undefined;
+  let plain: ChildProcess | undefined;
+  let mutant: Mutant | undefined;
+  const running = (child: ChildProcess | undefined, program: string): ChildProcess =>
+    child?.connected === true && !child.killed ? child : start(program, node);
   try {
-    return await body((job) => {
-      if (child === undefined || child.killed || !child.connected) child = start(node);
-      return ask(child, job);
+    return await body(async (job) => {
+      if (job.mutation === undefined) {
+        plain = running(plain, process.argv[1] ?? '');
+        return ask(plain, job);
+      }
+      if (mutant?.name !== job.mutation) {
+        discard(mutant);
+        mutant = await bundleMutant(job.mutation);
+      }
+      mutant.child = running(mutant.child, mutant.program);
+      return ask(mutant.child, job);
     });
   } finally {
-    child?.kill('SIGKILL');
+    plain?.kill('SIGKILL');
+    discard(mutant);
   }
+}
+
+/** A bundle of the simulator with one mutation, and the process that runs it. */
+interface Mutant {
+  readonly name: string;
+  readonly program: string;
+  child?: ChildProcess;
+}
+
+async function bundleMutant(name: string): Promise<Mutant> {
+  const mutation = allMutations().find((one) => one.name === name);
+  const replaced = mutatedSources(defined(mutation, `mutation ${name}`));
+  return { name, program: await bundleSimulator(process.cwd(), replaced) };
+}
+
+function discard(mutant: Mutant | undefined): void {
+  mutant?.child?.kill('SIGKILL');
+  if (mutant !== undefined) rmSync(mutant.program, { force: true });
 }
 
 /** Handles the items in order, with up to `jobs` workers at once. */
@@ -58,8 +92,8 @@ export async function inWorkers<Item>(
   await Promise.all(Array.from({ length: jobs }, () => withWorker(work)));
 }
 
-const start = (execPath: string): ChildProcess =>
-  fork(process.argv[1] ?? '', [WORKER_ARGUMENT], {
+const start = (program: string, execPath: string): ChildProcess =>
+  fork(program, [WORKER_ARGUMENT], {
     execPath,
     // Most objects of a run die young.
     execArgv: [...process.execArgv, '--max-semi-space-size=64'],

@@ -12,7 +12,6 @@
  *
  * A round also empties the folders that an operator has released, as far as pins allow.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -165,8 +164,7 @@ class Collection {
   ): Promise<string[]> {
     const reachable = this.#reachable;
     const { generation, pointers, points, strays } = this.#roots;
-    for (const extent of isMutated('points-keep-nothing') ? [] : points)
-      await reachable.addPointAt(extent, isErased);
+    for (const extent of points) await reachable.addPointAt(extent, isErased);
     for (const head of strays) await reachable.addPoint(head, isErased);
     await inParallel(pointers, (pointer) => reachable.addPointer(pointer));
 
@@ -185,7 +183,7 @@ class Collection {
     // A cluster may have been restored from a pin's owner just before that unpinned a topic. Only a
     // listing after the marks is sure to have its pin.
     if (pins.size > 0) pins = await this.#catalog.pins();
-    for (const [key, head] of isMutated('pins-ignored') ? [] : pins) {
+    for (const [key, head] of pins) {
       const isOwn = ownerOfPin(key) === generation;
       if (isOwn) own.set(key, head);
       if (!isOwn || released.length > 0)
@@ -325,7 +323,7 @@ class Collection {
   }
 
   #isOld(key: string): boolean {
-    const limit = this.#roots.round + (isMutated('young-objects-collected') ? 1 : -1);
+    const limit = this.#roots.round - 1;
     return (stampOf(key)?.round ?? Infinity) < limit;
   }
 

@@ -1,6 +1,5 @@
 /** A node's access to the object store: it counts the requests, and checks all that it reads. */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { RpcError } from '@relevo/base/ports';
@@ -163,7 +162,7 @@ export class Objects {
     const bytes = await this.#request('get', (store) =>
       this.#get(store, key, { position, length, into }),
     );
-    if (this.crc32c(bytes) === crc || isMutated('objects-unchecked')) return bytes;
+    if (this.crc32c(bytes) === crc) return bytes;
     throw this.damaged(key, `the checksum of the part at byte ${position} is wrong`);
   }
 
@@ -221,13 +220,13 @@ export class Objects {
 export const isLost = (error: unknown): error is StoreError =>
   error instanceof StoreError && (error.code === 'NOT_FOUND' || error.code === 'DAMAGED');
 
-export const unlessLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+export const unlessLost = <Result,>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
     if (isLost(error)) return undefined;
     throw error;
   });
 
-const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+const unlessMissing = <Result,>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
     if (error instanceof StoreError && error.code === 'NOT_FOUND') return undefined;
     throw error;

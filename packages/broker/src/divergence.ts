@@ -13,7 +13,6 @@
 import { assert } from '@relevo/base/assert';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 
 export interface EpochEnd {
   readonly epoch: LeaderEpoch;
@@ -63,7 +62,6 @@ export function judgePosition(
   }
   const own = leader.endOffsetForEpoch(follower.lastEpoch);
   if (own.epoch === follower.lastEpoch && own.endOffset >= follower.endOffset) return PREFIX;
-  if (isMutated('one-epoch-lookup') && own.endOffset >= follower.endOffset) return PREFIX;
   return { kind: 'diverging', from: own };
 }
 

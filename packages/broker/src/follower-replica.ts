@@ -26,7 +26,6 @@
 import { assert } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { truncationPoint } from './divergence.ts';
 import type { EpochEnd, EpochHistory, StatedPosition } from './divergence.ts';
 
@@ -218,8 +217,6 @@ export class FollowerReplica {
   prepared(position: StatedPosition, nowMs: number): FollowerEffect {
     assert(this.#phase === 'preparing', 'prepared needs phase "preparing"', { phase: this.#phase });
     this.#syncedEnd = position.endOffset;
-    if (isMutated('truncated-to-watermark') && this.#syncedEnd > this.#highWatermark)
-      return this.#truncateTo(this.#highWatermark);
     this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
     return { kind: 'subscribe', position };
   }
@@ -302,7 +299,6 @@ export class FollowerReplica {
   }
 
   #diverged(from: EpochEnd, log: EpochHistory & StatedPosition): FollowerEffect {
-    if (isMutated('watermark-before-truncation')) this.#highWatermark = this.#syncedEnd;
     const to = truncationPoint(log, from);
     assert(to < log.endOffset, 'each truncation makes the log shorter', {
       to,

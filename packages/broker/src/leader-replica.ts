@@ -25,7 +25,6 @@ import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { RackRule } from '@relevo/base/in-sync';
-import { isMutated } from '@relevo/base/mutations';
 
 /**
  * What the controller has decided about a partition. It is the same on every broker at a given
@@ -273,8 +272,7 @@ export class LeaderReplica {
   }
   /** Whether these replicas alone could acknowledge records. */
   areEnough(ids: readonly BrokerId[]): boolean {
-    const racks = isMutated('leader-ignores-racks') ? undefined : this.#racks;
-    return isEnoughInSync(ids, Math.max(1, this.minIsr), racks);
+    return isEnoughInSync(ids, Math.max(1, this.minIsr), this.#racks);
   }
   /**
    * Whether enough replicas are in sync to commit records. If not, refuse acks=all before the
@@ -316,10 +314,8 @@ export class LeaderReplica {
    * unheard: the `peers`, and those in any proposed in-sync set.
    */
   get successors(): readonly BrokerId[] {
-    const elr = isMutated('eligible-leaders-unasked') ? [] : this.#elr;
-    if (isMutated('joining-replica-unasked')) return this.peers;
     return this.#followers
-      .filter(({ brokerId, holdsBack }) => holdsBack || elr.includes(brokerId))
+      .filter(({ brokerId, holdsBack }) => holdsBack || this.#elr.includes(brokerId))
       .map(({ brokerId }) => brokerId);
   }
 
@@ -501,13 +497,11 @@ export class LeaderReplica {
           !this.#offline.includes(id) &&
           brokers(id)?.fenced === false,
       );
-      const canSpare =
-        (others.length >= COPIES_MIN || isMutated('degraded-leaves-one-copy')) &&
-        (this.areEnough(others) || isMutated('degraded-ignores-minimums'));
-      if (!canSpare && (inSync || !isMutated('degraded-never-rejoins'))) continue;
+      const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
+      if (!canSpare) continue;
       if (!inSync) joining.splice(joining.indexOf(brokerId), 1);
       // A follower that has not reported yet may believe that it still leads (invariant P7).
-      else if (this.hasHeardInSync || isMutated('degraded-leaves-unaware')) leaving.push(brokerId);
+      else if (this.hasHeardInSync) leaving.push(brokerId);
     }
   }
 
@@ -516,8 +510,7 @@ export class LeaderReplica {
       ({ brokerId, syncedEnd }) =>
         this.#move?.to.includes(brokerId) === false &&
         members.includes(brokerId) &&
-        syncedEnd === NO_REPORT &&
-        !isMutated('former-leader-removed'),
+        syncedEnd === NO_REPORT,
     );
   }
 
@@ -625,11 +618,9 @@ export class LeaderReplica {
    * proposed ISR that may still take effect. Does nothing while too few replicas are in sync.
    */
   #advance(): boolean {
-    if (!this.hasEnoughInSync && !isMutated('watermark-below-min-isr')) return false;
+    if (!this.hasEnoughInSync) return false;
     let lowest: number = this.#syncedEnd;
     for (const follower of this.#followers) {
-      if (isMutated('pending-shrink-counts') && this.#pending?.leaving.includes(follower.brokerId))
-        continue;
       if (follower.holdsBack && follower.syncedEnd < lowest) lowest = follower.syncedEnd;
     }
     if (lowest <= this.#highWatermark || this.#options.isHeld?.() === true) return false;

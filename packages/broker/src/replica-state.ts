@@ -36,7 +36,6 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { RackRule } from '@relevo/base/in-sync';
-import { isMutated } from '@relevo/base/mutations';
 import { isAhead } from './divergence.ts';
 import type { StatedPosition } from './divergence.ts';
 import type { FollowerProgress } from './follower-replica.ts';
@@ -299,7 +298,7 @@ export class ReplicaState {
    * if they lack acknowledged records.
    */
   mayAppend(nowMs: number): boolean {
-    return !this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-appends');
+    return !this.#waitsForPeers(nowMs);
   }
 
   /**
@@ -308,7 +307,7 @@ export class ReplicaState {
    * fill the ISR, and the peers would lose their eligibility.
    */
   admits(nowMs: number): 'any' | 'peers' {
-    return this.#waitsForPeers(nowMs) && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
+    return this.#waitsForPeers(nowMs) ? 'peers' : 'any';
   }
 
   /**
@@ -326,7 +325,7 @@ export class ReplicaState {
     // log be copied anew from the leader.
     const mustLeave = offline && leader !== NO_BROKER && [...isr, ...elr].includes(this.#localId);
     const isKnown = reported.includes(this.#localId) === offline && !mustLeave;
-    return isKnown || isMutated('damage-unreported') ? undefined : { offline, mayLack: false };
+    return isKnown ? undefined : { offline, mayLack: false };
   }
 
   /**
@@ -344,9 +343,7 @@ export class ReplicaState {
   needOf({ placement, minIsr, racks, isLive }: Situation): Need {
     const localId = this.#localId;
     const { isr, elr, offline, leader, replicas } = placement;
-    if (isMutated('damaged-replica-leaves')) return 'none';
     if (!isr.includes(localId) || offline.includes(localId)) return 'none';
-    if (isMutated('damaged-replica-stays')) return leader === localId ? 'leads' : 'follows';
     const isFit = (id: BrokerId): boolean => id !== localId && isLive(id) && !offline.includes(id);
     const others = isr.filter(isFit);
     if (leader === localId) return others.length === 0 && !elr.some(isFit) ? 'leads' : 'none';
@@ -365,7 +362,7 @@ export class ReplicaState {
   opened(isTruncated: boolean, hasCleanEnd = false): void {
     assert(this.#completeness === UNVERIFIED, 'a log is opened before it is used');
     this.#hadCleanEnd = hasCleanEnd && !isTruncated;
-    if (!isTruncated || isMutated('cut-log-leads')) return;
+    if (!isTruncated) return;
     this.#completeness = { kind: 'truncated', shorter: undefined };
   }
 
@@ -435,7 +432,7 @@ export class ReplicaState {
     if (!isAhead(position, state.end)) return COMPARE;
     const { leader, end } = state;
     if (!leader.peers.includes(follower)) {
-      if (!this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-truncates')) return COMPARE;
+      if (!this.#waitsForPeers(nowMs)) return COMPARE;
       // This follower's longer log suggests that the leader has lost acknowledged records. So each
       // time it subscribes, wait longer for the eligible leader replicas, which may have them. Do
       // not extend the wait if both logs were closed cleanly, or unclean elections are allowed.
@@ -445,8 +442,6 @@ export class ReplicaState {
     // The follower's extra records cannot be from this leader's epoch or a later one. If they claim
     // to be, its log is damaged, and is no reason to resign.
     if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
-    if (isMutated('longer-logs-out-of-sync') && !leader.isr.includes(follower)) return COMPARE;
-    if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return COMPARE;
     const untilMs = nowMs + this.#takeOverMs;
     this.#hadCleanEnd = false;
     this.#completeness = { kind: 'behind', longer: follower, untilMs, shorter: undefined };
@@ -502,7 +497,7 @@ export class ReplicaState {
     const { kind } = state;
     if (kind === 'verified') return;
     assert(kind !== 'verifying', 'a leader does not follow');
-    const isProven = isVerified || kind === 'restored' || isMutated('unconfirmed-leader-confirms');
+    const isProven = isVerified || kind === 'restored';
     if (kind === 'unverified') this.#completeness = isProven ? VERIFIED : UNVERIFIED;
     else if (state.kind === 'behind' && !isProven) state.shorter = undefined;
     else this.#completeness = { kind: isProven ? 'restored' : 'truncated', shorter: undefined };
@@ -546,7 +541,6 @@ export class ReplicaState {
     const isBehind =
       state.kind === 'behind' && nowMs < state.untilMs && peers.includes(state.longer);
     if (leader !== localId && leader !== NO_BROKER) {
-      if (isMutated('cut-follower-leaves') && progress !== 'unanswered') return 'leaves';
       if (isBehind && leader !== state.longer && progress === 'caughtUp') return 'waits';
       return STEPS_OF_FOLLOWER[progress];
     }

@@ -30,7 +30,6 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch } from '@relevo/base/ids';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { sequenceAfter } from '@relevo/record/batch-header';
 
 export const PRODUCER_EPOCH_MAX = 32_767;
@@ -216,7 +215,6 @@ export class PartitionProducer<
 
   /** Takes back the batches in flight, because there is a new leader. Late answers are ignored. */
   sendAgain(): void {
-    if (isMutated('sequences-reset-in-flight') && this.#inFlight > 0) this.#restart(false);
     for (let at = 0; at < this.#inFlight; at++) this.#at(at).attempt = undefined;
     this.#inFlight = 0;
   }

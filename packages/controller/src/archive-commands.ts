@@ -4,7 +4,6 @@
  * if the state has changed since its sender read it.
  */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type {
   ArchiveScope,
   ChangeArchive,
@@ -44,7 +43,6 @@ function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
   const known = storedPartition(image, topicId, partition);
   if (known === undefined || validatePointer(pointer) !== undefined) return false;
   if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
-  if (isMutated('old-leader-commits-upload')) return true;
   return (
     proposal.leaderEpoch === known.leaderEpoch &&
     pointer.version === pointerOf(image, topicId, partition).version + 1

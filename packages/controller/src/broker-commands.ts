@@ -36,7 +36,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import { isOlderCopy, numberOfStart } from '@relevo/base/incarnation';
-import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type {
   BrokerStateAnswer,
@@ -172,7 +171,6 @@ function doubts(
  */
 function checkNewest(known: BrokerImage, command: RegisterBroker): void {
   const { brokerId, directoryId, incarnations } = command;
-  if (isMutated('older-disk-registers')) return;
   if (known.directoryId !== directoryId || !isOlderCopy(incarnations, known.incarnationId)) return;
   throw new ApiError(
     'OLDER_DATA_DIRECTORY',
@@ -327,7 +325,7 @@ function returned(
       return { isr: isr.filter((member) => member !== brokerId), lost: [brokerId], offline };
     }
     const syncs = flushMode !== 'os';
-    const keepsAll = (syncs || !isCrash) && !isMutated('registration-leaves-isr');
+    const keepsAll = syncs || !isCrash;
     // Do not clear `offline` here, because the restarted broker may have forgotten that its replica
     // is damaged. The replica stays offline until the broker reports it as usable.
     return keepsAll ? { isr } : withoutReplica(partition, brokerId);

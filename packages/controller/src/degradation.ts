@@ -4,7 +4,6 @@
  * leads. If it left in this decision, it could go on to report a stale end of the log (P7).
  */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { registeredBroker } from './broker-removal.ts';
 import { decided } from './commands.ts';
 import type { ClusterDefaults, Decision, DegradeBroker, Nothing } from './commands.ts';
@@ -34,7 +33,7 @@ export function* decideDegradation(
   if (present?.cause === degradation?.cause) return decided([]);
   if (isAutomatic && present?.cause === 'operator') return decided([]);
   const isAnother = degradation !== undefined && degradedBrokers(image).length > 0;
-  if (isAutomatic && isAnother && !isMutated('several-brokers-degraded')) return decided([]);
+  if (isAutomatic && isAnother) return decided([]);
   const records: MetadataRecord[] = [{ kind: 'brokerDegradation', brokerId, degradation }];
   const after = replay(image, records, image).image;
   const wanted: SweepRule['wanted'] = ({ leader, isr }) =>

@@ -27,7 +27,6 @@ import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isEnoughInSync, keepsMinRacks } from '@relevo/base/in-sync';
-import { isMutated } from '@relevo/base/mutations';
 import { HAND_OVER_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import { isDegraded, preferredLeader } from './image.ts';
@@ -102,9 +101,9 @@ export function electLeader(candidacy: Candidacy): Elected {
   const isFit = (id: BrokerId): boolean => conditions(id) === 'eligible' && !offline.includes(id);
   const can = (id: BrokerId): boolean => isr.includes(id) && isFit(id);
   const should = (id: BrokerId): boolean => can(id) && candidacy.isDegraded?.(id) !== true;
-  const may = isr.some(should) && !isMutated('degraded-broker-leads') ? should : can;
+  const may = isr.some(should) ? should : can;
   assert(replicas.length > 0, 'a partition has replicas');
-  if (candidacy.wantPreferred === true || isMutated('hand-back-at-once')) {
+  if (candidacy.wantPreferred === true) {
     const preferred = handBackTarget(candidacy, may, candidacy.racks);
     if (preferred !== undefined) return clean(preferred);
   }
@@ -116,9 +115,7 @@ export function electLeader(candidacy: Candidacy): Elected {
   if (leader !== NO_BROKER && lingers(leader)) return clean(leader);
   const lingering = replicas.find(lingers);
   if (lingering !== undefined) return clean(lingering);
-  const whole = replicas.find(
-    (id) => elr.includes(id) && (isFit(id) || isMutated('fenced-replica-elected')),
-  );
+  const whole = replicas.find((id) => elr.includes(id) && isFit(id));
   if (whole !== undefined) return { leader: whole, alone: true, unclean: false };
   const { uncleanAllowed, oldReplicas = [] } = candidacy;
   const anyone = uncleanAllowed ? (oldReplicas.find(isFit) ?? replicas.find(isFit)) : undefined;
@@ -152,9 +149,7 @@ export function rulesOf(
     minIsr: (partition) => minInSyncOf(settings, partition),
     racks: rackPolicyOf(image, settings),
     isDegraded: (id) => isDegraded(image, id),
-    handsOver:
-      levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL &&
-      !isMutated('leader-removed-unasked'),
+    handsOver: levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL,
   };
 }
 
@@ -190,7 +185,7 @@ export interface PartitionChange {
 export function changePartition(change: PartitionChange): PartitionChangeRecord | undefined {
   const { image, conditions, rules, lost = [], wantPreferred = false } = change;
   const sure = [...image.isr, ...image.elr].filter((id) => !lost.includes(id));
-  const racks = isMutated('eligible-leaders-ignore-racks') ? undefined : rules.racks;
+  const { racks } = rules;
   const elect = (among: Assignment, members: readonly BrokerId[], leader: BrokerId): Election => {
     const { replicas } = among;
     const wanted = inAssignmentOrder(replicas, members);
@@ -212,9 +207,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     return { assignment: among, isr, offline, leader: elected.leader, unclean: elected.unclean };
   };
   const given = change.assignment ?? image;
-  const ordered = isMutated('preferred-racks-ignored')
-    ? given
-    : inPreferredOrder(given, rules.racks);
+  const ordered = inPreferredOrder(given, rules.racks);
   const first = elect(ordered, change.isr ?? image.isr, image.leader);
   const waits = (id: BrokerId): boolean => first.isr.includes(id) && mustHandOver(id, change);
   const isMoved =
@@ -225,10 +218,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     : first;
   const { replicas } = assignment;
   const { unclean } = first;
-  const keepsElr =
-    !isEnoughInSync(isr, rules.minIsr(assignment), racks) &&
-    !unclean &&
-    !isMutated('no-eligible-leaders');
+  const keepsElr = !isEnoughInSync(isr, rules.minIsr(assignment), racks) && !unclean;
   const elr = keepsElr ? inAssignmentOrder(replicas, sure).filter((id) => !isr.includes(id)) : [];
   const isrChanged = !sameMembers(isr, image.isr);
   const elrChanged = !sameMembers(elr, image.elr);
@@ -238,8 +228,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   // added again, the leader must not count the offsets that the replica reported before its
   // removal.
   const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
-  const isNewEpoch =
-    leader !== image.leader || unclean || (removes && !isMutated('removal-keeps-epoch'));
+  const isNewEpoch = leader !== image.leader || unclean || removes;
   if (!isrChanged && !elrChanged && !offlineChanged && !isNewEpoch && !isReassigned)
     return undefined;
   return {
@@ -291,8 +280,7 @@ function endsMove(
     (id) => (isr.includes(id) || (sure.includes(id) && !unclean)) && !offline.includes(id),
   );
   const staying = complete.filter((id) => targetOf(assignment).includes(id));
-  if (!keepsMinRacks(complete, staying, rules.racks) && !isMutated('move-ignores-racks'))
-    return false;
+  if (!keepsMinRacks(complete, staying, rules.racks)) return false;
   const serving = complete.filter((id) => isr.includes(id) && conditions(id) === 'eligible');
   return isMoveDone(assignment, { complete, serving }, rules.minIsr(afterMove(assignment)));
 }

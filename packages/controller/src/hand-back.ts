@@ -10,7 +10,6 @@
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import { isDegraded, isEligible } from './image.ts';
 import { handBackTarget, rackPolicyOf } from './racks.ts';
@@ -99,7 +98,7 @@ export class HandBackSchedule {
 
   /** Holds or releases the hand-back to a broker. Returns whether that changes anything. */
   hold(id: BrokerId, isHeld: boolean, image: ClusterImage, nowMs: number): boolean {
-    if (this.#held.has(id) === isHeld || isMutated('moved-broker-gets-hand-back')) return false;
+    if (this.#held.has(id) === isHeld) return false;
     if (isHeld) this.#held.add(id);
     else this.#held.delete(id);
     this.#lookAtBrokers(new Set([id]), image, nowMs);

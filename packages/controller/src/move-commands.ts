@@ -5,7 +5,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, partitionName } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
-import { isMutated } from '@relevo/base/mutations';
 import { isTopicName } from '@relevo/base/topic-name';
 import type {
   AlterMoves,
@@ -106,10 +105,7 @@ function changeFor(
       : started(image, known, target, command);
   const to = targetOf(assignment);
   const from = known.move?.from ?? known.replicas;
-  if (
-    !keepsMinRacks([...from, ...known.isr, ...known.elr], to, rules.racks) &&
-    !isMutated('move-ignores-racks')
-  ) {
+  if (!keepsMinRacks([...from, ...known.isr, ...known.elr], to, rules.racks)) {
     throw new ApiError(
       'INVALID_REPLICA_ASSIGNMENT',
       `${partitionName(labelOf(topic), partition)} would span ${describeRackShortage(to, rules.racks)}: ` +
@@ -227,7 +223,7 @@ function cancelled(
     throw new ApiError('NO_REASSIGNMENT_IN_PROGRESS', `${name} is not moving`);
   const before = { replicas: move.from, placedByHand };
   const sure = [...isr, ...elr];
-  if (sure.every((id) => move.from.includes(id)) || isMutated('cancel-drops-copies')) return before;
+  if (sure.every((id) => move.from.includes(id))) return before;
   const complete = sure.filter((id) => !offline.includes(id));
   const kept = complete.filter((id) => move.from.includes(id));
   const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);

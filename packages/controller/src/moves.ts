@@ -16,7 +16,6 @@
  * raise what acks=all needs. `changePartition` in `elections.ts` applies these rules to every change.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { assignmentOf } from './parts/assignment.ts';
 import type { Assignment, Move } from './parts/assignment.ts';
 import type { PartitionImage } from './parts/partitions.ts';
@@ -87,7 +86,7 @@ export interface Copies {
 export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
   const adding = addingOf(assignment);
   const isFilled = adding.every((id) => copies.serving.includes(id));
-  if (!isFilled && !isMutated('listed-is-moved')) return false;
+  if (!isFilled) return false;
   if (removingOf(assignment).length === 0) return true;
   const to = targetOf(assignment);
   const keeps = (ids: readonly BrokerId[], enough: number): boolean =>

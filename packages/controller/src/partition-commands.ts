@@ -28,7 +28,6 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionEpoch } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type {
   AlterPartitions,
   AlterPartitionsAnswer,
@@ -118,7 +117,6 @@ function mayBeInSync(
   member: PartitionProposal['isr'][number],
 ): boolean {
   const broker = image.brokers.get(member.brokerId);
-  if (isMutated('member-epoch-ignored') && broker?.fenced === false) return true;
   if (broker?.epoch !== member.brokerEpoch) return false;
   // A broker that is already in the ISR may stay in it, even after it has registered again.
   // Removing it is left to other controller commands.

@@ -1,6 +1,5 @@
 /** Changes users, rights and quotas. The broker that was called has made the records. */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { AlterSecurity, Decision, Nothing } from './commands.ts';
 import {
   METADATA_VERSION,
@@ -47,8 +46,7 @@ export function decideAlterSecurity(
   const mark = { kind: 'appliedChange', id } as const;
   const problem = validateRecord(mark);
   if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
-  if (image.appliedChanges.includes(id) && !isMutated('late-grant-applied'))
-    return { records: [], atomic: true, response: {} };
+  if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
   const { credentials, acls, roleMembers, quotas } = replay(image, records, image).image;
   if (credentials.size + acls.size + roleMembers.size + quotas.size > ENTRIES_MAX) {
     throw new ApiError(

@@ -12,7 +12,6 @@
  * each relapse. Only the verdict is replicated, so a new controller starts the probation again.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { ClusterLoad } from './cluster-load.ts';
 import type { DegradeBroker } from './commands.ts';
 import { degradedBrokers } from './degradation.ts';
@@ -112,7 +111,7 @@ export class SlowBrokers {
       const last = this.#fencings?.id === id ? this.#fencings : undefined;
       this.#of(id).startOver(nowMs);
       if (before === undefined) continue;
-      if (before.epoch !== after.epoch && !isMutated('restarts-count-as-fencings')) {
+      if (before.epoch !== after.epoch) {
         this.#of(id).judgedFromMs = nowMs + RESTART_GRACE_MS;
         this.#fencings = undefined;
       } else if (after.fenced && !before.fenced) {
@@ -135,12 +134,12 @@ export class SlowBrokers {
     }
     const candidates = soundBrokers(image);
     const mayDegrade = degraded.length === 0 && candidates.length >= BROKERS_MIN;
-    if (!mayDegrade && !isMutated('several-brokers-degraded')) return undefined;
+    if (!mayDegrade) return undefined;
     for (const brokerId of candidates) {
       const found = this.#flapping(brokerId, nowMs) ?? this.#slowness(image, brokerId, nowMs);
       if (found === undefined) continue;
       const { forMs, atMs } = this.#of(brokerId).probation;
-      const isRelapse = nowMs - atMs < FORGIVEN_MS && !isMutated('probation-never-grows');
+      const isRelapse = nowMs - atMs < FORGIVEN_MS;
       const probationMs = isRelapse ? Math.min(2 * forMs, PROBATION_MAX_MS) : PROBATION_MIN_MS;
       return { brokerId, degradation: { ...found, probationMs } };
     }
@@ -162,7 +161,6 @@ export class SlowBrokers {
   #flapping(id: BrokerId, nowMs: number): Omit<Degradation, 'probationMs'> | undefined {
     const last = this.#fencings;
     if (last?.id !== id || last.count < 2 || nowMs - last.atMs > PROBATION_MIN_MS) return undefined;
-    if (isMutated('fencings-forgotten')) return undefined;
     const reason = `it was fenced ${last.count} times in a row without a restart`;
     return { cause: 'fencings', reason, usualMs: 0 };
   }
@@ -204,7 +202,7 @@ export class SlowBrokers {
       const { medianMs = 0 } = watched[measure];
       return medianMs > Math.max(limitMs, this.#ownLimitMs(id, measure, usualMs));
     });
-    if (isSlow && !isMutated('slow-broker-returns')) watched.wellSinceMs = nowMs;
+    if (isSlow) watched.wellSinceMs = nowMs;
     return nowMs - watched.wellSinceMs >= degradation.probationMs;
   }
 
@@ -220,7 +218,7 @@ export class SlowBrokers {
     const busyMs = (one: BrokerId): number =>
       LOOP_DELAY_FACTOR * (this.#of(one).loop.medianMs ?? 0);
     const explainedMs = busyMs(id) + (measure === 'link' ? busyMs(nodeId) + 2 * roundTripMs : 0);
-    return Math.max(SLOW_MS_MIN, SLOW_FACTOR * pastOf(usualMs), explainedMs);
+    return Math.max(SLOW_MS_MIN, SLOW_FACTOR * usualMs, explainedMs);
   }
 
   /** The latency of a broker's peers, and the highest one of its own that they can explain. */
@@ -237,8 +235,8 @@ export class SlowBrokers {
     const usual = peers.flatMap((peer) => peer.usualMs ?? []);
     const medianMs = quantile(recent, 0.5);
     // A broker that was always the slower one stays so under a load that slows all.
-    const usualRatio = pastOf(usualMs) / Math.max(1, quantile(usual, 0.5));
-    const factor = isMutated('judged-without-peers') ? 0 : Math.max(SLOW_FACTOR, 2 * usualRatio);
+    const usualRatio = usualMs / Math.max(1, quantile(usual, 0.5));
+    const factor = Math.max(SLOW_FACTOR, 2 * usualRatio);
     return { areKnown: recent.length > peers.length / 2, medianMs, limitMs: factor * medianMs };
   }
 
@@ -262,8 +260,6 @@ export class SlowBrokers {
     return watched;
   }
 }
-
-const pastOf = (usualMs: number): number => (isMutated('judged-without-past') ? 0 : usualMs);
 
 /** The brokers that serve and are not degraded. */
 const soundBrokers = (image: ClusterImage): BrokerId[] =>

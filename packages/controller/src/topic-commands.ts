@@ -13,7 +13,6 @@ import {
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
-import { isMutated } from '@relevo/base/mutations';
 import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import type {
@@ -234,7 +233,7 @@ function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSe
  * already has such a name keeps it.
  */
 export function checkNotReserved(name: string): void {
-  if (!isReserved(name) || isMutated('quorum-among-partitions')) return;
+  if (!isReserved(name)) return;
   const reserved = [...RESERVED_NAMES, `${RESERVED_PREFIX}*`].join(', ');
   throw new ApiError(
     'INVALID_TOPIC_EXCEPTION',

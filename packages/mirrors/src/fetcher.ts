@@ -1,6 +1,5 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
 import { defined } from '@relevo/base/assert';
-import { isMutated } from '@relevo/base/mutations';
 import { passing } from '@relevo/base/passing-states';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
@@ -95,8 +94,7 @@ export class Fetcher {
    */
   update(copies: ReadonlySet<PartitionCopy>): void {
     for (const copy of this.#all.keys()) if (!copies.has(copy)) this.#all.delete(copy);
-    const schemasTo =
-      this.#link.registry === undefined || isMutated('records-before-schemas') ? Infinity : 0;
+    const schemasTo = this.#link.registry === undefined ? Infinity : 0;
     let lacksLeader = false;
     for (const copy of copies) {
       const fetched = this.#all.get(copy) ?? {

@@ -30,7 +30,6 @@ import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { RpcError, route } from '@relevo/base/ports';
 import type {
   Channel,
@@ -213,7 +212,7 @@ export class Introductions {
 
   /** Whether the node has checked that this voter is not an older copy. If not, it is asked now. */
   isAcceptedBy(id: BrokerId): boolean {
-    if (this.#acceptedBy.has(id) || isMutated('older-voter-votes-early')) return true;
+    if (this.#acceptedBy.has(id)) return true;
     this.ask(id, { skipsBackoff: true });
     return false;
   }
@@ -353,10 +352,7 @@ export class Introductions {
         id === nodeId ? voter.key.directoryId : (answer?.key.directoryId ?? UNPINNED);
       members.push({ id: brokerId(id), directoryId: isNew ? directoryId : UNPINNED, address });
     }
-    const enough = isMutated('quorum-founded-without-all')
-      ? unknown * 2 < voters.length
-      : unknown === 0;
-    return enough ? members : undefined;
+    return unknown === 0 ? members : undefined;
   }
 
   async #found(voter: IntroducedVoter, founders: readonly Member[]): Promise<void> {

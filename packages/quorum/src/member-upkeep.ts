@@ -14,7 +14,6 @@
  * Each step only depends on the current configuration, so a new leader continues where the last
  * one stopped.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
@@ -137,17 +136,14 @@ export class MemberUpkeep {
   #steps(status: RaftStatus, nowMs: number): MembershipChange[] {
     const { voters, learners } = status.configuration;
     const intents = intentsOf(status.configuration);
-    const isRemoved = (id: BrokerId): boolean =>
-      intents.removed.includes(id) && !isMutated('removed-voter-rejoins');
+    const isRemoved = (id: BrokerId): boolean => intents.removed.includes(id);
     const shouldVote = (id: BrokerId): boolean =>
       !isRemoved(id) &&
       (intents.returning.includes(id) || this.#options.voters.some((one) => one.id === id));
     // A silent learner may be down, or back with yet another disk. It must not block the next steps.
     const isReady = ({ id }: Member): boolean =>
-      shouldVote(id) &&
-      (silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS || isMutated('lost-learner-stays'));
+      shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
     const promotions = learners.filter(isReady).map(({ id }) => promotion(intents, id));
-    if (promotions.length > 0 && isMutated('lost-learner-stays')) return promotions;
     return [
       ...promotions,
       ...[...this.#newcomers.values()].flatMap((one) => this.#stepFor(one, status, nowMs) ?? []),
@@ -176,7 +172,7 @@ export class MemberUpkeep {
     if (!isDue || silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS) return undefined;
     const intents = intentsOf(status.configuration);
     const returns = present.voter && !intents.removed.includes(id) && this.#options.hasObservers();
-    return returns && !isMutated('wiped-voter-loses-vote')
+    return returns
       ? { kind: 'remove', id, intents: withIntent(intents, id, 'returning') }
       : { kind: 'remove', id };
   }

@@ -8,7 +8,6 @@
  * discarded: a flipped bit in it must not stop a healthy peer.
  */
 import { isOlderCopy } from '@relevo/base/incarnation';
-import { isMutated } from '@relevo/base/mutations';
 import { messageOf } from '@relevo/base/errors';
 import type { Disk, Logger } from '@relevo/base/ports';
 import {
@@ -52,9 +51,7 @@ export class PeerMemory {
     const name = `${id} ${directoryId}`;
     const known = this.#newest.get(name);
     const newest = incarnations.at(-1);
-    if (known !== undefined && isOlderCopy(incarnations, known)) {
-      if (!isMutated('older-voter-is-heard')) return known;
-    }
+    if (known !== undefined && isOlderCopy(incarnations, known)) return known;
     if (newest === undefined || newest === known) return undefined;
     this.#newest.delete(name);
     this.#newest.set(name, newest);

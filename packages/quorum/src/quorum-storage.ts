@@ -10,7 +10,6 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { QUORUM_LOG_ID, logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Offset, Term } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -343,7 +342,7 @@ async function openStorage(
     if (name.endsWith(TEMPORARY_SUFFIX)) disk.remove(`${directory}/${name}`);
   }
   const found = readState(deps, { owner: options, directory }) ?? makeState(options, deps);
-  const acceptLoss = options.acceptLoss === true || isMutated('voter-trusts-shortened-log');
+  const acceptLoss = options.acceptLoss === true;
   const mark = found.isOld || acceptLoss ? undefined : markOf(directory, deps);
   const snapshot = readNewestCheckpoint(deps, directory);
   const problem = validateTerm(found.hardState.term);

@@ -9,7 +9,6 @@ import { assert, defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import type { Member, MembershipChange } from '@relevo/raft/configuration';
 import type { Entry, Message } from '@relevo/raft/messages';
@@ -562,7 +561,7 @@ export class RaftDriver {
     const soft = this.#soft;
     if (soft === undefined) return;
     const { role, term } = soft;
-    const hasCommitted = this.#appliedTerm === term || isMutated('leads-before-first-commit');
+    const hasCommitted = this.#appliedTerm === term;
     const isLeader = role === 'leader' && hasCommitted && this.#membersAreCommitted;
     const leaderId = role === 'leader' && !isLeader ? undefined : soft.leaderId;
     const before = this.#reported;

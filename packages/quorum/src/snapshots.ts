@@ -2,9 +2,7 @@
  * Takes snapshots of the state machine after a number of entries or bytes, one at a time. When the
  * file is durable, the entries that it covers are removed from memory and from the log.
  */
-import { logIndex } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { RaftNode } from '@relevo/raft/raft-node';
@@ -84,9 +82,7 @@ export class Snapshots {
     const { core, takeSnapshot, isAheadOf } = this.#deps;
     // The snapshot stays due until the log has caught up with the state machine.
     if (isAheadOf?.(index) === true) return;
-    const metadata = core.snapshotMetadata(
-      isMutated('snapshot-index-behind') ? logIndex(index - 1) : index,
-    );
+    const metadata = core.snapshotMetadata(index);
     if (metadata === undefined) return;
     this.#entries = 0;
     this.#bytes = 0;

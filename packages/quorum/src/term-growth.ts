@@ -11,7 +11,6 @@
  * second the terms last for seven years, with a log line each minute.
  */
 import type { BrokerId, Term } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Logger } from '@relevo/base/ports';
 import { TERM_MAX } from '@relevo/raft/limits';
 
@@ -55,7 +54,7 @@ export class TermGrowth {
   problemWith(term: Term, ours: Term, from: BrokerId): string | undefined {
     const jump = term - ours;
     if (jump <= 0 || this.#isConfirmed(term, from)) return undefined;
-    const left = isMutated('terms-grow-at-will') ? 2 ** 24 : this.#left();
+    const left = this.#left();
     if (jump <= left) return undefined;
     this.#refused++;
     this.#ask(from);

@@ -22,7 +22,6 @@
  * could add it again.
  */
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { numberOfStart } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
@@ -127,14 +126,13 @@ export class VoterDirectory {
     const { disk } = this.#deps;
     if (!this.#isNoted && !this.#options.hasPartitions) return;
     if (!disk.exists(`${this.#directory}/${STATE_FILE}`)) {
-      if (isMutated('voter-keeps-identity-without-log')) return;
       throw damaged(this.#directory, 'the files of the voter are gone');
     }
     if (!this.#isNoted) return;
     const own = this.#lastStart().number;
     const noted = readStart(disk, this.#notePath).number;
     this.#start = Math.max(own, noted) + 1;
-    if (own >= noted || isMutated('older-quorum-passes')) return;
+    if (own >= noted) return;
     const message = `it is an older copy: it is from start ${own} of the voter, which has started ${noted} times`;
     throw damaged(this.#directory, message);
   }
@@ -270,8 +268,7 @@ export class VoterDirectory {
   }
 
   get #directory(): string {
-    const name = isMutated('quorum-among-partitions') ? '__cluster_metadata-0' : QUORUM_DIRECTORY;
-    return `${this.#options.root}/${name}`;
+    return `${this.#options.root}/${QUORUM_DIRECTORY}`;
   }
 
   get #startPaths(): readonly string[] {

@@ -1,9 +1,9 @@
 /** Messages may raise the term as fast as elections can, and further if the sender confirms it. */
-import { withMutation } from '@relevo/base/mutations';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Ports } from '@relevo/base/ports';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
+import { TermGrowth } from '#compiled/term-growth';
 import { QuorumWorld } from './quorum-world.ts';
 
 const DISK = 'AAAAAAAAAAAAAAAAAAAAAA';
@@ -153,32 +153,34 @@ test('a voter that hears from a leader only accepts candidates for the next term
   });
 });
 
-test('a quorum that has reached its last term logs it, and can start over with --force-new-cluster', () =>
-  withMutation('terms-grow-at-will', async () => {
-    const it = new QuorumWorld([1, 2, 3]);
-    await it.world.run(async () => {
-      await it.boot(1, 2, 3);
-      await it.propose(await it.untilLed(), 'before');
-      await it.untilEqual(['before']);
-      const send = await outsider(it);
-      const [, body] = KINDS[3] ?? ['', { case: undefined }];
-      for (let term = STEP; term < LAST_TERM + STEP; term += STEP) {
-        for (const id of [1, 3]) await send(id, 2, Math.min(term, LAST_TERM), body);
-      }
-      const told = (text: string): boolean => it.lines.some(({ event }) => event.includes(text));
-      await it.until('it is logged', () => told('no leader can be elected any more'), 60_000);
-      expect(told('used up most of its terms')).toBe(true);
-      expect(it.leader()).toBeUndefined();
+test('a quorum that has reached its last term logs it, and can start over with --force-new-cluster', async () => {
+  // With the limit, it would take seven years to get there.
+  const limit = vi.spyOn(TermGrowth.prototype, 'problemWith').mockReturnValue(undefined);
+  onTestFinished(() => limit.mockRestore());
+  const it = new QuorumWorld([1, 2, 3]);
+  await it.world.run(async () => {
+    await it.boot(1, 2, 3);
+    await it.propose(await it.untilLed(), 'before');
+    await it.untilEqual(['before']);
+    const send = await outsider(it);
+    const [, body] = KINDS[3] ?? ['', { case: undefined }];
+    for (let term = STEP; term < LAST_TERM + STEP; term += STEP) {
+      for (const id of [1, 3]) await send(id, 2, Math.min(term, LAST_TERM), body);
+    }
+    const told = (text: string): boolean => it.lines.some(({ event }) => event.includes(text));
+    await it.until('it is logged', () => told('no leader can be elected any more'), 60_000);
+    expect(told('used up most of its terms')).toBe(true);
+    expect(it.leader()).toBeUndefined();
 
-      for (const id of [1, 2, 3]) await it.voter(id).process.kill({ unsynced: 'keep' });
-      await it.boot(1, { forceNewCluster: true });
-      await it.untilLed();
-      for (const id of [2, 3]) {
-        it.voter(id).process.disk.wipe();
-        it.voter(id).generation++;
-      }
-      await it.boot(2, 3);
-      await it.propose(await it.untilLed(), 'after');
-      await it.untilEqual(['before', 'after']);
-    });
-  }));
+    for (const id of [1, 2, 3]) await it.voter(id).process.kill({ unsynced: 'keep' });
+    await it.boot(1, { forceNewCluster: true });
+    await it.untilLed();
+    for (const id of [2, 3]) {
+      it.voter(id).process.disk.wipe();
+      it.voter(id).generation++;
+    }
+    await it.boot(2, 3);
+    await it.propose(await it.untilLed(), 'after');
+    await it.untilEqual(['before', 'after']);
+  });
+});

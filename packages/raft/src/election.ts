@@ -5,7 +5,6 @@
  */
 import { assert } from '@relevo/base/assert';
 import { term as toTerm, type BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { isVoter, majorityOf } from './configuration.ts';
 import { sameReplica, type Ballot, type Core } from './core.ts';
 import { becomeLeader } from './leader.ts';
@@ -29,7 +28,6 @@ function startPreVote(core: Core, nowMs: number): void {
     core.resetElectionTimeout(nowMs);
     return;
   }
-  if (isMutated('no-pre-vote')) return startElection(core, false, nowMs);
   core.electionAttempts++;
   const ballots =
     core.role.kind === 'preCandidate' ? core.role.ballots : new Map<BrokerId, Ballot>();
@@ -81,8 +79,6 @@ export function ownVoteIsDurable(core: Core, nowMs: number): void {
  * Answers a pre-vote. Must not change any state, whether it grants the vote or not.
  */
 export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs: number): void {
-  if (isMutated('pre-vote-is-contact') && core.leaderContact)
-    core.leaderContact = { ...core.leaderContact, atMs: nowMs };
   const granted =
     body.nextTerm > core.term &&
     !core.leaderIsAlive(nowMs) &&
@@ -95,7 +91,6 @@ export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs
  * configuration: the candidate may know of newer members than we do.
  */
 export function answerVote(core: Core, message: Message, body: Vote, nowMs: number): void {
-  if (isMutated('learner-refuses-vote') && !isVoter(core.configuration, core.self)) return;
   const { vote } = core;
   const free = vote === undefined ? core.leaderId === undefined : sameReplica(vote, message.from);
   const granted = free && core.log.isCoveredBy({ index: body.lastIndex, term: body.lastTerm });

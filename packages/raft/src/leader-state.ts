@@ -1,6 +1,5 @@
 /** Leader functions that both replication and membership changes use. */
 import { logIndex, type LogIndex } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Core, LeaderRole } from './core.ts';
 import type { Entry, EntryKind } from './messages.ts';
 import { Progress } from './progress.ts';
@@ -43,4 +42,4 @@ export function appendOwn(
  * entries.
  */
 export const leadsForSure = (core: Core, role: LeaderRole): boolean =>
-  core.commit >= role.startIndex || isMutated('leads-before-first-commit');
+  core.commit >= role.startIndex;

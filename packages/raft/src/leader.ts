@@ -4,7 +4,6 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { isReplica, reachedByMajority } from './configuration.ts';
 import type { Core, LeaderRole } from './core.ts';
 import { appendOwn, leadsForSure, trackMembers } from './leader-state.ts';
@@ -103,9 +102,8 @@ export function onHeartbeatReply(
  */
 export function advanceCommit(core: Core, role: LeaderRole): void {
   const { log, configuration } = core;
-  const own = isMutated('quorum-counts-unsynced') ? log.lastIndex : log.persistedIndex;
   const reached = reachedByMajority(configuration, (id) =>
-    id === core.self.id ? own : matchOf(role, id),
+    id === core.self.id ? log.persistedIndex : matchOf(role, id),
   );
   if (reached <= core.commit || reached < role.startIndex) return;
   const before = core.commit;
@@ -135,9 +133,7 @@ function confirmReads(core: Core, role: LeaderRole): void {
   const acked = reachedByMajority(core.configuration, (id) =>
     id === core.self.id ? role.reads.round : (role.peers.get(id)?.roundAcked ?? 0),
   );
-  const states = role.reads.confirmed(
-    isMutated('quorum-reads-by-lease') ? role.reads.round : acked,
-  );
+  const states = role.reads.confirmed(acked);
   if (states.length === 0) return;
   assert(leadsForSure(core, role), 'reads wait for the first commit of the term', {
     commit: core.commit,
@@ -228,9 +224,7 @@ const keyOf = (core: Core, id: BrokerId): ReplicaKey =>
 /** When a majority was last heard from. */
 const quorumContactMs = (core: Core, role: LeaderRole): number =>
   reachedByMajority(core.configuration, (id) =>
-    id === core.self.id || isMutated('no-check-quorum')
-      ? Infinity
-      : (role.peers.get(id)?.lastContactMs ?? -Infinity),
+    id === core.self.id ? Infinity : (role.peers.get(id)?.lastContactMs ?? -Infinity),
   );
 
 const stepDownMs = (core: Core, role: LeaderRole): number =>

@@ -11,7 +11,6 @@
  */
 import { assert, defined, unreachable } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex, type Term } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { Configuration, MembershipChange } from './configuration.ts';
 import { Core, sameReplica, type LeaderRole, type Recovered } from './core.ts';
@@ -150,7 +149,6 @@ export class RaftNode {
    * and that terms do not grow faster than elections can raise them.
    */
   problemWith(message: Message): string | undefined {
-    if (isMutated('impossible-messages-are-taken')) return undefined;
     return validateMessage(message) ?? contradictionOf(this.#core, message);
   }
 

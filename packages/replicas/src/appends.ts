@@ -17,7 +17,6 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { checkNotFrozen, isFrozen } from '@relevo/controller/mirror-rules';
@@ -362,7 +361,7 @@ export class Appends {
     }
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const { lease, image } = this.#deps;
-    const needsAll = acks === -1 || isMutated('extended-lease-takes-any-acks');
+    const needsAll = acks === -1;
     const hasLease = lease.isValid() || (needsAll && this.#hasExtendedLease(partition));
     const refusal = hasLease
       ? refusalOf(image(), at, leaderEpoch, partition, isMarker)
@@ -444,10 +443,7 @@ export class Appends {
     }
     const waiting: WaitingAppend = {
       baseOffset,
-      leaderEpoch:
-        isRepeat && !isMutated('repeat-gets-new-epoch')
-          ? partition.epochAt(baseOffset)
-          : replica.leaderEpoch,
+      leaderEpoch: isRepeat ? partition.epochAt(baseOffset) : replica.leaderEpoch,
       logAppendTimeMs,
       repeatedTimestampMs: isRepeat ? result.timestamp : undefined,
       done,
@@ -497,7 +493,7 @@ export class Appends {
     const { name, topicId } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const image = this.#deps.image();
-    if (isFrozen(image, topicId) && !header.isControl && !isMutated('frozen-takes-writes')) {
+    if (isFrozen(image, topicId) && !header.isControl) {
       // Kafka's producers are told to retry, so that they outlast a switch that is cancelled.
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
       const code = isKafkaClient(producerKind) ? 'NOT_ENOUGH_REPLICAS' : 'POLICY_VIOLATION';

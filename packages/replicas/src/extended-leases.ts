@@ -16,7 +16,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { isMutated } from '@relevo/base/mutations';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import type { LeaderReplica } from '@relevo/broker/leader-replica';
 import type { StoredTopic } from '@relevo/controller/image';
@@ -83,11 +82,9 @@ export class ExtendedLeases {
     const isOutdated = replica.replicas.some((id) =>
       this.#witnesses.get(id)?.outdated.has(replica),
     );
-    if (isOutdated && !isMutated('later-epoch-ignored')) return false;
-    const ageMsMax = isMutated('confirmations-never-expire') ? Infinity : this.#timeoutMs();
-    const oldestMs = this.#deps.clock.monotonicMs() - ageMsMax;
+    if (isOutdated) return false;
+    const oldestMs = this.#deps.clock.monotonicMs() - this.#timeoutMs();
     const isRecent = (id: BrokerId): boolean => this.#confirmedMs(id, replica) > oldestMs;
-    if (isMutated('one-follower-extends-lease')) return replica.successors.some(isRecent);
     return replica.successors.every(isRecent);
   }
 
@@ -96,7 +93,6 @@ export class ExtendedLeases {
    * that no other broker had begun to lead the partition when this method was called.
    */
   async confirm(partition: Partition | undefined): Promise<boolean> {
-    if (isMutated('confirmed-before-request')) return this.covers(partition);
     const replica = partition && this.#leadership(partition);
     if (partition === undefined || replica === undefined) return false;
     const calls = replica.successors.map((id) => this.#witness(id).ask(partition, replica));
@@ -135,7 +131,7 @@ export class ExtendedLeases {
   #leadership(partition: Partition): LeaderReplica | undefined {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#deps.lease.leftMs() === undefined) return undefined;
-    const hasFollower = replica.isr.length > 1 || isMutated('lone-leader-extends-lease');
+    const hasFollower = replica.isr.length > 1;
     return hasFollower && this.#isExtensible(partition) ? replica : undefined;
   }
 
@@ -144,7 +140,7 @@ export class ExtendedLeases {
     const { image, settingsOf } = this.#deps;
     const topic = image().topicsById.get(topicId);
     if (topic === undefined) return false;
-    return !settingsOf(topic).uncleanLeaderElectionEnable || isMutated('unclean-lease-extended');
+    return !settingsOf(topic).uncleanLeaderElectionEnable;
   }
 
   #witness(id: BrokerId): EpochWitness {

@@ -12,7 +12,6 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { RackRule } from '@relevo/base/in-sync';
-import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/broker/divergence';
 import { FollowerReplica } from '@relevo/broker/follower-replica';
@@ -208,7 +207,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
   /** The rewinds in the metadata that the open log has yet to obey. */
   get dueRewinds(): PartitionRewind[] {
-    if (isMutated('rewind-skipped')) return [];
     const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
     return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
   }

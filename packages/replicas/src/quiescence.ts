@@ -10,7 +10,6 @@
  *     quiet      `replica.quiet.ms`, if nothing is due     no loop
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -113,8 +112,7 @@ export class Quiescence {
       dueInMs = Math.min(dueInMs, dueInMsOf(work, partition));
       if (dueInMs <= 0) return partition.wake();
     }
-    if (dueInMs < Infinity && !isMutated('quiet-without-deadline'))
-      this.#deadlines.set(partition, Math.floor(nowMs + dueInMs));
+    if (dueInMs < Infinity) this.#deadlines.set(partition, Math.floor(nowMs + dueInMs));
     else this.#deadlines.delete(partition);
     partition.quiesce();
   }

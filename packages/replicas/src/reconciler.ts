@@ -29,7 +29,6 @@ import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/controller/features';
@@ -181,10 +180,6 @@ export class Reconciler {
       this.#defaults = { ...topicDefaults };
       this.#settings = new WeakMap();
       this.#logConfigs = new WeakMap();
-    }
-    if (!this.#registered && isMutated('old-image-deletes')) {
-      this.#unplaced.start();
-      for (const each of delta.partitions) this.#unplaced.reconcile(each.topic.id, each.partition);
     }
     if (!this.#registered) return;
     // Removals first: a new topic may have the same name.
@@ -500,8 +495,7 @@ export class Reconciler {
         partition.applyLeaderState(wanted, minIsr, racks);
         return;
       }
-      if (partition.log.needsCheck && !isMutated('quiet-log-leads'))
-        return this.#checkFiles(partition);
+      if (partition.log.needsCheck) return this.#checkFiles(partition);
       if (!this.#deps.storeLoads.isReady(partition, leaderEpoch, () => this.review(partition)))
         return;
       partition.becomeLeader(wanted, minIsr, racks);

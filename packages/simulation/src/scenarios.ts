@@ -1,6 +1,4 @@
 /** The scenarios for `npm run simulate -- --scenario NAME`. Each runs with any seed. */
-import { withMutation } from '@relevo/base/mutations';
-import type { Mutation } from '@relevo/base/mutations';
 import type { RunFigures, Scenario } from './cluster/run.ts';
 import { DRILLS, drillsRun } from './drills/drills.ts';
 import { compactionRun } from './scenarios/compaction.ts';
@@ -131,12 +129,11 @@ export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[
   swarm: Object.keys(PROFILES),
 };
 
+export const isScenario = (name: string): name is ScenarioName => Object.hasOwn(SCENARIOS, name);
+
 /** Rejects with a SimulationFailure that says what went wrong. */
 export const runScenario = (
   name: ScenarioName,
   seed: number | string,
-  options: ScenarioOptions & { readonly mutation?: Mutation | undefined } = {},
-): Promise<RunFigures> => {
-  const scenario = SCENARIOS[name];
-  return withMutation(options.mutation, () => scenario(seed, options));
-};
+  options: ScenarioOptions = {},
+): Promise<RunFigures> => SCENARIOS[name](seed, options);

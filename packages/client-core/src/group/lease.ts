@@ -6,7 +6,6 @@
  * and the member may have ended it. Both start after the coordinator received the last heartbeat, and the lease starts when
  * that was sent.
  */
-import { isMutated } from '@relevo/base/mutations';
 
 /** The waiting times of the coordinator, from its answers. */
 export interface Timeouts {
@@ -75,7 +74,6 @@ export class Lease {
 
   /** Call this before each record is handed out. */
   at(nowMs: number): LeaseState {
-    if (isMutated('lease-has-no-end') && this.#timeouts !== undefined) return 'held';
     if (nowMs >= this.endMs) return 'over';
     this.#notice(nowMs);
     return this.#sentMs < this.#blockedMs ? 'unsure' : 'held';

@@ -10,7 +10,6 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { isMutated } from '@relevo/base/mutations';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RpcError, TimerHandle } from '@relevo/base/ports';
 import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
@@ -346,7 +345,7 @@ export class Fetcher {
   #onBroken(sent: readonly SentFetch[], failedInARow: number, error?: RpcError): void {
     for (const { reader, generation } of sent.flatMap(({ readers }) => readers)) {
       if (reader.generation !== generation) continue;
-      if (!isMutated('fetch-waits-for-ever')) reader.isFetching = false;
+      reader.isFetching = false;
       if (reader.follower !== undefined) this.#leaveFollower(reader, 'it cannot be reached');
       else if (isLoginRefusal(error) && this.#isRunning)
         this.#events.onFailed(reader, callError(reader.name, error));
@@ -368,7 +367,7 @@ export class Fetcher {
   #onLeader(view: PartitionView): void {
     const reader = this.#readers.get(keyOf(view.topicId, view.partition));
     if (reader === undefined) return;
-    if (!isMutated('fetch-waits-for-ever')) reader.abandonFetch();
+    reader.abandonFetch();
     reader.failedInARow = 0;
     reader.follower = undefined;
     reader.leaderOnlyUntilMs = -Infinity;

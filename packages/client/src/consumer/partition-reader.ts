@@ -12,7 +12,6 @@ import { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Crc32c, TimerHandle } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -273,7 +272,7 @@ export class PartitionReader {
     const from = this.#lostAt;
     this.#lostAt = undefined;
     // Each replica deletes old records by itself, so a new leader may still have them.
-    if (from !== undefined && this.#wasDeleted && offset <= from && !isMutated('reset-goes-back')) {
+    if (from !== undefined && this.#wasDeleted && offset <= from) {
       this.fetchOffset = from;
       this.start = undefined;
       return undefined;

@@ -10,7 +10,6 @@
  */
 import type { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
-import { isMutated } from '@relevo/base/mutations';
 import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
@@ -470,7 +469,7 @@ export class PartitionSet<Key, Value> {
 
   #begin(reader: PartitionReader, offset: number): void {
     const gap = reader.resumeFetch(offset);
-    if (gap !== undefined && !isMutated('gap-untold')) {
+    if (gap !== undefined) {
       const { topic, partition, name } = reader;
       const { logger } = this.#deps.ports;
       logger.warn('skipped offsets that are no longer in the log', { partition: name, ...gap });

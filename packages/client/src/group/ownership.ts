@@ -1,6 +1,5 @@
 /** A partition that belongs to this consumer, from the time it is taken until it is given up or lost. */
 import { setMaxListeners } from 'node:events';
-import { isMutated } from '@relevo/base/mutations';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred } from '../waiting.ts';
@@ -89,8 +88,7 @@ export class Ownership implements AssignedPartition {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
     this.hasNewRecords = true;
     // Not the epoch of the last record: markers of later epochs may lie between that one and this.
-    const at = isMutated('commit-has-old-epoch') ? this.#firstReturned + 1 : offset;
-    return this.progress.open(offset, this.reader.epochBefore(at) ?? -1);
+    return this.progress.open(offset, this.reader.epochBefore(offset) ?? -1);
   }
 
   finish(records: OpenRecords): void {

@@ -3,7 +3,6 @@
  * the committed offset never passes one that is not finished.
  */
 import { Fifo } from '@relevo/base/fifo';
-import { isMutated } from '@relevo/base/mutations';
 import { deferred } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 
@@ -100,7 +99,7 @@ export class Progress {
   /** The offset to commit. `position`: where reading will continue. */
   reached(position: Reached): Reached {
     const first = this.#open.peek();
-    if (first === undefined || isMutated('unfinished-records-committed')) return position;
+    if (first === undefined) return position;
     return { offset: first.offset, leaderEpoch: first.epochBefore };
   }
 }

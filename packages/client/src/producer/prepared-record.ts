@@ -1,7 +1,6 @@
 /** A record of the user, checked and serialized, ready to be added to a batch. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
@@ -261,8 +260,7 @@ function checkFields<Key, Value>(input: ProducerRecord<Key, Value>): void {
     throw invalid('a record', 'an object with { topic, key, value }', input);
   }
   for (const name in input) {
-    if (isField(name) || !Object.hasOwn(input, name) || isMutated('unknown-fields-dropped'))
-      continue;
+    if (isField(name) || !Object.hasOwn(input, name)) continue;
     throw unknownName(
       'a record has no field',
       name,

@@ -2,7 +2,6 @@
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
-import { isMutated } from '@relevo/base/mutations';
 import { INVALID_TOKEN, formatToken, parseToken } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
@@ -171,7 +170,6 @@ class Places {
 
   /** Whether the partition is here, and has reached the claim's leader epoch. A restore goes back to earlier epochs. */
   isLocal(claim: ReceiptClaim): boolean {
-    if (isMutated('any-replica-calls-lost')) return this.of(claim) !== undefined;
     return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
   }
 

@@ -1,6 +1,5 @@
 /** What classic groups wait for. */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { isMutated } from '@relevo/base/mutations';
 
 /** If a deadline is noticed this late, the process was paused and could hear nobody. */
 const PAUSE_MS = 1000;
@@ -39,7 +38,7 @@ export class ClassicTimers {
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
       // A deadline that is only put off would still look late at the next call.
-      if (!isMutated('late-timers-stay-late')) this.#deadlines.clear();
+      this.#deadlines.clear();
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;
     }

@@ -16,7 +16,6 @@
  * Members that can do something after such an event are told to send a heartbeat at once, so a
  * rebalance takes round trips and not heartbeat intervals.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, Now } from '../shard.ts';
@@ -536,9 +535,6 @@ export class ConsumerGroups {
     for (const group of this.groups.values()) {
       for (const { id, assignment, facts } of group.members.values()) {
         this.sessions.heard(group.id, id, now.monotonicMs, facts.classic?.sessionTimeoutMs);
-        if (isMutated('failover-ends-sessions')) {
-          this.sessions.disconnected(group.id, id, now.monotonicMs);
-        }
         if (assignment.state !== 'unrevoked') continue;
         this.sessions.revoking(group.id, id, now.monotonicMs, facts.rebalanceTimeoutMs);
       }

@@ -4,7 +4,6 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
-import { isMutated } from '@relevo/base/mutations';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import {
   decodeRecordKey,
@@ -247,7 +246,7 @@ export class GroupOffsets {
       const topic = liveNameOf(this.#topics, key.topic);
       return topic === undefined ? [] : [{ ...key, topic }];
     });
-    if (pending.length === 0 || isMutated('pending-offsets-ignored')) return found;
+    if (pending.length === 0) return found;
     const asked = topics?.flatMap(({ topic, partitions }) =>
       partitions.length === 0
         ? pending.filter((key) => key.topic === topic)
@@ -400,8 +399,7 @@ export class GroupOffsets {
     nowMs: number,
   ): number[] {
     const owner = this.#topics.storedAs(storageName);
-    if (owner && this.#topics.isHidden(owner.topicId) && !isMutated('hidden-offsets-expire'))
-      return [];
+    if (owner && this.#topics.isHidden(owner.topicId)) return [];
     const topic = liveNameOf(this.#topics, storageName);
     const isGone = topic === undefined || this.#isOfOldTopic(topic, offsets);
     if (isGone) return [...offsets.partitions()];

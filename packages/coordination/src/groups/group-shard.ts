@@ -7,7 +7,6 @@
  *            └─ GroupOffsets     up to where
  */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { StateSizes } from '@relevo/base/state-budgets';
 import { recordType } from '@relevo/kafka/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
@@ -314,7 +313,6 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   /** A member that got old offsets would process records again, and the new coordinator would accept its commit. */
   needsLatest({ kind }: GroupRequest): boolean {
-    if (isMutated('replaced-coordinator-answers')) return false;
     return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
   }
 
@@ -326,7 +324,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */
   needsAllWritten({ kind }: GroupRequest): boolean {
-    return kind === 'syncGroup' && !isMutated('assignment-unwritten');
+    return kind === 'syncGroup';
   }
 
   /** A member's own leave. If it were lost, nobody would read the member's partitions until its session ends. */

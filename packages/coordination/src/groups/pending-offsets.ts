@@ -3,7 +3,6 @@
  * partition counts already. So the order of the records decides, as it does for compaction, not the order of the markers.
  */
 import { partitionName } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 
@@ -56,7 +55,7 @@ export class PendingOffsets {
       const index = this.at(offset.key)?.indexOf(offset) ?? -1;
       this.drop(offset.key, (_, at) => at === index || (result === 'commit' && at < index));
     }
-    return result === 'commit' || isMutated('aborted-offsets-count') ? own : [];
+    return result === 'commit' ? own : [];
   }
 
   /** Forgets pending offsets of a partition; by default all. */

@@ -16,7 +16,6 @@
  *         otherwise it gets those of its target that nobody else has, and the target epoch
  *             → stable if that is all of them, else unreleased
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, areDisjoint, countPartitions, hasPartition } from './partitions.ts';
 
@@ -88,8 +87,7 @@ function step(current: MemberAssignment, goal: Goal): MemberAssignment {
   for (const [topicId, partitions] of goal.target) {
     for (const partition of partitions) {
       if (hasPartition(assigned, topicId, partition)) continue;
-      const isTaken = goal.isTaken(topicId, partition) && !isMutated('partition-passes-early');
-      if (isTaken) isComplete = false;
+      if (goal.isTaken(topicId, partition)) isComplete = false;
       else put(assigned, topicId, partition, goal.epoch);
     }
   }

@@ -1,5 +1,4 @@
 /** The connections of each run of a broker, and when it was last heard of. */
-import { isMutated } from '@relevo/base/mutations';
 import type { SessionCalls, StoredClient } from './session-calls.ts';
 
 /** The connections of a broker are lost when it is silent for this long. */
@@ -47,7 +46,6 @@ export class Hosts {
 
   /** The clients of silent brokers. */
   lost(nowMs: number): StoredClient[] {
-    if (isMutated('mqtt-will-dies-with-broker')) return [];
     return [...this.#hosts.values()].flatMap((host) => {
       host.heardMs ??= nowMs;
       return nowMs - host.heardMs > HOST_TIMEOUT_MS ? [...host.clients.values()] : [];

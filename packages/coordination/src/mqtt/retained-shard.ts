@@ -6,7 +6,6 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { covers } from '@relevo/base/mqtt-names';
-import { isMutated } from '@relevo/base/mutations';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import type { Adoption } from '../carried/entries.ts';
 import { NOTHING } from '../shard.ts';
@@ -113,7 +112,7 @@ export class RetainedShard implements Shard<
       case 'count':
         return { ...NOTHING, replies: reply(to, this.#messages.rows.size) };
       case 'find':
-        if (this.#hasReached(request.before) || isMutated('mqtt-retained-behind-log'))
+        if (this.#hasReached(request.before))
           return { ...NOTHING, replies: reply(to, this.#find(request)) };
         this.#finds.add(to, request, now);
         return NOTHING;

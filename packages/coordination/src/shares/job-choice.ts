@@ -1,5 +1,4 @@
 /** Which jobs a member gets next: due jobs in order of time, then the others in order of offset. */
-import { isMutated } from '@relevo/base/mutations';
 import { isDue } from './job-intake.ts';
 import { NO_KEY } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
@@ -81,6 +80,6 @@ function* firstOfFreeKeys({ window, delayed }: UnfinishedJobs): Iterable<JobRang
     const { state, key } = range;
     if (state !== 'available' || (key !== NO_KEY && taken.has(key))) continue;
     taken.add(key);
-    if (delayed.retryMsOf(key) === undefined || isMutated('share-retry-overtaken')) yield range;
+    if (delayed.retryMsOf(key) === undefined) yield range;
   }
 }

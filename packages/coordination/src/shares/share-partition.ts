@@ -16,7 +16,6 @@
  * share partition if a write is refused (S4).
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { isMutated } from '@relevo/base/mutations';
 import { JOB_ERROR_LENGTH_MAX } from '@relevo/base/queue-headers';
 import type { CallRefusal, Now } from '../shard.ts';
 import { whyInvalid, whyNotHeld } from './acknowledgement-checks.ts';
@@ -223,8 +222,7 @@ export class SharePartition {
     if (invalid !== undefined) return { code: 'INVALID_REQUEST', message: invalid };
     this.#expireLocks(now);
     const notHeld = whyNotHeld(this.jobs, member, acknowledgements);
-    if (notHeld !== undefined && !isMutated('share-anybody-acknowledges'))
-      return { code: 'INVALID_RECORD_STATE', message: notHeld };
+    if (notHeld !== undefined) return { code: 'INVALID_RECORD_STATE', message: notHeld };
     for (const each of acknowledgements) {
       for (const range of this.jobs.window.isolate(each)) this.#apply(each, range, now);
     }
@@ -251,11 +249,7 @@ export class SharePartition {
   tick(now: Now): void {
     this.#expireLocks(now);
     if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
-    admitDue(
-      this.jobs,
-      this.#rules,
-      isMutated('share-delays-end-together') ? Number.MAX_SAFE_INTEGER : now.wallMs,
-    );
+    admitDue(this.jobs, this.#rules, now.wallMs);
     this.#isExhausted = false;
   }
 
@@ -274,8 +268,7 @@ export class SharePartition {
         continue;
       }
       // An earlier leader stored this attempt, but may never have sent the job.
-      if (range.member === undefined && !isMutated('share-failover-costs-attempt'))
-        this.#giveBack(range);
+      if (range.member === undefined) this.#giveBack(range);
       else
         this.#fail(range, {
           type: 'abandoned',
@@ -311,7 +304,7 @@ export class SharePartition {
         jobs.changed();
         return this.#lock(range, now);
       case 'renew':
-        return isMutated('share-renewal-ignored') ? undefined : this.#lock(range, now);
+        return this.#lock(range, now);
       case 'giveBack':
         return this.#giveBack(range);
     }
@@ -320,7 +313,6 @@ export class SharePartition {
   #lock(range: JobRange, now: Now): void {
     const lockedUntilMs = now.monotonicMs + this.#rules.lockDurationMs;
     this.jobs.window.change(range, { lockedUntilMs, grant: 0 });
-    if (isMutated('share-lock-timer-forgotten')) return;
     this.#nextExpiryMs = Math.min(this.#nextExpiryMs, lockedUntilMs);
   }
 

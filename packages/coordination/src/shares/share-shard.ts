@@ -4,7 +4,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
@@ -242,7 +241,7 @@ export class ShareShard implements Shard<
     const { sequence, events, resultRetentionMs } = request;
     if (sequence <= writer.sequence) return { response: null };
     this.#checkNotHeld(request, 'finish jobs');
-    if (sequence > writer.sequence + 1 && !isMutated('share-stale-writer-accepted')) {
+    if (sequence > writer.sequence + 1) {
       const message = `the state of share group "${request.group}" lacks earlier writes: load it again`;
       throw new ApiError('FENCED_STATE_EPOCH', message);
     }
@@ -297,7 +296,6 @@ export class ShareShard implements Shard<
   /** Throws unless the caller is the current writer. */
   #stateOf(caller: StateWriter): ShareState {
     const state = this.#states.find(caller);
-    if (state !== undefined && isMutated('share-stale-writer-accepted')) return state;
     if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
     if (
       state?.snapshot.stateEpoch === caller.stateEpoch &&
@@ -335,8 +333,7 @@ export class ShareShard implements Shard<
   *#garbage({ wallMs }: Now): Generator<readonly CoordinatorRecord[]> {
     const used = new Set<string>();
     for (const state of this.#states.all()) {
-      const isHidden =
-        this.#deps.topics.isHidden(state.key.topicId) && !isMutated('hidden-jobs-forgotten');
+      const isHidden = this.#deps.topics.isHidden(state.key.topicId);
       if (this.#hasTopic(state) || isHidden) used.add(state.writer.storeId);
       else yield tombstonesOf(state);
     }

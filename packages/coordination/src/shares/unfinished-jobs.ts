@@ -1,5 +1,4 @@
 /** The lasting state of a share partition on its leader, and the changes of it that are not written yet. */
-import { isMutated } from '@relevo/base/mutations';
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
 import { offsetsOf, sizeOf } from './offset-ranges.ts';
@@ -115,7 +114,7 @@ export class UnfinishedJobs {
     const pages = this.delayed.takeChanges();
     return {
       window,
-      pages: isMutated('share-delayed-jobs-not-stored') ? [] : pages,
+      pages,
       events,
       deadLetters,
     };

@@ -6,7 +6,6 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { StateSizes } from '@relevo/base/state-budgets';
 import { NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, NewState, Now, Reply, Shard } from '../shard.ts';
@@ -135,7 +134,7 @@ export class TransactionShard implements Shard<
     const draft = new Draft();
     for (const id of this.#table.all.keys()) {
       const known = this.#table.get(id);
-      if (known === undefined || isMutated('loaded-transactions-forgotten')) continue;
+      if (known === undefined) continue;
       this.#entered(draft, id, known, now);
     }
     return draft;

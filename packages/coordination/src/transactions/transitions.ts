@@ -25,7 +25,6 @@
  * The functions are pure. They throw an ApiError to refuse a call.
  */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { PRODUCER_EPOCH_MAX, isPrepared, resultOf } from './transaction.ts';
 import type {
   BumpCause,
@@ -74,10 +73,6 @@ export function initProducer(
   if (current !== undefined && !isCurrent(known, current)) {
     if (!isFormer(known, current)) throw fenced(known, { transactionalId, ...current });
     if (known.state === 'Empty') return answered(known);
-  }
-  if (known.state === 'Ongoing' && isMutated('successor-does-not-fence')) return answered(known);
-  if (isPrepared(known) && isMutated('waiting-init-bumps-epoch')) {
-    return { next: { ...known, producerEpoch: known.producerEpoch + 1 }, answer: 'wait' };
   }
   if (isPrepared(known)) return { next: known, answer: 'wait' };
   if (known.state === 'Ongoing') {
@@ -175,8 +170,7 @@ function endWithNewEpoch(
 ): Step<ProducerIdentity> {
   const { result, spareProducerId } = request;
   if (isFormer(known, request)) return endAgain(known, request);
-  const ignoresEpoch = isMutated('late-end-ends-next') && known.state === 'Ongoing';
-  if (!isCurrent(known, request) && !ignoresEpoch) throw notCurrent(known, request);
+  if (!isCurrent(known, request)) throw notCurrent(known, request);
   if (isPrepared(known)) return { next: known, answer: 'wait' };
   const prepared: Transaction = {
     ...known,

@@ -16,7 +16,6 @@
  */
 import { ByteWriter, varlongSize } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Crc32c } from '@relevo/base/ports';
 import {
   ATTRIBUTES_AT,
@@ -89,7 +88,7 @@ export function* noteKeys(
     if (count % RECORDS_PER_STEP === 0) yield;
     const { offset, keyAt, keyLength } = cursor;
     if (keyLength < 0 || offset < from) continue;
-    if (!map.put(cursor.bytes, keyAt, keyAt + compared(keyLength), offset)) return offset as Offset;
+    if (!map.put(cursor.bytes, keyAt, keyAt + keyLength, offset)) return offset as Offset;
   }
   return undefined;
 }
@@ -135,8 +134,7 @@ export function* compactRecords(
   const cursor = cursorOf(batch);
   const isNew = header.nextOffset > rules.from;
   const horizonMs = isNew ? undefined : horizonOf(header);
-  const mayDrop = rules.dropsTombstones || isMutated('tombstones-wait-for-nobody');
-  const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs && mayDrop;
+  const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs && rules.dropsTombstones;
   /** Start and end of each run of records that stay. */
   const runs: number[] = [];
   let count = 0;
@@ -222,17 +220,10 @@ function outcomeOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver:
   if (offset >= upTo) return 'stays';
   // Records without a key were appended before the topic was compacted.
   if (keyLength < 0) return 'gone';
-  const latest = map.latest(cursor.bytes, keyAt, keyAt + compared(keyLength));
+  const latest = map.latest(cursor.bytes, keyAt, keyAt + keyLength);
   if (offset < latest) return 'gone';
   return isOver && !cursor.hasValue ? 'expired' : 'stays';
 }
-
-/**
- * How many bytes of a record key are compared with other keys. That is all of them, unless the
- * simulator has switched on the bug `keys-cut-short`.
- */
-const compared = (keyLength: number): number =>
-  isMutated('keys-cut-short') ? Math.min(keyLength, 2) : keyLength;
 
 function copyRuns(from: Uint8Array, runs: readonly number[], to: Uint8Array): void {
   let at = 0;

@@ -8,7 +8,6 @@
  * expires like a tombstone.
  */
 import type { ProducerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { BatchFilter, NONE_ABORTED } from '@relevo/record/batch-filter';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { AbortedIndex } from '../producers/aborted-index.ts';
@@ -54,6 +53,6 @@ export class CompactedTransactions {
    * marker must stay too.
    */
   end({ producerId }: BatchHeader): boolean {
-    return this.#withBatches.delete(producerId) && !isMutated('needed-markers-compacted');
+    return this.#withBatches.delete(producerId);
   }
 }

@@ -5,7 +5,6 @@
  */
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
@@ -276,8 +275,7 @@ export class CompactionPass {
             if (!isNew(header)) continue;
             this.#lastBatches.note(header);
             records += header.recordCount;
-            const counts = !this.#transactions.isAborted(header) || isMutated('aborted-keys-count');
-            if (!header.isControl && counts) {
+            if (!header.isControl && !this.#transactions.isAborted(header)) {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
@@ -400,7 +398,7 @@ export class CompactionPass {
       }
       // Keep the segment's last batch even if it is empty, so that the segment still ends where the
       // next one starts.
-      if (dropped !== undefined && !isMutated('compacted-ends-dropped')) keep(dropped);
+      if (dropped !== undefined) keep(dropped);
     } finally {
       stored.close();
     }

@@ -5,7 +5,6 @@
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Offset, Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Disk } from '@relevo/base/ports';
 import { readHint, replaceFileDurably } from '../files/checkpoint-file.ts';
 import { CLEAN_SHUTDOWN_FILE } from '../files/file-names.ts';
@@ -33,7 +32,7 @@ export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
   const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
   if (!disk.exists(path)) return undefined;
   const ends = endsIn(path, disk);
-  if (!isMutated('clean-mark-stays')) disk.remove(path);
+  disk.remove(path);
   disk.syncDirectoryNow(root);
   return (end) => ends.get(keyOf(end)) === end.endOffset;
 }

@@ -18,7 +18,6 @@
  * the better damage can be told from a torn tail.
  */
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { partitionName } from '@relevo/base/ids';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Incarnation } from '@relevo/base/incarnation';
@@ -343,7 +342,7 @@ export class LogDirectory {
     const directoryName = this.names.claim({ topic, partition });
     const directory = `${this.root}/${directoryName}`;
     const heldRecords = this.#durableLogs.has(name, topicId);
-    const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
+    const isTrusted = !this.#failedLogs.has(name, topicId);
     const isJournalBacked = this.#journal.journalBackedId(name) === topicId;
     const acceptsLoss = this.#failedLogs.isAccepted(name, topicId);
     const isThere =

@@ -7,7 +7,6 @@
  * The disk is never asked whether a name exists: if it ignores case, it says yes to `Orders-0` when
  * it has `orders-0`. Names are compared with the listing of the data directory instead.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { DirectoryEntry, Disk } from '@relevo/base/ports';
 import { META_PROPERTIES_FILE } from './file-names.ts';
 import {
@@ -44,7 +43,7 @@ export class DirectoryNames {
    */
   of({ topic, partition }: TopicPartition): string {
     const usual = partitionDirectory(topic, partition);
-    if (this.#taken.has(usual) || isMutated('directory-names-collide')) return usual;
+    if (this.#taken.has(usual)) return usual;
     if (!this.#hasDigests && this.#isPortable(usual)) return usual;
     const other = digestDirectory(topic, partition);
     if (this.#taken.has(other)) return other;

@@ -9,7 +9,6 @@
  * for it. What consumers need to go on may use half of the reserve: the logs of coordinators, and the
  * markers that end transactions.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
 
@@ -171,7 +170,7 @@ export class FreeSpace implements Fullness {
   #measure(): number {
     const unwritten = this.#tails?.unwrittenBytes ?? 0;
     this.#freeBytes = Math.max(0, this.#disk.freeBytes(this.#path) - unwritten);
-    return this.#freeBytes - (isMutated('reserve-used-up') ? 0 : this.reserveBytes);
+    return this.#freeBytes - this.reserveBytes;
   }
 
   /**

@@ -16,7 +16,6 @@ import { TOPIC_NAME_PATTERN } from '@relevo/base/topic-name';
 import { partitionName, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
@@ -37,8 +36,7 @@ const DEVICE = /^(con|prn|aux|nul|com\d|lpt\d)\./i;
 /**
  * Whether the topic's name is short enough to appear in full in its partitions' directory names.
  */
-export const isOrdinaryTopic = (topic: string): boolean =>
-  topic.length <= ORDINARY_TOPIC_MAX || isMutated('long-names-as-they-are');
+export const isOrdinaryTopic = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
 
 /** The usual name of a partition's directory. */
 export function partitionDirectory(topic: string, partition: number): string {

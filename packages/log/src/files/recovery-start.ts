@@ -12,7 +12,6 @@
  * The producer state at N is in `N.snapshot`. If there is no such file, or it is damaged or the
  * batches do not lead to N, the whole segment is read.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -190,8 +189,7 @@ export class RecoveryStarts {
   /** Reads the latest valid `.recovery` file at or below `recoveryPoint`, if there is one. */
   *load(recoveryPoint: Offset): Steps<RecoveryStart | undefined> {
     const { disk, crc32c, logger } = this.#deps;
-    const upTo = isMutated('recovery-start-not-durable') ? Infinity : recoveryPoint;
-    for (const at of this.#offsets.filter((each) => each <= upTo).toReversed()) {
+    for (const at of this.#offsets.filter((each) => each <= recoveryPoint).toReversed()) {
       const bytes = yield* readHintSteps(disk, this.#path(at));
       const start = bytes === undefined ? undefined : decodeRecoveryStart(at, bytes, crc32c);
       yield PAUSE;

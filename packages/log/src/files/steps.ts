@@ -3,7 +3,6 @@
  * The caller runs the steps either blocking, or asynchronously with pauses. So the same recovery
  * code can run without delaying heartbeats when many logs are recovered.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { isDiskError } from './log-error.ts';
@@ -40,7 +39,6 @@ export function runNow<Result>(steps: Steps<Result>): Result {
 
 /** Runs the steps asynchronously and calls `pace` between them. */
 export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Promise<Result> {
-  if (isMutated('recovery-in-one-piece')) return runNow(steps);
   let next = steps.next();
   while (next.done !== true) {
     let failure: { readonly error: unknown } | undefined;

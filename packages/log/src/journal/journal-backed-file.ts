@@ -3,7 +3,6 @@
  * journal-backed log). The write-ahead journal that all logs share makes its bytes durable. Once
  * the log has a real segment file with the same bytes, calls go to that file.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
 import type { JournalAccount } from './journal-account.ts';
 import type { JournalFiles } from './journal-files.ts';
@@ -145,7 +144,7 @@ export class JournalBackedFile implements DiskFile {
 
   async datasync(): Promise<void> {
     if (this.#real !== undefined) await this.#real.datasync();
-    else if (!isMutated('young-log-unsynced')) await this.#account.sync();
+    else await this.#account.sync();
   }
 
   datasyncNow(): void {

@@ -3,7 +3,6 @@
  * first, so that a cancelled entry never outlives the entry that cancels it. `RetainedFiles`
  * shrinks the files that cannot be deleted because offline logs still need them.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -187,7 +186,7 @@ export class JournalFiles {
 
   async #trim(): Promise<void> {
     const { disk, root, logger, neededFrom } = this.#deps;
-    const needed = neededFrom() + (isMutated('journal-file-deleted-early') ? 1 : 0);
+    const needed = neededFrom();
     const toCompact = this.#toCompact;
     this.#toCompact = undefined;
     if (needed > this.#activeNumber) this.#seal();

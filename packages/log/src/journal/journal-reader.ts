@@ -2,7 +2,6 @@
  * Reads the journal: which entries of each log must be replayed, and which logs may have lost some.
  */
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, DirectoryEntry, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BATCH_OVERHEAD, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
@@ -187,7 +186,7 @@ export class JournalReader {
     const { kind, segment, position, records } = entry;
     let log = this.logs.get(key.name);
     if (kind === 'release') {
-      if (log?.topicId === key.topicId && !isMutated('journal-release-ignored')) release(log);
+      if (log?.topicId === key.topicId) release(log);
       return;
     }
     const isJournalBacked = kind === 'journalBacked';

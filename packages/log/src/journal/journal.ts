@@ -3,7 +3,6 @@
  * durable. README.md explains its rules. This class knows which logs have entries.
  */
 import type { Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { LogError } from '../files/log-error.ts';
@@ -122,8 +121,7 @@ export class Journal {
       files.add(this.accountOf(log).rewrite(records));
       copies.set(log, records);
     }
-    if (!isMutated('journal-rewrite-unsynced'))
-      for (const file of files) file.syncNowTo(file.sizeBytes);
+    for (const file of files) file.syncNowTo(file.sizeBytes);
     for (const [log, records] of copies) {
       this.accountOf(log).rewritten();
       log.entries = [{ kind: 'journalBacked', position: 0, records }];

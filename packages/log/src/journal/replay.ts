@@ -3,7 +3,6 @@
  * Recovery runs afterwards.
  */
 import { concatBytes } from '@relevo/base/bytes';
-import { isMutated } from '@relevo/base/mutations';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { writeFile } from '../files/checkpoint-file.ts';
 import type { DirectoryNames } from '../files/directory-names.ts';
@@ -73,7 +72,7 @@ export function* completeSegments(
   { disk, root, names }: Target,
 ): Steps<void> {
   const directory = `${root}/${names.of(log)}`;
-  if (log.entries.length === 0 || isMutated('journal-not-replayed')) return;
+  if (log.entries.length === 0) return;
   if ((readTopicId(disk, directory) ?? log.topicId) !== log.topicId) return;
   for (const base of new Set(log.entries.map(({ segment }) => segment ?? 0))) {
     const path = `${directory}/${offsetFileName(base, LOG_SUFFIX)}`;

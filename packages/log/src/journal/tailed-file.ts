@@ -5,7 +5,6 @@
  * flushes the tail; if that fails, the tail stays in memory.
  */
 import { assert } from '@relevo/base/assert';
-import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
 import { writeOffLoop } from '../files/checkpoint-file.ts';
 import type { Tail, Tails } from './tails.ts';
@@ -61,7 +60,6 @@ export class TailedFile implements DiskFile, Tail {
   writeTail(): void {
     if (this.#length === 0) return;
     const tail = this.#buffer.subarray(0, this.#length);
-    if (isMutated('tail-dropped-without-room')) this.#setLength(0);
     this.#file.write(tail, this.#from);
     this.#setLength(0);
     this.ageSteps = 0;
@@ -112,7 +110,7 @@ export class TailedFile implements DiskFile, Tail {
   }
 
   async datasync(): Promise<void> {
-    if (!isMutated('tail-unwritten-at-sync')) this.writeTail();
+    this.writeTail();
     await this.#file.datasync();
   }
 

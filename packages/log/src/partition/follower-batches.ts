@@ -1,4 +1,3 @@
-import { isMutated } from '@relevo/base/mutations';
 import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -38,7 +37,7 @@ export function checkFollowerBatches(
       const message = `the batch at offset ${expected} has leader epoch ${header.partitionLeaderEpoch}, the one before has ${epoch}`;
       throw new LogError('oldLeaderEpoch', message);
     }
-    if (header.partitionLeaderEpoch > after.leaderEpoch && !isMutated('stored-epochs-trusted')) {
+    if (header.partitionLeaderEpoch > after.leaderEpoch) {
       const { partitionLeaderEpoch } = header;
       const message = `the batch at offset ${expected} has leader epoch ${partitionLeaderEpoch}, but the leader's is ${after.leaderEpoch}`;
       throw new LogError('badBatch', message);

@@ -6,7 +6,6 @@
  */
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import type { LogParts } from './log-parts.ts';
@@ -127,8 +126,7 @@ export class LogRetention {
    * offline.
    */
   #removeBelow(start: Offset): void {
-    if (this.#log.deps.beginsAt === undefined || isMutated('segments-go-before-known'))
-      this.#remove(start);
+    if (this.#log.deps.beginsAt === undefined) this.#remove(start);
     else if (!this.#isWaiting) void this.#removeWhenKnown(start);
   }
 
@@ -140,7 +138,7 @@ export class LogRetention {
     const durable = this.#log.segments.active.baseOffset;
     this.#isWaiting = true;
     try {
-      if (!isMutated('segments-go-before-successor')) await this.#log.commit.request();
+      await this.#log.commit.request();
       // A deletion of records may have saved a later start meanwhile, which must not be undone.
       await deps.beginsAt?.(this.#log.startOffset);
       if (health.state === 'online' && generation === this.#log.generation) {

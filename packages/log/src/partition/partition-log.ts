@@ -15,7 +15,6 @@
 import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import type { JournalAccount } from '../journal/journal-account.ts';
@@ -207,8 +206,7 @@ export class PartitionLog {
     const parts = this.#parts;
     // With `flush.mode=os`, records count as synced once they are written to the file. But records
     // appended before a switch to that mode may still be buffered in this process (`hasTail`).
-    const isWritten =
-      parts.config.flushMode === 'os' && (!parts.hasTail || isMutated('tail-acknowledged'));
+    const isWritten = parts.config.flushMode === 'os' && !parts.hasTail;
     return isWritten ? parts.endOffset : parts.durability.end;
   }
   /**

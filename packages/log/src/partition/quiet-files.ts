@@ -11,7 +11,6 @@
  * After a check, only an append keeps a file open. A failover checks more logs at once than a process
  * may have open files.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { DiskFile } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
@@ -101,7 +100,7 @@ export class QuietFiles {
   *#checkSteps(): Steps<void> {
     const log = this.#log;
     const { health, segments, directory } = log;
-    const unchecked = isMutated('quiet-files-trusted') ? [] : [...segments.all];
+    const unchecked = [...segments.all];
     for (const segment of unchecked) {
       health.assertOnline();
       if (!this.needsCheck) return;

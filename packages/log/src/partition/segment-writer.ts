@@ -6,7 +6,6 @@
 import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError, isDiskError } from '../files/log-error.ts';
@@ -73,7 +72,6 @@ export class SegmentWriter {
       this.contiguous.note(header);
       log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
       at += header.sizeInBytes;
-      if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
       log.endOffset = header.nextOffset;
     }
     log.durability.appended(segment, bytes, usesJournal);
@@ -83,7 +81,7 @@ export class SegmentWriter {
 
   #mayJournal(): boolean {
     const { config, files, deps, durability } = this.#log;
-    const syncs = config.flushMode === 'sync' || isMutated('tail-acknowledged');
+    const syncs = config.flushMode === 'sync';
     return syncs && files.isMade && deps.space?.isLow !== true && durability.mayJournal;
   }
 

@@ -41,7 +41,6 @@
  * clients a refusal is fatal, so they write as to a new topic. A promoted mirror counts as restored.
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { hasSequence } from './producer-entry.ts';
 import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
@@ -138,7 +137,7 @@ export function decideBatch(
   const { kind, isIdIssued, entry, isAdmitted } = producer;
   if (batch.producerId === NO_PRODUCER_ID) return NEW;
   const isIdValid = isIdIssued || (isKafkaClient(kind) && batch.producerId >= 0);
-  if (!isIdValid && !isMutated('producer-id-to-come-taken')) return refused('unissuedId');
+  if (!isIdValid) return refused('unissuedId');
   if (batch.isControl || !hasSequence(batch)) return NEW;
   if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
   if (isForgotten(batch, producer)) {
@@ -149,7 +148,6 @@ export function decideBatch(
   const usual = isAdmitted ? NEW : decideBySequence(batch, entry);
   if (restore === undefined || kind === 'relay' || entry?.epoch !== batch.producerEpoch)
     return usual;
-  if (isMutated('restored-log-trusts-sequences')) return usual;
   return decideAfterRestore(batch, kind, entry.batches, restore, usual);
 }
 

@@ -13,7 +13,6 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { limitedLogger } from '@relevo/base/limited-logger';
-import { isMutated } from '@relevo/base/mutations';
 import type { Logger, Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { ENTRY_BYTES } from './producer-entry.ts';
@@ -138,7 +137,7 @@ export class ProducerBudget {
    */
   #shrink(reason: Reason, targetBytes: number): void {
     if (this.usedBytes <= targetBytes) return;
-    const minAgeMs = isMutated('young-producer-forgotten') ? 0 : this.minAgeMs;
+    const { minAgeMs } = this;
     const rankMax = reason === 'idle' ? this.#deps.clock.monotonicMs() - minAgeMs : 0;
     const queue = new DeadlineQueue<Candidate>();
     const offer = (member: BudgetMember, rest: Candidate['rest']): void => {

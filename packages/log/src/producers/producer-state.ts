@@ -15,7 +15,6 @@
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { isLastingId } from '@relevo/base/lasting-ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
@@ -229,7 +228,6 @@ export class ProducerState implements BudgetMember {
 
   /** Call it before new batches get the offsets from `end` on. Throws a DiskError. */
   endsAt(end: Offset): void {
-    if (isMutated('ages-outlive-truncation')) return;
     if (this.history?.truncateTo(end) === true) this.#limits?.discardFile();
   }
 
@@ -249,7 +247,7 @@ export class ProducerState implements BudgetMember {
     if (producerId === NO_PRODUCER_ID || !hasSequence(batch) || this.#entries.has(producerId))
       return undefined;
     const shed = this.#youngShed;
-    if (shed !== undefined && mayRepeat(shed, batch) && !isMutated('shed-producer-trusted'))
+    if (shed !== undefined && mayRepeat(shed, batch))
       return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; use a new producer, or give the brokers a larger heap`;
     return this.#limits?.budget.refusal(this);
   }
@@ -258,8 +256,7 @@ export class ProducerState implements BudgetMember {
     for (const entry of this.#stored.values()) {
       const id = entry.producerId;
       const isOpen = this.transactions.open.has(id) || this.#openAtSnapshot?.has(id) === true;
-      if (isOpen && !isMutated('open-transaction-forgotten')) continue;
-      if (!isLastingId(id) || isMutated('lasting-producer-forgotten')) yield entry;
+      if (!isOpen && !isLastingId(id)) yield entry;
     }
   }
 
@@ -326,7 +323,7 @@ export class ProducerState implements BudgetMember {
     }
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
-    if (marker.transactionVersion >= EPOCH_BUMP_VERSION && !isMutated('late-marker-ends-next')) {
+    if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
       // With `transaction.version` 2, a marker bumps the producer's epoch (KIP-890), but the
       // producer already has this marker's epoch. So the marker is a repeat or late, and must not
       // end the producer's next transaction.
@@ -406,8 +403,7 @@ export class ProducerState implements BudgetMember {
       known?.epoch === epoch
         ? known
         : { producerId, epoch, batches: [], marker: known?.marker, receivedMs };
-    const isIgnored = isMutated('expiry-ignores-markers') && marker !== undefined;
-    entry.receivedMs = isIgnored ? (known?.receivedMs ?? 0) : receivedMs;
+    entry.receivedMs = receivedMs;
     if (marker !== undefined) {
       this.#openAtSnapshot?.delete(producerId);
       const before = entry.marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
@@ -434,7 +430,7 @@ export class ProducerState implements BudgetMember {
       }
     }
     this.transactions.note(batch, marker, receivedMs);
-    if (entry !== known || this.#entries.size > 1 || isIgnored) {
+    if (entry !== known || this.#entries.size > 1) {
       this.#entries.delete(producerId);
       this.#entries.set(producerId, entry);
       // To find a map's first entry, V8 steps over all that were deleted before it.
@@ -483,10 +479,6 @@ export class ProducerState implements BudgetMember {
   }
 
   #isSilent(entry: ProducerEntry, nowMs: number): boolean {
-    if (isMutated('producers-expire-by-record-time')) {
-      const newest = Math.max(...[...this.#entries.values()].map(timestampOf));
-      return timestampOf(entry) < newest - this.#expirationMs;
-    }
     return entry.receivedMs < nowMs - this.#expirationMs;
   }
 
@@ -514,8 +506,6 @@ const repeatOf = ({ offset, timestamp }: LastMarker): Duplicate => ({
   nextOffset: (offset + 1) as Offset,
   timestamp,
 });
-
-const timestampOf = (entry: ProducerEntry): number => entry.batches.at(-1)?.timestamp ?? 0;
 
 /**
  * Builds the result for a duplicate append from the offsets and timestamp of the original batch.

@@ -7,7 +7,6 @@
  * its marker.
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { AbortedIndex } from './aborted-index.ts';
 import type { Marker } from '../segment/markers.ts';
@@ -113,7 +112,7 @@ export class TransactionState {
     if (firstOffset === undefined) return;
     this.#open?.delete(producerId);
     while ((this.#ended.at(-1)?.firstOffset ?? -1) > firstOffset) this.#ended.pop();
-    if (!isMutated('unreplicated-marker-counts')) this.#ended.push({ firstOffset, markerOffset });
+    this.#ended.push({ firstOffset, markerOffset });
     if (result === 'commit') return;
     const lastStableOffset = this.#firstOpen ?? markerOffset + 1;
     const entry = { producerId, firstOffset, lastOffset: markerOffset, lastStableOffset };

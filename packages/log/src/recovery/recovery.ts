@@ -10,7 +10,6 @@
  * corruption too. Everything that is kept is synced before it is used. `known-extent.ts` defines
  * what the log must contain. Batches that no producer snapshot covers are always checked.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -234,7 +233,7 @@ class Recovery {
     const { directory } = this.#options;
     const { start, segment } = this.#known;
     const first = bases[0] ?? ZERO;
-    if (start !== undefined && first > start && !isMutated('missing-segment-passes')) {
+    if (start !== undefined && first > start) {
       const what = `the log starts at offset ${start}, but its first segment at ${first}`;
       throw corrupt(directory, `${what}: older segments are missing`);
     }
@@ -471,7 +470,7 @@ class Recovery {
   /** Throws if a log that ends at `end` lacks synced records. */
   #assertEnd(end: Offset): void {
     const { syncedEnd } = this.#known;
-    if (end >= syncedEnd || isMutated('damage-is-torn-tail')) return;
+    if (end >= syncedEnd) return;
     const message = `it ends at offset ${end}, but all records below ${syncedEnd} were synced`;
     throw corrupt(this.#options.directory, message);
   }
@@ -546,7 +545,7 @@ class Recovery {
    */
   *#judge(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
     const fileBytes = segment.file().size();
-    if (end.position === fileBytes || isMutated('damage-is-torn-tail')) return;
+    if (end.position === fileBytes) return;
     const expected = segment.nextOffset;
     // The valid batches end exactly where the next segment starts, so no record is missing. The
     // bytes after them can be left from a truncation: it starts a new segment, and a power cut may
@@ -691,8 +690,7 @@ const ascending = (a: number, b: number): number => a - b;
  * (`epoch-file.ts`), so they must be read from the batches.
  */
 export function firstToScan(bases: readonly Offset[], recoveryPoint: Offset): number {
-  const mayBeginThere = isMutated('only-segment-not-read') ? 1 : 0;
-  const last = bases.findLastIndex((base) => base < recoveryPoint + mayBeginThere);
+  const last = bases.findLastIndex((base) => base < recoveryPoint);
   return Math.max(0, last);
 }
 

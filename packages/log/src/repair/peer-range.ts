@@ -12,7 +12,6 @@
  * other's batches.
  */
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, baseOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -105,7 +104,7 @@ export class PeerRange {
     const mayLackMarkers = baseOffset > from && peer.markersRemovedBelow > from;
     const fits =
       this.#fits(peer, from, header) && (!mayLackMarkers || (await this.#hasMarkers(answer)));
-    if (!fits && !isMutated('repair-mixes-any-logs')) return undefined;
+    if (!fits) return undefined;
     const within = (below: number): number => (below > from ? Math.min(below, to) : 0);
     this.limits = higherLimits(this.limits, {
       below: within(gaps.below),

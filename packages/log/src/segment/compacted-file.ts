@@ -2,7 +2,6 @@
  * The file that compaction writes to replace one or more segments, with its indexes. Batches can be
  * compressed off the event loop while the next ones are prepared; they are written in order.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -161,7 +160,7 @@ export class CompactedFile {
   async #startSync(): Promise<void> {
     this.#flush();
     this.#unsyncedBytes = 0;
-    if (!isMutated('compacted-file-unsynced')) await this.#file.datasync();
+    await this.#file.datasync();
   }
 
   close(): void {

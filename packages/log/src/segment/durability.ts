@@ -7,7 +7,6 @@
  * pending changes, only the journal is synced.
  */
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
@@ -41,7 +40,7 @@ export interface DurabilityDeps {
 /** Pending changes are few, and most logs have none. So their sets are arrays, which share this one. */
 const NONE: readonly never[] = [];
 
-const including = <Item>(items: readonly Item[], item: Item): readonly Item[] =>
+const including = <Item,>(items: readonly Item[], item: Item): readonly Item[] =>
   items.includes(item) ? items : [...items, item];
 
 export class Durability {
@@ -124,8 +123,7 @@ export class Durability {
 
   /** Whether an entry in the journal is enough to make the next append durable. */
   get mayJournal(): boolean {
-    const isSettled = !this.hasWork || isMutated('journal-before-release');
-    return !this.#isNew && isSettled && this.#deps.journal?.acceptsAppends === true;
+    return !this.#isNew && !this.hasWork && this.#deps.journal?.acceptsAppends === true;
   }
 
   /**
@@ -256,7 +254,7 @@ export class Durability {
   async run(logEnd: Offset): Promise<void> {
     this.#runEnd = logEnd;
     let syncsFiles = this.hasWork;
-    if (!syncsFiles && this.#journaled !== undefined && !isMutated('journal-unsynced')) {
+    if (!syncsFiles && this.#journaled !== undefined) {
       try {
         await this.#deps.journal?.sync();
       } catch (error) {
@@ -264,7 +262,7 @@ export class Durability {
         // The journal could not be synced, so sync the segment, which has the same bytes. If that
         // fails on a full disk, the segment stays marked as unsynced for the next `run`.
         this.flushJournaled();
-        syncsFiles = !isMutated('journal-failure-ignored');
+        syncsFiles = true;
       }
     }
     if (syncsFiles) await this.#syncFiles();
@@ -290,11 +288,10 @@ export class Durability {
 
   async #syncFiles(): Promise<void> {
     const { newLogSlots, journal } = this.#deps;
-    if (!isMutated('tail-unwritten-at-sync')) this.#deps.writeTail?.();
+    this.#deps.writeTail?.();
     const mustRelease = this.#mustRelease;
     this.#truncatedInRun = this.#truncated.reduce(including, this.#truncatedInRun);
     this.#truncated = NONE;
-    if (isMutated('journal-released-early') && this.#journaled) await journal?.release();
     await (this.#isNew && newLogSlots !== undefined
       ? newLogSlots.runEagerly(() => this.#work(), 'urgent')
       : this.#work());
@@ -318,9 +315,9 @@ export class Durability {
     const work: Promise<void>[] = [];
     for (const segment of segments) work.push(syncSegment(segment));
     for (const path of this.#files) work.push(this.#syncFile(path));
-    if (this.#namesChanged) work.push(this.#syncNames(this.#directory));
+    if (this.#namesChanged) work.push(this.#disk.syncDirectory(this.#directory));
     if (this.#parentChanged) {
-      work.push(this.#deps.syncParent?.() ?? this.#syncNames(parentOf(this.#directory)));
+      work.push(this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentOf(this.#directory)));
     }
     this.#segments = NONE;
     this.#files = NONE;
@@ -340,10 +337,6 @@ export class Durability {
       if (!this.#segments.includes(segment) && segment !== this.#journaled) segment.unpin();
     }
     for (const segment of removed) segment.purge();
-  }
-
-  async #syncNames(directory: string): Promise<void> {
-    if (!isMutated('directory-unsynced')) await this.#disk.syncDirectory(directory);
   }
 
   async #syncFile(path: string): Promise<void> {

@@ -12,7 +12,6 @@
  */
 import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
@@ -306,7 +305,6 @@ export class LogScrub {
       this.#queue.unshift(place.segment);
       return undefined;
     }
-    if (isMutated('scrub-finds-nothing')) return undefined;
     const what = isRead ? 'a read failed' : 'the log is damaged';
     return this.#host.damaged(what, error, defined(this.#segment, 'the scrubbed segment'));
   }

@@ -7,7 +7,6 @@
  * the batch before. A read from within a gap starts with the batch after it. Returned batches are
  * always checked, even recent ones: the disk's cache or memory may damage them too.
  */
-import { isMutated } from '@relevo/base/mutations';
 import {
   BATCH_OVERHEAD,
   LOG_OVERHEAD,
@@ -126,7 +125,6 @@ export class ReadPlan {
   #tooHigh(bytes: Uint8Array, start: number, size: number): Uint8Array | undefined {
     const { segment } = this.#request;
     const next = nextOffsetAt(bytes, start);
-    if (isMutated('damage-reads-as-end')) return NOTHING;
     if (next > segment.nextOffset) this.#fault(`offsets up to ${next}`, start);
     if (size > bytes.length - start) return this.#readAgain(start, size);
     const problem = validateStoredBatch(bytes, start, size, this.#request);
@@ -166,7 +164,7 @@ export class ReadPlan {
     const last = next - 1;
     const { gaps } = this.#request.segment;
     const isThere = gaps.allow(this.#base ?? base, base, next) && last === (this.#last ?? last);
-    if (isThere || isMutated('stored-batches-unchecked')) return;
+    if (isThere) return;
     const wanted =
       this.#base === undefined ? `offsets up to ${this.#last}` : `offset ${this.#base}`;
     this.#fault(`found offsets ${base} to ${last}, expected ${wanted}`, at);
@@ -184,7 +182,7 @@ export class ReadPlan {
       if (size > most - end || next > upTo) break;
       const problem = this.#problemOf(bytes, end, size, expected);
       // Return the batches before the damage. The next read will report it.
-      if (problem !== undefined && (end > start || isMutated('damage-reads-as-end'))) break;
+      if (problem !== undefined && end > start) break;
       if (problem !== undefined) this.#fault(problem, end);
       expected = next;
       end += size;
@@ -196,7 +194,7 @@ export class ReadPlan {
   #problemOf(bytes: Uint8Array, at: number, size: number, expected: number): string | undefined {
     if (size < BATCH_OVERHEAD) return `invalid batch size ${size}`;
     const isNext = mayFollow(expected, bytes, at, size, this.#request.segment.gaps);
-    if (!isNext && !isMutated('stored-batches-unchecked')) {
+    if (!isNext) {
       return `found offset ${baseOffsetAt(bytes, at)}, expected ${expected}`;
     }
     return validateStoredBatch(bytes, at, size, this.#request);

@@ -2,7 +2,6 @@
  * Checks a batch that was read from disk, before it is returned to a reader (invariant L5: a
  * damaged batch is never served or replicated).
  */
-import { isMutated } from '@relevo/base/mutations';
 import {
   CRC_AT,
   LEADER_EPOCH_AT,
@@ -34,7 +33,6 @@ export function validateStoredBatch(
   size: number,
   { crc32c, epochAt }: BatchCheck,
 ): string | undefined {
-  if (isMutated('stored-batches-unchecked')) return undefined;
   if (!verifyCrc(bytes, at, size, crc32c)) {
     return `CRC mismatch, the header says ${uint32At(bytes, at + CRC_AT)}`;
   }
@@ -42,7 +40,7 @@ export function validateStoredBatch(
   if (magic !== MAGIC) return `magic is ${magic}, expected ${MAGIC}`;
   const epoch = int32At(bytes, at + LEADER_EPOCH_AT);
   const known = epochAt(baseOffsetAt(bytes, at));
-  if (known < 0 || epoch === known || isMutated('stored-epochs-trusted')) return undefined;
+  if (known < 0 || epoch === known) return undefined;
   return `its leader epoch is ${epoch}, expected ${known}`;
 }
 

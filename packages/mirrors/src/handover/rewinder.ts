@@ -4,7 +4,6 @@
  * has the logs rewound. Every step can be repeated, so any coordinator can take over.
  */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { problemOf } from '@relevo/base/passing-states';
 import { Semaphore } from '@relevo/base/semaphore';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
@@ -119,10 +118,7 @@ export class Rewinder {
         await keepFirstMoment(this.#deps, this.#link, { name, changeId }, entries);
       for (const note of await stateImport.forget(this.#link, entries)) this.#notes.add(note);
     } else {
-      const state =
-        moment && !isMutated('failover-forgets-state')
-          ? await readState(this.#deps, moment)
-          : new Map<string, Uint8Array>();
+      const state = moment ? await readState(this.#deps, moment) : new Map<string, Uint8Array>();
       for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
     }
     const isWhole = short.size === 0 && entries.every((one) => one.moment?.isReached !== false);
@@ -216,5 +212,5 @@ export class Rewinder {
 }
 
 /** Like `Promise.all`, but waits for the rest after a failure, so that attempts do not overlap. */
-const allEnded = <Result>(all: readonly Promise<Result>[]): Promise<Result[]> =>
+const allEnded = <Result,>(all: readonly Promise<Result>[]): Promise<Result[]> =>
   Promise.allSettled(all).then(() => Promise.all(all));

@@ -11,7 +11,6 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, offset, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -142,7 +141,7 @@ export class StrandedRecords {
     const [stable, cutEnd] = [stables[partition] ?? 0, ends[partition] ?? 0];
     const start = this.#isOldCopy ? startOffset : Math.max(stable, startOffset);
     const end = this.#isOldCopy ? Math.min(cutEnd, endOffset) : endOffset;
-    if (isMutated('stranded-unsaved') || start >= end) return 0;
+    if (start >= end) return 0;
     const markers = await markersIn(
       this.#cursor(this.#topic.id, partition, start, endOffset),
       cutEnd,
@@ -163,7 +162,6 @@ export class StrandedRecords {
       while ((later.at(-1)?.offset ?? Infinity) < baseOffset) later.pop();
       const marker = later.at(-1);
       const isTorn =
-        !isMutated('torn-transaction-unsaved') &&
         isTransactional &&
         (marker?.offset ?? Infinity) >= cutEnd &&
         !committed.includes(producerId);

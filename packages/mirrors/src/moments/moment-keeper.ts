@@ -11,7 +11,6 @@
  * tear. A topic that is no longer selected is not copied, and so has no part in the moments.
  */
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { hasTimelines } from '@relevo/controller/features';
 import type { MomentCommit } from '@relevo/controller/mirror-changes';
@@ -200,7 +199,7 @@ export class MomentKeeper {
         );
       });
       if (behind.length > 0) this.#obstacle = heldBy(behind);
-      return behind.length === 0 || isMutated('moment-before-copy');
+      return behind.length === 0;
     };
     const passed = this.#pending.splice(
       0,

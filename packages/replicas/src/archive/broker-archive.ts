@@ -13,7 +13,6 @@ import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import type { Offset } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
-import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
@@ -222,7 +221,6 @@ export class BrokerArchive implements BackgroundWork {
    * compaction may not pass this offset, nor remove tombstones.
    */
   readsUpTo(partition: Partition): number {
-    if (isMutated('compaction-passes-point')) return Infinity;
     const uploadsTo = this.#find(partition)?.uploader.uploadsTo ?? Infinity;
     return Math.min(uploadsTo, this.points.limitOf(partition));
   }
@@ -450,5 +448,4 @@ export class BrokerArchive implements BackgroundWork {
  * Uploads end at the last stable offset, because only below it is it known which transactions were
  * aborted.
  */
-const stableEndOf = (partition: Partition): number =>
-  isMutated('uploads-pass-stable-offset') ? partition.highWatermark : partition.lastStableOffset;
+const stableEndOf = (partition: Partition): number => partition.lastStableOffset;

@@ -17,7 +17,6 @@ import { rateLimit } from '@relevo/archive/rate-limit';
 import { TailWriter, reusedBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
 import { overDistance } from '@relevo/base/distance';
-import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
@@ -104,7 +103,7 @@ export class PointUploads {
   }
 
   get holdsWatermarks(): boolean {
-    return this.#hold !== undefined && !isMutated('watermarks-not-held');
+    return this.#hold !== undefined;
   }
 
   /**

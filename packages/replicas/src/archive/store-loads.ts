@@ -13,7 +13,6 @@ import { readBackup } from '@relevo/archive/backups';
 import { failureOf, unavailable } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
 import { storedPartition } from '@relevo/controller/partition-image';
@@ -205,6 +204,4 @@ export class StoreLoads {
 }
 
 const lacksUploads = (partition: Partition): boolean =>
-  partition.pointer.isTiered &&
-  !continuesUploads(partition, partition.pointer) &&
-  !isMutated('short-log-wins');
+  partition.pointer.isTiered && !continuesUploads(partition, partition.pointer);

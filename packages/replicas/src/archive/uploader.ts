@@ -20,7 +20,6 @@ import type { Span } from '@relevo/archive/read-back';
 import { assert, defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
@@ -116,7 +115,6 @@ export class Uploader {
    */
   get removedBelow(): number {
     const { tombstonesRemovedBelow, markersRemovedBelow } = this.partition.log.compaction;
-    if (isMutated('backup-lacks-tombstones')) return 0;
     return Math.max(tombstonesRemovedBelow, markersRemovedBelow);
   }
 

@@ -15,7 +15,6 @@
  */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
@@ -235,7 +234,6 @@ export class Retention implements BackgroundWork {
     const isUploaded =
       role !== undefined && hasRemotePart(pointer) && pointer.endOffset <= partition.rewindFloor;
     let hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
-    if (isUploaded && isMutated('local-retention-before-upload')) hold = keepFrom(highWatermark);
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
     log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
     if (partition.localLogStartOffset > before) role?.boundsMoved();
@@ -268,12 +266,10 @@ export class Retention implements BackgroundWork {
     if (!settings.groupProtectsRetention) return this.#holdForDelays(partition, kept);
     const { leader: role, logStartOffset: start } = partition;
     if (role === undefined) {
-      if (isMutated('followers-delete-alone')) return undefined;
       return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
     }
     const lowest = this.#lowest(role);
     if (lowest.kind === 'none') return undefined;
-    if (lowest.kind === 'unknown' && isMutated('unknown-groups-are-none')) return undefined;
     return {
       from: lowest.kind === 'known' ? lowest.offset : start,
       bytesMax: limitOf(settings.groupProtectsRetentionBytes),

@@ -5,7 +5,6 @@
  * missing from the image proves nothing: the image may be old. An incomplete directory left by a
  * crash never held synced records, and is removed too.
  */
-import { isMutated } from '@relevo/base/mutations';
 import { messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
@@ -81,10 +80,10 @@ export class StrayDirectories {
 
   /** Whether the metadata says that the topic with this id was deleted. */
   isOfDeletedTopic(topicId: Uuid | undefined): boolean {
-    if (topicId === undefined || isMutated('deleted-directories-stay')) return false;
+    if (topicId === undefined) return false;
     const { storedTopics, deletedTopics } = this.#deps.image();
     if (storedTopics.has(topicId)) return false;
-    return deletedTopics.has(topicId) || isMutated('absent-is-deleted');
+    return deletedTopics.has(topicId);
   }
 
   #scanIn(delayMs: number): void {

@@ -17,7 +17,6 @@
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
-import { isMutated } from '@relevo/base/mutations';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { mayLackChanges } from '@relevo/controller/activation';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
@@ -80,8 +79,7 @@ export class UnplacedLogs {
     for (const lost of directory.lost) {
       const known = this.#placementOf(lost);
       const isNew = known !== undefined && isNewReplica(known, localId);
-      const isNeeded = !isNew || isMutated('deleted-log-is-lost');
-      if (known?.replicas.includes(localId) === true && isNeeded) continue;
+      if (known?.replicas.includes(localId) === true && !isNew) continue;
       logger.info('a partition directory is missing, but not needed any more', {
         partition: lost.name,
       });
@@ -95,7 +93,7 @@ export class UnplacedLogs {
       if (strays.isOfDeletedTopic(topicId) || known?.replicas.includes(localId) === true) continue;
       if (!canMove || topicId === undefined || known === undefined || mayLackChanges(known))
         stray.push(name);
-      else if (!isMutated('moved-logs-stay')) this.#waiting.set(keyOf(topicId, partition), name);
+      else this.#waiting.set(keyOf(topicId, partition), name);
     }
     if (stray.length > 0) this.#keep(stray);
   }

@@ -4,7 +4,6 @@
  */
 import { isLost } from '@relevo/archive/objects';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
 import type { Crc32c } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
@@ -148,7 +147,7 @@ export class ReceiptReader {
     // many times.
     this.bytes += cursor.end - cursor.start;
     const isEqual = recordCrcOf(cursor, this.#deps.crc32c) === claim.recordCrc;
-    if (header.isControl || (!isEqual && !isMutated('receipt-record-uncompared'))) {
+    if (header.isControl || !isEqual) {
       return { state: 'DIFFERENT', message: 'the offset has another record', lost };
     }
     return { state: header.crc === claim.batchCrc ? 'IDENTICAL' : 'EQUAL', committed, aborted };
@@ -193,7 +192,7 @@ const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
  * replaced without knowing it, and lack what its successor wrote.
  */
 const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
-  (leadsEpoch !== undefined && leadsEpoch >= leaderEpoch) || isMutated('any-replica-calls-lost');
+  leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
 
 function outcomeOf(
   { log: { transactions }, highWatermark }: Partition,

@@ -8,7 +8,6 @@
 import { Loading } from '@relevo/archive/loading';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/broker/client-latency';
 import { LogError } from '@relevo/log/files/log-error';
@@ -123,8 +122,6 @@ export class RemoteRange implements LogRange {
       : copy;
     if (!(batches instanceof Uint8Array)) return { kind: 'onlyEmpty', nextOffset };
     if (upTo !== 'stable') return { kind: 'batches', batches, aborted: NONE_ABORTED };
-    if (isMutated('remote-aborts-from-local-log'))
-      return withLocalAborts(partition, options, batches);
     const aborted = block.aborted.filter(
       (transaction) => transaction.firstOffset < nextOffset && transaction.lastOffset >= offset,
     );
@@ -147,12 +144,11 @@ const withLocalAborts = (
  * transaction that was aborted during that read begins after these batches, so it is not listed.
  */
 function abortedIn(
-  { log, follower }: Partition,
+  { log }: Partition,
   from: number,
   batches: Uint8Array,
 ): readonly AbortedTransaction[] {
   const { aborted } = log.transactions;
-  if (isMutated('follower-omits-aborts') && follower) return NONE_ABORTED;
   if (aborted.parts.length === 0) return NONE_ABORTED;
   return aborted.between(from, endOffsetOf(batches) ?? from);
 }

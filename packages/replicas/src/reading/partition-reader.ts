@@ -12,7 +12,6 @@
 import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
 import type { Clock } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/broker/client-latency';
@@ -145,9 +144,7 @@ export class PartitionReader {
     const { offset, upTo, maxBytes, atLeastOne } = options;
     const readReplica = this.#deps.followerReads?.select(partition, options);
     if (readReplica !== undefined) return { ...recordsOf(attempt), readReplica };
-    const readsAgain =
-      isMutated('watermark-read-twice') && upTo === 'stable' && offset < attempt.lastStableOffset;
-    const end = endOf(partition, readsAgain ? 'committed' : upTo);
+    const end = endOf(partition, upTo);
     if (offset >= end || (maxBytes === 0 && !atLeastOne)) return recordsOf(attempt);
     const range = offset < partition.localLogStartOffset ? this.#remote : this.#local;
     const read = range.read(partition, options, end);
@@ -209,8 +206,6 @@ export class PartitionReader {
     reason: Exclude<ReadOutcome, ReadRecords>,
   ): ReadOutcome {
     if (!isAtFollower) return reason;
-    if (isMutated('follower-says-out-of-range') && options.offset > partition.logEndOffset)
-      return refused({ code: 'OFFSET_OUT_OF_RANGE', message: reason.kind });
     const { followerReads, image } = this.#deps;
     followerReads?.changed(partition);
     const refusal = refused(notLeaderRefusal(image(), at, partition));

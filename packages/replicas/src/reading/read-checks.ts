@@ -9,7 +9,6 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
-import { isMutated } from '@relevo/base/mutations';
 import type { StoreError } from '@relevo/base/object-store';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { judgePosition } from '@relevo/broker/divergence';
@@ -61,12 +60,12 @@ export class ReadChecks {
   ): Refusal | undefined {
     const { lease, extendedLeases, image } = this.#deps;
     const hasLease = lease.isValidOrExtended() || extendedLeases.covers(partition);
-    if (!hasLease && !isMutated('reads-without-lease')) return leaseRefusal(lease);
-    return refusalOf(image(), at, isMutated('fetch-epoch-ignored') ? -1 : leaderEpoch, partition);
+    if (!hasLease) return leaseRefusal(lease);
+    return refusalOf(image(), at, leaderEpoch, partition);
   }
 
   get isCertain(): boolean {
-    return this.#deps.lease.isCertain() || isMutated('reads-without-lease');
+    return this.#deps.lease.isCertain();
   }
 
   /**
@@ -77,8 +76,7 @@ export class ReadChecks {
     partition: Partition,
     { offset, lastEpoch }: ReadOptions,
   ): EpochEnd | undefined | Loading {
-    if (lastEpoch === undefined || lastEpoch < 0 || isMutated('truncation-untold'))
-      return undefined;
+    if (lastEpoch === undefined || lastEpoch < 0) return undefined;
     const epoch = (partition.leader ?? partition.follower)?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
     if (lastEpoch > epoch) {
       const message =
@@ -99,8 +97,7 @@ export class ReadChecks {
     this.#assertCertain(partition);
     // Report no divergence until this leader's log is known to have all acknowledged records
     // (`isVerified`). Until then, the leader may be the one that is wrong, not the client.
-    if (!partition.state.isVerified && !isMutated('unconfirmed-leader-diverges'))
-      assertKnowsLatest(partition);
+    if (!partition.state.isVerified) assertKnowsLatest(partition);
     return verdict.from;
   }
 
@@ -155,7 +152,6 @@ export class ReadChecks {
 
 /** Returns the offset below which a reader with this isolation may read. */
 export function endOf(partition: Partition, upTo: ReadOptions['upTo']): Offset {
-  if (isMutated('follower-serves-uncommitted') && partition.follower) return partition.logEndOffset;
   if (upTo === 'stable') return partition.lastStableOffset;
   return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
 }

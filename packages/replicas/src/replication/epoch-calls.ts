@@ -1,6 +1,5 @@
 /** Both ends of the call with which a leader asks another replica to confirm its leader epochs. */
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Channel, Clock, Route, Timers, Transport } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -44,8 +43,7 @@ export function epochsRoute(
         const partition = table.find(topicId, number);
         const knownEpoch = storedPartition(image(), topicId, number)?.leaderEpoch ?? -1;
         const follows = partition?.follower?.replica.leaderEpoch === leaderEpoch;
-        if (isMutated('any-epoch-confirmed')) confirmed.push(index);
-        else if (knownEpoch > leaderEpoch) outdated.push(index);
+        if (knownEpoch > leaderEpoch) outdated.push(index);
         else if (follows && isExtensible(partition)) confirmed.push(index);
         index++;
       }

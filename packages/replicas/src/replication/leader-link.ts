@@ -12,7 +12,6 @@ import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { RpcError } from '@relevo/base/ports';
 import type {
   Channel,
@@ -235,8 +234,7 @@ export class LeaderLink {
       replica.phase === 'preparing' &&
       partition.log.syncedEndOffset === partition.logEndOffset
     ) {
-      if (partition.log.needsCheck && !isMutated('quiet-log-subscribes'))
-        return this.#checkFiles(followed);
+      if (partition.log.needsCheck) return this.#checkFiles(followed);
       const position = { lastEpoch: partition.lastEpoch, endOffset: partition.logEndOffset };
       this.#perform(followed, replica.prepared(position, this.#deps.clock.monotonicMs()));
     }
@@ -559,7 +557,6 @@ export class LeaderLink {
 
   /** Reports the damage to the leader, which then checks its log. */
   #reportDamage({ partition, role }: Followed): void {
-    if (isMutated('damage-untold')) return;
     const { topicId, number, logEndOffset: offset } = partition;
     const { leaderEpoch } = role.replica;
     this.#damaged.push({ partition: { topicId, partition: number }, leaderEpoch, offset });
@@ -707,9 +704,7 @@ export class LeaderLink {
         followerPosition({
           handle,
           leaderEpoch: role.replica.leaderEpoch,
-          syncedEndOffset: isMutated('follower-reports-unsynced')
-            ? partition.logEndOffset
-            : role.replica.syncedEndOffset,
+          syncedEndOffset: role.replica.syncedEndOffset,
           ...this.#startsOf(partition, role),
         }),
       );

@@ -9,7 +9,6 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
 import { judgeFollower } from '@relevo/broker/divergence';
@@ -355,7 +354,7 @@ export class ReplicationServer {
     // A new replica may learn of its reassignment before this leader does. The leader would ignore
     // the log position of a broker that is not a replica yet, so it refuses the subscription, and
     // the follower retries.
-    if (!role.replica.replicas.includes(session.brokerId) && !isMutated('new-replica-unheard')) {
+    if (!role.replica.replicas.includes(session.brokerId)) {
       session.refuse(handle, leaderEpoch, 'NOT_LEADER_OR_FOLLOWER');
       return;
     }

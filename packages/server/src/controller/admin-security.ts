@@ -4,7 +4,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type { Route, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
@@ -44,7 +43,7 @@ export const securityRoute = ({
       const behind = [...image().brokers.values()].find(
         ({ id, fenced }) => !fenced && metadataIndex(id) < index,
       );
-      if (behind === undefined || isMutated('revocation-answered-early')) return { index };
+      if (behind === undefined) return { index };
       if (waitedMs >= SPREAD_MAX_MS) {
         throw new ApiError(
           'REQUEST_TIMED_OUT',

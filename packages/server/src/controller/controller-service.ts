@@ -12,7 +12,6 @@
 import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import { brokerEpoch, brokerId, leaderEpoch, partitionEpoch, uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type {
   Clock,
@@ -389,9 +388,7 @@ export class ControllerService {
     const { publisher, propose, logger } = this.#deps;
     const mine = (): boolean => this.#state.name === 'activating' && this.#state.term === term;
     try {
-      await (barrier && !isMutated('leads-before-first-commit')
-        ? propose(encodeRecords([]))
-        : undefined);
+      await (barrier ? propose(encodeRecords([])) : undefined);
       if (!mine()) throw this.#refusal();
       this.#proposals.begin(publisher.image());
       const { clusterId, supported } = this.#options;

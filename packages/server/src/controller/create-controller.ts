@@ -1,7 +1,6 @@
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Route } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { LoadReports } from '@relevo/controller/cluster-load';
@@ -202,11 +201,9 @@ function controllersOf(quorum: RaftDriver, configured: readonly Voter[]): Map<Br
   const { configuration, leaderId, leaderAddress } = quorum.status();
   const removed: readonly number[] = intentsOf(configuration).removed;
   const all = configured.filter(({ id }) => !removed.includes(id));
-  if (!isMutated('controllers-only-from-settings')) {
-    all.push(...configuration.voters, ...configuration.learners);
-    // Add the leader too: if this node's log is behind, its list of members may lack the leader.
-    if (leaderId !== undefined && leaderAddress) all.push({ id: leaderId, address: leaderAddress });
-  }
+  all.push(...configuration.voters, ...configuration.learners);
+  // Add the leader too: if this node's log is behind, its list of members may lack the leader.
+  if (leaderId !== undefined && leaderAddress) all.push({ id: leaderId, address: leaderAddress });
   return new Map(all.map(({ id, address }) => [brokerId(id), address]));
 }
 

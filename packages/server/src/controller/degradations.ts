@@ -8,7 +8,6 @@ import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/cluster-load';
 import type { DegradeBroker } from '@relevo/controller/commands';
@@ -118,7 +117,7 @@ export class Degradations {
       .map(({ id }) => brokerId(id))
       .filter((id) => id !== this.#nodeId && !isDegraded(image, id))
       .find((id) => isEligible(image, id) || !image.brokers.has(id));
-    if (to === undefined || isMutated('degraded-controller-stays')) return;
+    if (to === undefined) return;
     logger.info('handing over leadership of the quorum', { why, to });
     quorum.transferLeadership(to).catch((error: unknown) => {
       logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });

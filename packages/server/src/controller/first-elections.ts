@@ -4,7 +4,6 @@
  * half of the time for heartbeats, and for the brokers to set up their new partitions.
  */
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -40,7 +39,6 @@ export class FirstElections {
    * partitions that the previous controller left without a first leader.
    */
   takeOver(image: ClusterImage): void {
-    if (!isResumed()) return;
     for (const { partitions } of image.storedTopics.values()) {
       if (partitions.some(isNeverLed)) return this.#schedule(0);
     }
@@ -53,7 +51,7 @@ export class FirstElections {
   observe(delta: MetadataDelta): void {
     // A broker that is serving again may be able to lead new partitions for which earlier rounds of
     // elections found no leader.
-    const servesAgain = delta.brokers.length > 0 && isResumed();
+    const servesAgain = delta.brokers.length > 0;
     if (!servesAgain && !delta.partitions.some(({ after }) => isNeverLed(after))) return;
     this.#again = true;
     this.#schedule(0);
@@ -95,9 +93,3 @@ export class FirstElections {
     );
   }
 }
-
-/**
- * Whether the election of new partitions' first leaders resumes after a controller failover, or
- * when a broker returns. Always true, unless the simulator has switched on this deliberate bug.
- */
-const isResumed = (): boolean => !isMutated('first-elections-forgotten');

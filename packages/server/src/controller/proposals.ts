@@ -21,7 +21,6 @@
 import { assert } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { LogIndex } from '@relevo/base/ids';
 import { logIndex } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
@@ -227,10 +226,7 @@ export class Proposals {
     // request arrived.
     if (this.#open.units.length > 0) return this.#join(this.#open);
     const last = [...this.#inFlight].at(-1);
-    await Promise.all([
-      last === undefined ? undefined : this.#join(last),
-      isMutated('refusals-unconfirmed') ? undefined : this.confirmed(),
-    ]);
+    await Promise.all([last === undefined ? undefined : this.#join(last), this.confirmed()]);
   }
 
   #join(batch: Batch): Promise<void> {

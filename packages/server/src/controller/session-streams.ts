@@ -18,7 +18,6 @@
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import { brokerEpoch, brokerId, logIndex } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId, LogIndex } from '@relevo/base/ids';
 import type {
   Clock,
@@ -193,8 +192,7 @@ export class SessionStreams {
         this.#heardOf(broker.id);
       });
     }
-    const isAll = unheard.size === 0 || isMutated('fenced-before-all-are-heard');
-    if (isAll) this.#stockTaken(stock);
+    if (unheard.size === 0) this.#stockTaken(stock);
   }
 
   /**
@@ -275,7 +273,7 @@ export class SessionStreams {
           this.#refuse(connection, 'STALE_BROKER_EPOCH');
         }
       } else if (before.fenced !== after.fenced) {
-        if (after.fenced && !isMutated('unfenced-unaware')) {
+        if (after.fenced) {
           this.#sessions.fenced(after.id, after.epoch, delta.to);
         }
         if (connection !== undefined) this.#reply(connection);
@@ -333,7 +331,7 @@ export class SessionStreams {
   #heard(connection: Connection, heartbeat: BrokerHeartbeat): void {
     const broker = this.#deps.image().brokers.get(connection.brokerId);
     const nowMs = this.#deps.clock.monotonicMs();
-    const counts = this.#record(connection, heartbeat, nowMs) || isMutated('deaf-broker-leads');
+    const counts = this.#record(connection, heartbeat, nowMs);
     if (broker === undefined || this.#refusalOf(connection, heartbeat.brokerEpoch) !== undefined) {
       this.#refuseConfirmed(connection, heartbeat.brokerEpoch);
       return;
@@ -397,7 +395,6 @@ export class SessionStreams {
       this.#reply(connection);
     };
     connection.unconfirmed++;
-    if (isMutated('heartbeats-unconfirmed')) return counted();
     // Before it replies, the controller confirms with the quorum that it is still active. For an
     // unfenced broker, that can wait for the next regular Raft heartbeat. A fenced broker cannot
     // serve without the reply, so it does not wait for that heartbeat.

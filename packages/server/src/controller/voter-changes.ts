@@ -6,7 +6,6 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
@@ -34,7 +33,7 @@ export const hasObservers = ({ features }: ClusterImage): boolean =>
   levelOf(features, METADATA_VERSION) >= MOVES_LEVEL;
 
 const keepsVacancies = ({ features }: ClusterImage): boolean =>
-  levelOf(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL && !isMutated('vacant-vote-forgotten');
+  levelOf(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
 
 export function checkAddsVoters(image: ClusterImage): void {
   if (!hasObservers(image))

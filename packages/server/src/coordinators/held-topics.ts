@@ -1,7 +1,6 @@
 /** Groups, queues and sessions must stand still in a topic that is frozen, or about to be rewound. */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNotFrozen } from '@relevo/controller/mirror-rules';
 import { awaitsRewind } from '@relevo/controller/parts/mirrors';
@@ -21,7 +20,7 @@ export function holdOn(
     return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
   }
   try {
-    if (!isMutated('frozen-takes-progress')) checkNotFrozen(image, topicId, action);
+    checkNotFrozen(image, topicId, action);
     return undefined;
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;

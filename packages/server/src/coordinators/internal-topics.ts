@@ -1,7 +1,6 @@
 /** Creates the topics in which services of the brokers keep their state. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
@@ -60,8 +59,6 @@ export class InternalTopics {
     const { controller } = this.#deps;
     try {
       const request = { ...topic, name, topicId, assignment: [], validateOnly: false };
-      if (isMutated('internal-topic-too-small'))
-        request.replicationFactor = this.#deps.image().brokers.size;
       await controller.createTopic({ ...request, internal: true });
     } catch (error) {
       const isThere = error instanceof ApiError && error.code === 'TOPIC_ALREADY_EXISTS';

@@ -13,7 +13,6 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
@@ -477,8 +476,7 @@ export class RunningShard<Request, Response, Notice> {
       this.#refuse(replies, refusal);
       return false;
     }
-    const isEarly = isMutated('markers-before-decision') && notices.length > 0;
-    if (this.#nextOffset <= this.#highWatermark || isEarly) this.#deliver(decision);
+    if (this.#nextOffset <= this.#highWatermark) this.#deliver(decision);
     else if (replies.length > 0 || notices.length > 0) {
       const deadlineMs = this.#deps.clock.monotonicMs() + COMMIT_TIMEOUT_MS;
       this.#waiting.add(this.#nextOffset, deadlineMs, decision);

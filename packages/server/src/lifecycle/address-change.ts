@@ -15,7 +15,6 @@
 import { messageOf } from '@relevo/base/errors';
 import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
 import { brokerId, type BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { isNeededForWrites } from '@relevo/controller/balancer/can-stop';
@@ -96,7 +95,7 @@ export class AddressChange {
     // Older versions did not store their addresses, so the node may have moved since their run.
     this.#isPending =
       before?.some((ip) => !ipAddresses.includes(ip)) ?? directory.incarnations.length > 1;
-    if (this.#isPending && !isMutated('moved-broker-leads')) void this.#wait();
+    if (this.#isPending) void this.#wait();
     else this.#finish();
   }
 

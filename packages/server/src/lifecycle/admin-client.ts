@@ -15,7 +15,6 @@ import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { isMutated } from '@relevo/base/mutations';
 import type { Method, Ports } from '@relevo/base/ports';
 import { subjectsOf } from '@relevo/controller/claims';
 import type { SubjectPath } from '@relevo/controller/claims';
@@ -427,7 +426,6 @@ export class ControllerAdminClient {
   }
 
   async #hasClaims(path: string): Promise<boolean> {
-    if (isMutated('late-change-lands') || isMutated('late-grant-applied')) return false;
     if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
     // Ask the controller: a broker that has just started or is cut off may not know the current
     // `metadata.version`.

@@ -10,7 +10,6 @@
  * too.
  */
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
@@ -62,7 +61,6 @@ export class DiskHealthCheck {
     const nowMs = this.#deps.clock.monotonicMs();
     const lastMs = this.#diskTimeMs(this.#checkedAtMs - this.#lastTookMs, this.#lastTookMs);
     if (this.#beganAtMs !== undefined) {
-      if (isMutated('hung-disk-looks-healthy')) return 0;
       return Math.max(lastMs, this.#diskTimeMs(this.#beganAtMs, nowMs - this.#beganAtMs));
     }
     if (nowMs - this.#checkedAtMs >= FRESH_MS && !this.#closed) void this.#writeAndSync(nowMs);

@@ -3,7 +3,6 @@
  * the broker is fenced. The node must then not tell a client that something does not exist.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { Timers } from '@relevo/base/ports';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ControllerAdminClient } from './admin-client.ts';
@@ -65,7 +64,6 @@ export class MetadataFreshness {
    * requests to the controller.
    */
   async untilCurrent(): Promise<void> {
-    if (isMutated('starting-broker-denies-topics')) return;
     if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
     // Below `metadata.version` 1, the controller may be too old to tell its committed index.
     if (levelOf(this.#publisher.image().features, METADATA_VERSION) < 1) return;
@@ -153,7 +151,6 @@ export class MetadataFreshness {
   }
 
   #caughtUp(): boolean {
-    if (isMutated('starting-broker-denies-topics')) return true;
     if (!this.#isInformed) {
       this.#isInformed =
         this.#lifecycle === undefined

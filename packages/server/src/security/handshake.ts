@@ -14,7 +14,6 @@
  * who forwards everything is not detected; that needs TLS.
  */
 import { ByteWriter, utf8Encode } from '@relevo/base/bytes';
-import { isMutated } from '@relevo/base/mutations';
 import type { HmacSha256 } from '@relevo/base/ports';
 
 export const NONCE_BYTES = 32;
@@ -58,7 +57,7 @@ export function isProved(
   hmacSha256: HmacSha256,
 ): boolean {
   const statement = statementOf(side, encounter);
-  let proved = isMutated('any-proof-is-taken');
+  let proved = false;
   for (const secret of secrets) {
     if (areEqual(hmacSha256(secret, statement), proof)) proved = true;
   }

@@ -8,7 +8,6 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { RpcError, route as makeRoute } from '@relevo/base/ports';
 import type {
   Allocate,
@@ -74,7 +73,7 @@ const RESPONSE: Codec<Response> = {
 };
 
 const responseOf =
-  <Out>(codec: Codec<Out>, message: Out): Response =>
+  <Out,>(codec: Codec<Out>, message: Out): Response =>
   (allocate) =>
     codec.encode(message, allocate);
 
@@ -131,7 +130,7 @@ export class MemberRoutes {
   #unproven(served: Route): Route {
     const { method } = served;
     const check = (caller: CallContext): void => {
-      if (!this.#options.required() || isMutated('callers-prove-nothing')) return;
+      if (!this.#options.required()) return;
       const { address } = caller;
       this.#deps.refusals.warn('refused an unauthenticated caller', {
         address,
@@ -285,9 +284,7 @@ export class MemberRoutes {
       callerId: hello.nodeId,
       listenerId: nodeId,
       callerNonce: hello.nonce.slice(),
-      listenerNonce: isMutated('nonces-come-again')
-        ? new Uint8Array(NONCE_BYTES)
-        : this.#deps.random.bytes(NONCE_BYTES),
+      listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
     };
     stream.send(
       responseOf(MemberChallengeCodec, {
@@ -361,7 +358,10 @@ function decoded<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   }
 }
 
-const encoding = <Out>(stream: MessageStream<Response>, codec: Codec<Out>): MessageStream<Out> => ({
+const encoding = <Out,>(
+  stream: MessageStream<Response>,
+  codec: Codec<Out>,
+): MessageStream<Out> => ({
   send: (message) => stream.send(responseOf(codec, message)),
   queuedBytes: () => stream.queuedBytes(),
   end: () => stream.end(),

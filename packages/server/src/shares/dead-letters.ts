@@ -9,7 +9,6 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { checkNotMirrored } from '@relevo/controller/mirror-rules';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
@@ -115,7 +114,7 @@ export class DeadLetters {
     const options = {
       producerId: producerId(batch.producerId),
       producerEpoch: producerEpoch(0),
-      baseSequence: isMutated('share-dead-letter-sequence-reused') ? 0 : batch.sequence,
+      baseSequence: batch.sequence,
     };
     // Check the permission to write to the dead-letter topic again. Preparing the batch can take as
     // long as a failover, and the permission may have been revoked meanwhile.

@@ -5,7 +5,6 @@
  * that are due in the next seconds.
  */
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { learnKeys } from '@relevo/coordination/shares/job-intake';
 import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
 import { NO_KEY } from '@relevo/coordination/shares/job-window';
@@ -272,7 +271,7 @@ export class JobReader {
         `the leader cannot read offset ${offset} yet: try again shortly`,
       );
     }
-    const filter = new BatchFilter(isMutated('share-aborted-jobs-delivered') ? [] : read.aborted);
+    const filter = new BatchFilter(read.aborted);
     for (let at = 0; at < read.batches.length;) {
       const header = readBatchHeader(read.batches, at);
       const bytes = read.batches.subarray(at, at + header.sizeInBytes);

@@ -4,7 +4,6 @@
  */
 import type { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type {
   OpenedState,
   SharePartitionId,
@@ -176,7 +175,6 @@ export class StateStore {
     const { resultRetentionMs } = settingsOf(group);
     const request = { ...this.#writer, ...change, sequence, resultRetentionMs };
     this.#state = 'writing';
-    if (isMutated('share-confirmed-before-stored')) this.#answer(() => true, undefined);
     this.#calledMs = clock.monotonicMs();
     const shouldContinue = ({ message }: ApiError): boolean => {
       this.#obstacle = message;

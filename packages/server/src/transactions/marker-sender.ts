@@ -7,7 +7,6 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
@@ -111,7 +110,6 @@ export class MarkerSender {
     // A permanently deleted topic needs no transaction marker. If a new topic is now stored under
     // the same name, that topic gets the marker, because the producer may have written to it.
     if (topic === undefined || known === undefined) return;
-    if (topic.deletion !== undefined && isMutated('hidden-topics-get-no-markers')) return;
     const { leader, leaderEpoch } = known;
     if (leader === NO_BROKER) {
       const message = `${partitionName(labelOf(topic), partition)} has no leader: ${whyNoLeader(known)}`;

@@ -1,7 +1,5 @@
 /** One run of one seed. Jobs and outcomes are plain data, so that worker processes can run them. */
 import { messageOf } from '@relevo/base/errors';
-import { withMutation } from '@relevo/base/mutations';
-import type { Mutation } from '@relevo/base/mutations';
 import type { RunFigures } from '../cluster/run.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioName } from '../scenarios.ts';
@@ -18,7 +16,8 @@ export interface Job {
   readonly scenario: ScenarioName;
   readonly seed: number | string;
   readonly profile?: string | undefined;
-  readonly mutation?: Mutation | undefined;
+  /** The name of a mutation. Only a worker whose bundle was built with it may run the job. */
+  readonly mutation?: string | undefined;
   /** Replaces the plan that the seed would draw. */
   readonly plan?: unknown;
   /** Default: a short one, and only if the run fails. */
@@ -42,7 +41,7 @@ export async function runJob(
   job: Job,
   { recordings }: Pick<SwarmOptions, 'recordings'> = {},
 ): Promise<Outcome> {
-  const { scenario, seed, profile, mutation, plan } = job;
+  const { scenario, seed, profile, plan } = job;
   const transcript = new Transcript(job.transcript === 'full');
   const coverage = job.hasCoverage === true ? new RunCoverage() : undefined;
   const observer: Observer = {
@@ -56,7 +55,7 @@ export async function runJob(
       : plannerOf(scenario).run(seed, plan, options);
   const before = cpuMs();
   try {
-    const figures = await withObserver(observer, () => withMutation(mutation, run));
+    const figures = await withObserver(observer, run);
     return {
       figures: { ...figures, coverage: { ...figures.coverage, ...coverage?.counts() } },
       transcript: job.transcript === undefined ? [] : transcript.lines(),

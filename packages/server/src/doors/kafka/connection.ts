@@ -17,7 +17,6 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type {
   Clock,
   Logger,
@@ -504,10 +503,9 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
 
   #sendAnswered(): void {
     for (;;) {
-      const at = isMutated('answers-overtake') ? this.#firstAnswered() : 0;
-      const next = this.#queue[at];
+      const next = this.#queue[0];
       if (next === undefined || !next.isAnswered || this.#isClosed || this.#hasEnded) return;
-      this.#queue.splice(at, 1);
+      this.#queue.shift();
       this.#started -= 1;
       this.#queuedBytes -= next.bytes;
       const { response, onSent } = next;
@@ -518,12 +516,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
         this.#unread.set(this.#unread.bytes + bytes);
         this.#unread.stalled(() => this.client.close(TOO_SLOW));
       }
-      if (isMutated('fetched-memory-used-again')) onSent?.();
     }
-  }
-
-  #firstAnswered(): number {
-    return this.#queue.findIndex(({ isAnswered }) => isAnswered);
   }
 
   /**

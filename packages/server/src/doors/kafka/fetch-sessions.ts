@@ -11,7 +11,6 @@
  * A client whose session is gone, or that got no new one, sends all partitions again.
  */
 import type { ErrorCode } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Random } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
@@ -69,7 +68,6 @@ export class ReadPartition implements FetchTarget {
    * unless one of those two offsets does.
    */
   tell(highWatermark: number, logStart: number): boolean {
-    if (isMutated('session-forgets-epoch')) this.leaderEpoch = -1;
     const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
     this.toldHighWatermark = highWatermark;
     this.toldLogStart = logStart;

@@ -10,7 +10,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { markedId } from '@relevo/base/lasting-ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
@@ -83,11 +82,7 @@ export class ProducerIds {
       });
       await this.#asking;
     }
-    const isTwice = isMutated('producer-id-given-twice');
-    const isKnown =
-      isTwice || isMutated('producer-ids-guessable') || isMutated('producer-id-to-come-taken');
-    const serial = isTwice ? this.#next : this.#next++;
-    const id = producerIdOf(serial, isKnown ? 0 : this.#deps.random.float());
+    const id = producerIdOf(this.#next++, this.#deps.random.float());
     return { id: markedId(id, isLasting), epoch: 0 };
   }
 

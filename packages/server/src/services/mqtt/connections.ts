@@ -7,7 +7,6 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle } from '@relevo/base/ports';
 import type {
   ConnectionId,
@@ -128,9 +127,7 @@ export class Connections {
     const problem = clientIdProblem(clientId);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
     const { clock, stalls } = this.#deps;
-    const ignoresWait =
-      isMutated('mqtt-late-connect-wins') || isMutated('mqtt-session-taken-twice');
-    const arrivedMs = ignoresWait ? Infinity : stalls.arrivalMs(readMs);
+    const arrivedMs = stalls.arrivalMs(readMs);
     const waitedMs = (): number => clock.monotonicMs() - arrivedMs;
     const lastSerial = this.#lastSerial;
     const isLater = (serial: number): boolean =>
@@ -244,7 +241,7 @@ export class Connections {
       // Do not retry a refused CONNECT that has a will message. An earlier attempt may have
       // succeeded although its answer was lost. If another connection has taken over the session
       // since, the will is already published, and a retry could publish it twice.
-      if (state === null && will && !isMutated('mqtt-session-taken-twice')) break;
+      if (state === null && will) break;
       if (state === null) continue;
       // First have the coordinator write the client's pending messages (its outbox), so that the
       // previous connection's will is written before the messages of this connection.

@@ -9,7 +9,6 @@
  * same packet id. Storing before PUBREL keeps that broker from resending a message whose id the
  * device has already forgotten. All other changes may be stored later.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Progress, StoredFlight } from '@relevo/coordination/mqtt/session-calls';
@@ -103,12 +102,7 @@ export class Deliveries {
       const [next] = this.#unsent;
       if (next === undefined) {
         if (!this.#take()) break;
-      } else if (
-        this.#sentCount >= owner.receiveMaximum &&
-        next.qos > 0 &&
-        !isMutated('mqtt-repeats-unlimited')
-      )
-        break;
+      } else if (this.#sentCount >= owner.receiveMaximum && next.qos > 0) break;
       else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
       else this.#sendNext(next, owner.receiver);
     }
@@ -153,7 +147,7 @@ export class Deliveries {
     const mustStore =
       this.#owner.caller !== CLUSTER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
-    if (mustStore && !isMutated('mqtt-delivery-unstored')) {
+    if (mustStore) {
       this.#isStoring = true;
       this.#owner.store(() => {
         this.#isStoring = false;

@@ -8,7 +8,6 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { covers } from '@relevo/base/mqtt-names';
-import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Logger } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -95,8 +94,7 @@ export class Inbox implements Subscriber {
     const positions: Record<string, number> = {};
     for (const { message, from } of this.#queue.items) {
       const hasPosition = this.#feeds.has(message.partition) || message.partition in this.#hidden;
-      if (from === 'log' && hasPosition && !isMutated('mqtt-queued-is-sent'))
-        positions[message.partition] ??= message.offset;
+      if (from === 'log' && hasPosition) positions[message.partition] ??= message.offset;
     }
     for (const [key, feed] of this.#feeds) positions[key] ??= feed.positionOf(this);
     for (const [key, offset] of Object.entries(this.#hidden)) positions[key] ??= offset;

@@ -4,7 +4,6 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
@@ -97,7 +96,7 @@ export class OutboxWriter {
         await this.#write(
           await relay.producer.topic(lane.topic, [lane]),
           lane,
-          isMutated('mqtt-outbox-renumbered') ? producer : batch.producer,
+          batch.producer,
           batch.entries,
         ).catch((error: unknown) => {
           // A promotion makes the producer ids in the copied log valid. So a batch from a mirror's

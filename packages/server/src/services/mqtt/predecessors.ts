@@ -4,7 +4,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { sleep } from '@relevo/base/sleep';
 import type { ConnectionId, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
 import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
@@ -66,7 +65,7 @@ export class Predecessors {
    * earlier client id.
    */
   async withWill(will: Will): Promise<StoredClient[]> {
-    if (!hasEpochs(this.#deps) || isMutated('mqtt-same-will-ignored')) return [];
+    if (!hasEpochs(this.#deps)) return [];
     const request = { key: willKey(will) };
     const found = await withRetries(this.#deps, () =>
       Promise.all(this.#deps.coordinators.callEach('withWill', request, CONFIRMED_MS)),

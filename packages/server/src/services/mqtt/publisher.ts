@@ -7,7 +7,6 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkNotFrozen, checkNotMirrored } from '@relevo/controller/mirror-rules';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
@@ -71,7 +70,7 @@ export class Publisher {
     this.#caller = author.caller;
     this.#clientId = utf8Encode(author.clientId);
     this.#store = store;
-    this.received = new Set(isMutated('mqtt-packet-ids-forgotten') ? [] : received);
+    this.received = new Set(received);
     this.#deps = deps;
   }
 

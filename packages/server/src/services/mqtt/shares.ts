@@ -7,7 +7,6 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { parseSubscription } from '@relevo/base/mqtt-names';
-import { isMutated } from '@relevo/base/mutations';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { isSameConnection } from '@relevo/coordination/mqtt/session-shard';
@@ -173,7 +172,6 @@ class Share implements Receiver {
 
   #remove(member: Member): void {
     if (!this.#members.delete(member)) return;
-    if (isMutated('mqtt-share-forgets-held')) member.held.clear();
     const again = [...member.held.values()].filter(({ packetId }) => packetId !== 0);
     member.held.clear();
     this.#waiting = [...again, ...this.#waiting].toSorted((a, b) => a.tag - b.tag);

@@ -2,7 +2,6 @@
  * Detects pauses (stalls) of this broker's process. During one, devices may have reconnected to
  * other brokers, and left stale packets in this broker's sockets.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 
 const TICK_MS = 250;
@@ -29,11 +28,7 @@ export class Stalls {
    */
   lastEndMs(): number {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (
-      nowMs - this.#awakeMs > STALL_MS &&
-      this.#timer !== undefined &&
-      !isMutated('mqtt-stall-unnoticed')
-    )
+    if (nowMs - this.#awakeMs > STALL_MS && this.#timer !== undefined)
       [this.#startMs, this.#endMs] = [this.#awakeMs, nowMs];
     this.#awakeMs = nowMs;
     return this.#endMs;

@@ -9,7 +9,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { LiveTopic } from '@relevo/controller/image';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
@@ -40,7 +39,7 @@ export function numbersOf(request: SendRequest, acks: number): CallNumbers | und
   const { producerId: id = -1, producerEpoch: epoch = -1, partition = -1, sequence = -1 } = request;
   const numbers = { producer_id: id, producer_epoch: epoch, partition, sequence };
   const missing = Object.entries(numbers).flatMap(([name, value]) => (value === -1 ? [name] : []));
-  if (missing.length === 4 || isMutated('send-numbers-ignored')) return undefined;
+  if (missing.length === 4) return undefined;
   if (missing.length > 0) {
     throw invalid(
       `a numbered call needs all of producer_id, producer_epoch, partition and sequence, ` +

@@ -9,7 +9,6 @@
  * leader knows its epoch or the guard is invalid.
  */
 import { uuidFromBytes } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { Fence } from '../../peers/leaders.ts';
 
@@ -37,7 +36,6 @@ export class WriterEpochs {
    * token (`guard`) is outdated, returns the current token, with which the sender can retry.
    */
   admit({ writers, guard }: Fence, leaderEpoch: number): string | undefined {
-    if (isMutated('mqtt-epochs-ignored')) return undefined;
     if (this.#bytes > BYTES_MAX) this.#forget();
     const current = this.#guard(leaderEpoch);
     if (guard !== undefined && guard !== current) return current;

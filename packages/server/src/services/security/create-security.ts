@@ -1,5 +1,4 @@
 /** The logins, rights, quotas and audit log of a node. */
-import { isMutated } from '@relevo/base/mutations';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
@@ -128,8 +127,7 @@ export function createSecurity(
       const { image: before, mode } = seen;
       seen = { image: now, mode: current.mode };
       const isNewMode = mode !== current.mode;
-      const hasNewPasswords =
-        before.credentials !== now.credentials && !isMutated('old-password-lingers');
+      const hasNewPasswords = before.credentials !== now.credentials;
       if (isOn() && (isNewMode || hasNewPasswords)) sessions.sweep();
       if (isNewMode) audit.flush();
       if (

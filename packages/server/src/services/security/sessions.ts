@@ -12,7 +12,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
@@ -166,11 +165,7 @@ export class Sessions {
   async #renew(askedMs: number): Promise<void> {
     const { freshness } = this.#deps;
     this.#isAsking = true;
-    const [{ status }] = await Promise.allSettled([
-      isMutated('lease-proves-rights') && freshness.isCurrent
-        ? Promise.resolve()
-        : freshness.untilCurrent(),
-    ]);
+    const [{ status }] = await Promise.allSettled([freshness.untilCurrent()]);
     this.#isAsking = false;
     if (status === 'fulfilled') this.#currentMs = askedMs;
   }

@@ -6,7 +6,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
 import type { GroupHost } from '../../coordinators/group-host.ts';
@@ -94,8 +93,7 @@ export class GroupLeases {
       )
         return true;
       const isStale = !spans.every((span) => isCurrent(span, committed));
-      if (free.length < spans.length || (isStale && !isMutated('http-stale-take-commits')))
-        return false;
+      if (free.length < spans.length || isStale) return false;
       const offsets = spans.map(({ partition, to }) => ({
         topic,
         topicId,
@@ -125,7 +123,7 @@ export class GroupLeases {
     return taken.spans.filter((span) => {
       const key = keyOf(taken, span);
       this.#release(taken, span);
-      if (this.#leases.has(key) && !isMutated('http-leases-ignored')) return false;
+      if (this.#leases.has(key)) return false;
       const timer =
         leaseMs === undefined
           ? undefined

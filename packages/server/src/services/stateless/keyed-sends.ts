@@ -13,7 +13,6 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
@@ -162,7 +161,7 @@ export class KeyedSends {
     // again with the schemas of that request.
     if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
       return this.send(caller, request);
-    if (!isOwn && !isMutated('http-keys-forgotten')) batches = batchesOf(topic, records, plan);
+    if (!isOwn) batches = batchesOf(topic, records, plan);
     if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
     if (isOwn) this.#recycle(own);
     return this.#receipts(topic, batches, plan, request);

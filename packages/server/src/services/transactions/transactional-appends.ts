@@ -9,7 +9,6 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
@@ -142,8 +141,7 @@ export class TransactionalAppends {
         await sleep(timers, backoffMs(FAILOVER_RETRY, attempt, random));
       }
       const latest = partitions.verify(write.at, write.producerId, write.producerEpoch);
-      const isValid = latest === guard || isMutated('verified-only-before-append');
-      if (!isGuard(latest) || (isValid && failure === undefined)) return latest;
+      if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
       guard = latest;
       if (clock.monotonicMs() < untilMs) continue;
       this.#missing.set(guard, Math.min(sequence, this.#missing.get(guard) ?? sequence));

@@ -1,0 +1,90 @@
+- name: moment-before-copy
+  why: A moment counts although the copy lacks some of its records.
+  edits:
+    - file: mirrors/src/moments/moment-keeper.ts
+      right: |-
+        return behind.length === 0;
+      wrong: |-
+        return true;
+  caughtBy: { scenario: swarm, profile: sites, seed: 870 }
+  says: 'lost-write:|no-moment:'
+
+- name: frozen-takes-writes
+  why: The old site takes writes after a switch.
+  edits:
+    - file: replicas/src/appends.ts
+      right: |-
+        if (isFrozen(image, topicId) && !header.isControl) {
+      wrong: |-
+        if (false) {
+  caughtBy: { scenario: swarm, profile: sites, seed: 408 }
+  says: 'lost-write:'
+
+- name: frozen-takes-progress
+  why: The old site takes commits and results of jobs after a switch.
+  edits:
+    - file: server/src/coordinators/held-topics.ts
+      right: |-
+        checkNotFrozen(image, topicId, action);
+      wrong: ''
+  caughtBy: { scenario: swarm, profile: sites, seed: 1 }
+  says: 'repeated:'
+
+- name: torn-transaction-unsaved
+  why: A rejoin does not save the records before the cut of a transaction that committed after it.
+  edits:
+    - file: mirrors/src/handover/stranded-records.ts
+      right: |-
+        const isTorn =
+          isTransactional &&
+          (marker?.offset ?? Infinity) >= cutEnd &&
+          !committed.includes(producerId);
+      wrong: |-
+        const isTorn = false;
+  caughtBy: { scenario: swarm, profile: sites, seed: 745 }
+  says: 'unsaved:'
+
+- name: rewind-skipped
+  why: A replica does not rewind its log.
+  edits:
+    - file: replicas/src/partition.ts
+      right: |-
+        const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
+      wrong: |-
+        return [];
+        const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
+  caughtBy: { scenario: swarm, profile: sites, seed: 199 }
+  says: X1:|pipeline:|torn-transaction:|aborted-read:|reaches no moment
+
+- name: records-before-schemas
+  why: A mirror copies records without waiting for their schemas.
+  edits:
+    - file: mirrors/src/fetcher.ts
+      right: |-
+        const schemasTo = this.#link.registry === undefined ? Infinity : 0;
+      wrong: |-
+        const schemasTo = Infinity;
+  caughtBy: { scenario: swarm, profile: sites, seed: 8 }
+  says: 'wrong-schema:'
+
+- name: failover-forgets-state
+  why: A failover does not import the groups and queues of its moment.
+  edits:
+    - file: mirrors/src/handover/rewinder.ts
+      right: |-
+        const state = moment ? await readState(this.#deps, moment) : new Map<string, Uint8Array>();
+      wrong: |-
+        const state = new Map<string, Uint8Array>();
+  caughtBy: { scenario: swarm, profile: sites, seed: 686 }
+  says: 'repeated:'
+
+- name: stranded-unsaved
+  why: A log is rewound without saving the records beyond the cut.
+  edits:
+    - file: mirrors/src/handover/stranded-records.ts
+      right: |-
+        if (start >= end) return 0;
+      wrong: |-
+        return 0;
+  caughtBy: { scenario: swarm, profile: sites, seed: 740 }
+  says: 'unsaved:'

@@ -1,0 +1,150 @@
+- name: share-aborted-jobs-delivered
+  why: A read_committed queue delivers the jobs of aborted transactions.
+  edits:
+    - file: server/src/shares/job-reader.ts
+      right: |-
+        const filter = new BatchFilter(read.aborted);
+      wrong: |-
+        const filter = new BatchFilter([]);
+  caughtBy: { scenario: queues, seed: 2 }
+  says: aborted-read
+
+- name: share-anybody-acknowledges
+  why: A member can acknowledge a job that it does not hold.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |-
+        if (notHeld !== undefined) return { code: 'INVALID_RECORD_STATE', message: notHeld };
+      wrong: ''
+  caughtBy: { scenario: queues, seed: 1 }
+  says: S2 without-lock
+
+- name: share-confirmed-before-stored
+  why: A leader answers an acknowledgement while its write is under way.
+  edits:
+    - file: server/src/shares/state-store.ts
+      right: |-
+        this.#state = 'writing';
+      wrong: |-
+        this.#state = 'writing';
+        this.#answer(() => true, undefined);
+  caughtBy: { scenario: queues, seed: 1 }
+  says: S4 not-stored
+
+- name: share-dead-letter-sequence-reused
+  why: New dead letters get the sequence number of the last batch, so they are dropped as duplicates.
+  edits:
+    - file: server/src/shares/dead-letters.ts
+      right: |-
+        baseSequence: batch.sequence,
+      wrong: |-
+        baseSequence: 0,
+  caughtBy: { scenario: queues, seed: 1 }
+  says: lost-job
+
+- name: share-delayed-jobs-not-stored
+  why: Delayed jobs are only in the memory of their leader.
+  edits:
+    - file: coordination/src/shares/unfinished-jobs.ts
+      right: |-
+        pages,
+        events,
+      wrong: |-
+        pages: [],
+        events,
+  caughtBy: { scenario: queues, seed: 1 }
+  says: lost-job
+
+- name: share-delays-end-together
+  why: The first delayed job that is due takes the later ones with it.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |-
+        admitDue(this.jobs, this.#rules, now.wallMs);
+      wrong: |-
+        admitDue(this.jobs, this.#rules, Number.MAX_SAFE_INTEGER);
+  caughtBy: { scenario: queues, seed: 1 }
+  says: 'early:'
+
+- name: share-failover-costs-attempt
+  why: A new leader counts an attempt that was stored, but perhaps never sent.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |-
+        if (range.member === undefined) this.#giveBack(range);
+        else
+          this.#fail(range, {
+            type: 'abandoned',
+            error: 'the lock ran out before the worker acknowledged the job',
+          });
+      wrong: |-
+        this.#fail(range, {
+          type: 'abandoned',
+          error: 'the lock ran out before the worker acknowledged the job',
+        });
+  caughtBy: { scenario: queues, seed: 8 }
+  says: S3 miscounted|unfounded-dead-letter
+
+- name: share-lock-timer-forgotten
+  why: A new lock sets no timer, so its job can be held for ever.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |-
+        this.#nextExpiryMs = Math.min(this.#nextExpiryMs, lockedUntilMs);
+      wrong: |-
+        return;
+        this.#nextExpiryMs = Math.min(this.#nextExpiryMs, lockedUntilMs);
+  caughtBy: { scenario: queues, seed: 2 }
+  says: 'liveness: .* is not finished'
+
+- name: share-renewal-ignored
+  why: A renewal is confirmed, but the lock ends at its old time.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |2-
+          return this.#lock(range, now);
+        case 'giveBack':
+      wrong: |2-
+          return undefined;
+        case 'giveBack':
+  caughtBy: { scenario: queues, seed: 2 }
+  says: S2 two-holders
+
+- name: share-retry-overtaken
+  why: With order per key, later jobs pass one that waits for its retry.
+  edits:
+    - file: coordination/src/shares/job-choice.ts
+      right: |-
+        if (delayed.retryMsOf(key) === undefined) yield range;
+      wrong: |-
+        yield range;
+  caughtBy: { scenario: queues, seed: 1 }
+  says: key-order
+
+- name: share-stale-writer-accepted
+  why: The share coordinator stores the write of a leader that was replaced.
+  edits:
+    - file: coordination/src/shares/share-shard.ts
+      right: |-
+        if (sequence > writer.sequence + 1) {
+      wrong: |-
+        if (false) {
+    - file: coordination/src/shares/share-shard.ts
+      right: |-
+        if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
+      wrong: |-
+        if (state !== undefined) return state;
+        if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
+  caughtBy: { scenario: queues, seed: 13 }
+  says: S4 not-stored|S3 start-offset|duplicate-dead-letter
+
+- name: hidden-jobs-forgotten
+  why: The state of queues is removed when their topic is hidden.
+  edits:
+    - file: coordination/src/shares/share-shard.ts
+      right: |-
+        const isHidden = this.#deps.topics.isHidden(state.key.topicId);
+      wrong: |-
+        const isHidden = false;
+  caughtBy: { scenario: swarm, profile: undo, seed: 2 }
+  says: undo-jobs

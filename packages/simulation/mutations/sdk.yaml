@@ -1,0 +1,84 @@
+- name: sequences-reset-in-flight
+  why: A producer numbers its batches anew though they may be in the log.
+  mistakes: [33]
+  edits:
+    - file: client-core/src/partition-producer.ts
+      right: |-
+        for (let at = 0; at < this.#inFlight; at++) this.#at(at).attempt = undefined;
+      wrong: |-
+        if (this.#inFlight > 0) this.#restart(false);
+        for (let at = 0; at < this.#inFlight; at++) this.#at(at).attempt = undefined;
+  caughtBy: { scenario: drills, profile: lost-answer, seed: 1 }
+  says: duplicate
+
+- name: fetch-waits-for-ever
+  why: A consumer keeps waiting for the answer of a leader that is gone.
+  mistakes: [34]
+  edits:
+    - file: client/src/consumer/fetcher.ts
+      right: |-
+        reader.isFetching = false;
+        if (reader.follower !== undefined) this.#leaveFollower(reader, 'it cannot be reached');
+      wrong: |-
+        if (reader.follower !== undefined) this.#leaveFollower(reader, 'it cannot be reached');
+    - file: client/src/consumer/fetcher.ts
+      right: |-
+        reader.abandonFetch();
+        reader.failedInARow = 0;
+      wrong: |-
+        reader.failedInARow = 0;
+  caughtBy: { scenario: drills, profile: lost-answer, seed: 1 }
+  says: the consumer has read all
+
+- name: gap-untold
+  why: A consumer skips deleted offsets without telling the application.
+  mistakes: [35]
+  edits:
+    - file: client/src/consumer/partition-set.ts
+      right: |-
+        if (gap !== undefined) {
+      wrong: |-
+        if (false) {
+  caughtBy: { scenario: drills, profile: deleted-offsets, seed: 1 }
+  says: poll-skip
+
+- name: unknown-fields-dropped
+  why: A producer drops unknown fields of a record and sends the rest.
+  mistakes: [45]
+  edits:
+    - file: client/src/producer/prepared-record.ts
+      right: |-
+        if (isField(name) || !Object.hasOwn(input, name)) continue;
+      wrong: |-
+        continue;
+  caughtBy: { scenario: drills, profile: misspelled-field, seed: 1 }
+  says: lost-write
+
+- name: any-replica-calls-lost
+  why: A replica calls a receipt lost though it is not the current leader.
+  edits:
+    - file: client/src/receipts/verify-receipts.ts
+      right: |-
+        return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
+      wrong: |-
+        return this.of(claim) !== undefined;
+        return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
+    - file: replicas/src/integrity/receipt-reader.ts
+      right: |-
+        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
+          leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
+      wrong: |-
+        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean => true;
+  caughtBy: { scenario: swarm, profile: receipts, seed: 66 }
+  says: a true receipt is lost
+
+- name: reset-goes-back
+  why: A consumer whose offset was deleted goes back to the earlier log start of a new leader.
+  edits:
+    - file: client/src/consumer/partition-reader.ts
+      right: |-
+        if (from !== undefined && this.#wasDeleted && offset <= from) {
+      wrong: |-
+        if (false) {
+  caughtBy: { scenario: drills, profile: earlier-log-start, seed: 4 }
+  says: nonmonotonic-poll

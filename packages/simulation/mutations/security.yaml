@@ -1,0 +1,84 @@
+- name: callers-prove-nothing
+  why: Cluster services answer callers that have not authenticated.
+  mistakes: [37]
+  edits:
+    - file: server/src/security/member-routes.ts
+      right: |-
+        if (!this.#options.required()) return;
+      wrong: |-
+        return;
+  caughtBy: { scenario: forging-outsider, seed: 2 }
+  says: an outsider's call was not rejected \(plain
+
+- name: any-proof-is-taken
+  why: A proof of cluster membership is not checked against the secret.
+  edits:
+    - file: server/src/security/handshake.ts
+      right: |-
+        let proved = false;
+      wrong: |-
+        let proved = true;
+  caughtBy: { scenario: forging-outsider, seed: 3 }
+  says: an outsider's call was not rejected \((otherSecret|madeUp)
+
+- name: nonces-come-again
+  why: A listener does not use a new nonce for each stream.
+  edits:
+    - file: server/src/security/member-routes.ts
+      right: |-
+        listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
+      wrong: |-
+        listenerNonce: new Uint8Array(NONCE_BYTES),
+  caughtBy: { scenario: forging-outsider, seed: 2 }
+  says: an outsider's call was not rejected \(replayed
+
+- name: late-grant-applied
+  why: A delayed copy of a change of rights is applied again, after later changes.
+  edits:
+    - file: controller/src/security-commands.ts
+      right: |-
+        if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
+      wrong: ''
+    - file: server/src/lifecycle/admin-client.ts
+      right: |-
+        if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+      wrong: |-
+        return false;
+        if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+  caughtBy: { scenario: swarm, profile: security, seed: 15 }
+  says: 'A1:'
+
+- name: lease-proves-rights
+  why: A broker trusts its users and rules while it has a lease, though it gets no metadata.
+  edits:
+    - file: server/src/services/security/sessions.ts
+      right: |-
+        const [{ status }] = await Promise.allSettled([freshness.untilCurrent()]);
+      wrong: |-
+        const [{ status }] = await Promise.allSettled([
+          freshness.isCurrent ? Promise.resolve() : freshness.untilCurrent(),
+        ]);
+  caughtBy: { scenario: swarm, profile: security, seed: 84 }
+  says: 'A1:'
+
+- name: old-password-lingers
+  why: The sessions of a changed password end only at the next sweep.
+  edits:
+    - file: server/src/services/security/create-security.ts
+      right: |-
+        const hasNewPasswords = before.credentials !== now.credentials;
+      wrong: |-
+        const hasNewPasswords = false;
+  caughtBy: { scenario: swarm, profile: security, seed: 1 }
+  says: 'A1:'
+
+- name: revocation-answered-early
+  why: A change of rights succeeds before the live brokers have it.
+  edits:
+    - file: server/src/controller/admin-security.ts
+      right: |-
+        if (behind === undefined) return { index };
+      wrong: |-
+        return { index };
+  caughtBy: { scenario: swarm, profile: security, seed: 1 }
+  says: 'A2:'
