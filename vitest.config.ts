@@ -13,7 +13,8 @@ const SIMULATIONS = [
 
 /** The packages whose tests take longest, and the rules of the repository. `npm run test:integration`. */
 const INTEGRATION = [
-  'packages/{cli,kafka,log,mirrors,quorum,rpc,runtime,server}/test/**/*.test.ts',
+  'packages/{cli,kafka-protocol,log,mirrors,quorum,rpc,runtime}/test/**/*.test.ts',
+  'packages/{node,services,groups,transactions,queues,mqtt,kafka-server,http-server,server}/test/**/*.test.ts',
   'packages/replicas/test/partitions/*.test.ts',
   'packages/client/test/{group,handlers,queue,receipts,transactions}/*.test.ts',
   'test/*.test.ts',

@@ -165,7 +165,9 @@ function compile(project) {
 export function buildConsole() {
   const inputs = [
     ...['index.html', 'vite.config.ts', 'public'].map((name) => join(CONSOLE, name)),
-    ...['console', 'http-api', 'base'].flatMap((name) => sourcesOf(join(ROOT, 'packages', name))),
+    ...['console', 'http-api', 'domain', 'base'].flatMap((name) =>
+      sourcesOf(join(ROOT, 'packages', name)),
+    ),
   ];
   const outputs = [join(CONSOLE, 'dist', 'site', 'index.html')];
   ifOutOfDate('console', { inputs, outputs }, () => {

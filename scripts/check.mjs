@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 /** Packages with a generator. */
-const GENERATED = ['rpc', 'kafka'];
+const GENERATED = ['rpc', 'kafka-protocol'];
 const NODE_TS = ['--import', 'tsx', '--conditions=@relevo/source'];
 
 const STEPS = {

@@ -1,6 +1,6 @@
 /** Producers whose definitions are registered in other words, against a real broker in the simulator. */
 import { defineTopic } from '@relevo/client';
-import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
 import { RECORDED, ZODS } from './lib/definitions/zod-versions.ts';

@@ -1,8 +1,14 @@
 /** Creates and deletes topics over the Kafka protocol. Kafka's own tool needs seconds to start. */
-import { CreateTopicsApi, DeleteTopicsApi } from '@relevo/kafka/gen/apis';
-import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
-import type { CreatableTopic } from '@relevo/kafka/gen/create-topics-request';
-import { deleteTopicState, deleteTopicsRequest } from '@relevo/kafka/gen/delete-topics-request';
+import { CreateTopicsApi, DeleteTopicsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  creatableTopic,
+  createTopicsRequest,
+} from '@relevo/kafka-protocol/gen/create-topics-request';
+import type { CreatableTopic } from '@relevo/kafka-protocol/gen/create-topics-request';
+import {
+  deleteTopicState,
+  deleteTopicsRequest,
+} from '@relevo/kafka-protocol/gen/delete-topics-request';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 const timeoutMs = 60_000;

@@ -39,5 +39,10 @@ export async function buildCommit(commit: string): Promise<string> {
   await output('npm', ['run', 'build'], { cwd: root });
   rmSync(join(root, 'test'), { recursive: true });
   cpSync(join(ROOT, 'test'), join(root, 'test'), { recursive: true });
+  // Those tests may import packages that the other commit lacks.
+  for (const name of readdirSync(join(ROOT, 'packages'))) {
+    const folder = join(root, 'packages', name);
+    if (!existsSync(folder)) symlinkSync(join(ROOT, 'packages', name), folder);
+  }
   return root;
 }

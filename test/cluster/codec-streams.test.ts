@@ -1,7 +1,7 @@
 /** A broker takes the streams that Kafka 4.3 takes, and stores them so that every client can read them. */
 import { Relevo } from '@relevo/client';
-import { FetchApi } from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { openRecords } from '@relevo/record/records';
 import { codecs } from '@relevo/runtime/compression';

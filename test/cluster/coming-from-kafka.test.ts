@@ -1,8 +1,8 @@
 /** `docs/coming-from-kafka.md` lists what Kafka clients can ask for. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
-import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { startCluster } from '@relevo/testing';
 import { expect, test } from 'vitest';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

@@ -3,6 +3,12 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import {
+  alterConfigsRequest,
+  alterConfigsResource as replacedResource,
+  alterableConfig as replacedConfig,
+} from '@relevo/kafka-protocol/gen/alter-configs-request';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import {
   AlterConfigsApi,
   ApiVersionsApi,
   CreatePartitionsApi,
@@ -18,54 +24,54 @@ import {
   ListConfigResourcesApi,
   MetadataApi,
   UnregisterBrokerApi,
-} from '@relevo/kafka/gen/apis';
-import {
-  alterConfigsRequest,
-  alterConfigsResource as replacedResource,
-  alterableConfig as replacedConfig,
-} from '@relevo/kafka/gen/alter-configs-request';
-import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
+} from '@relevo/kafka-protocol/gen/apis';
 import {
   createPartitionsAssignment,
   createPartitionsRequest,
   createPartitionsTopic,
-} from '@relevo/kafka/gen/create-partitions-request';
+} from '@relevo/kafka-protocol/gen/create-partitions-request';
 import {
   creatableReplicaAssignment,
   creatableTopic,
   creatableTopicConfig,
   createTopicsRequest,
-} from '@relevo/kafka/gen/create-topics-request';
-import type { CreatableTopic } from '@relevo/kafka/gen/create-topics-request';
-import type { CreatableTopicResult } from '@relevo/kafka/gen/create-topics-response';
-import { deleteTopicState, deleteTopicsRequest } from '@relevo/kafka/gen/delete-topics-request';
-import { describeClusterRequest } from '@relevo/kafka/gen/describe-cluster-request';
+} from '@relevo/kafka-protocol/gen/create-topics-request';
+import type { CreatableTopic } from '@relevo/kafka-protocol/gen/create-topics-request';
+import type { CreatableTopicResult } from '@relevo/kafka-protocol/gen/create-topics-response';
+import {
+  deleteTopicState,
+  deleteTopicsRequest,
+} from '@relevo/kafka-protocol/gen/delete-topics-request';
+import { describeClusterRequest } from '@relevo/kafka-protocol/gen/describe-cluster-request';
 import {
   describeConfigsRequest,
   describeConfigsResource,
-} from '@relevo/kafka/gen/describe-configs-request';
-import type { DescribeConfigsResult } from '@relevo/kafka/gen/describe-configs-response';
-import { describeLogDirsRequest } from '@relevo/kafka/gen/describe-log-dirs-request';
+} from '@relevo/kafka-protocol/gen/describe-configs-request';
+import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
+import { describeLogDirsRequest } from '@relevo/kafka-protocol/gen/describe-log-dirs-request';
 import {
   describeQuorumRequest,
   partitionData,
   topicData,
-} from '@relevo/kafka/gen/describe-quorum-request';
+} from '@relevo/kafka-protocol/gen/describe-quorum-request';
 import {
   describeTopicPartitionsRequest,
   topicRequest,
-} from '@relevo/kafka/gen/describe-topic-partitions-request';
-import type { Cursor } from '@relevo/kafka/gen/describe-topic-partitions-request';
-import { electLeadersRequest, topicPartitions } from '@relevo/kafka/gen/elect-leaders-request';
+} from '@relevo/kafka-protocol/gen/describe-topic-partitions-request';
+import type { Cursor } from '@relevo/kafka-protocol/gen/describe-topic-partitions-request';
+import {
+  electLeadersRequest,
+  topicPartitions,
+} from '@relevo/kafka-protocol/gen/elect-leaders-request';
 import {
   alterConfigsResource,
   alterableConfig,
   incrementalAlterConfigsRequest,
-} from '@relevo/kafka/gen/incremental-alter-configs-request';
-import { listConfigResourcesRequest } from '@relevo/kafka/gen/list-config-resources-request';
-import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
-import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
-import { unregisterBrokerRequest } from '@relevo/kafka/gen/unregister-broker-request';
+} from '@relevo/kafka-protocol/gen/incremental-alter-configs-request';
+import { listConfigResourcesRequest } from '@relevo/kafka-protocol/gen/list-config-resources-request';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
+import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
+import { unregisterBrokerRequest } from '@relevo/kafka-protocol/gen/unregister-broker-request';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';

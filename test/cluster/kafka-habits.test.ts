@@ -1,6 +1,7 @@
 /** What widespread Kafka clients do and rely on, as raw requests: at the leader, and through `kafka.proxy`. */
 import { ZERO_UUID, producerEpoch, producerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
+import { requestFrame } from '@relevo/kafka-protocol/frames';
 import {
   ApiVersionsApi,
   DescribeTopicPartitionsApi,
@@ -12,29 +13,28 @@ import {
   OffsetCommitApi,
   OffsetFetchApi,
   ProduceApi,
-} from '@relevo/kafka/gen/apis';
-import { requestFrame } from '@relevo/kafka/frames';
-import { describeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
-import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
-import { joinGroupRequest } from '@relevo/kafka/gen/join-group-request';
+} from '@relevo/kafka-protocol/gen/apis';
+import { describeTopicPartitionsRequest } from '@relevo/kafka-protocol/gen/describe-topic-partitions-request';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { joinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-request';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
+import type { MetadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import {
   offsetCommitRequest,
   offsetCommitRequestPartition,
-} from '@relevo/kafka/gen/offset-commit-request';
-import { offsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
-import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
-import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
-import type { MessageCodec } from '@relevo/kafka/wire';
+} from '@relevo/kafka-protocol/gen/offset-commit-request';
+import { offsetFetchRequest } from '@relevo/kafka-protocol/gen/offset-fetch-request';
+import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
+import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request';
+import type { MessageCodec } from '@relevo/kafka-protocol/wire';
+import { errorNumber } from '@relevo/kafka-server/error-numbers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MAX_TIMESTAMP_AT, nextOffsetAt, writeCrc } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';

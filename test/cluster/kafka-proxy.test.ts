@@ -15,31 +15,31 @@ import {
   OffsetCommitApi,
   OffsetFetchApi,
   ProduceApi,
-} from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
+} from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { listGroupsRequest } from '@relevo/kafka-protocol/gen/list-groups-request';
 import {
   listOffsetsPartition,
   listOffsetsRequest,
   listOffsetsTopic,
-} from '@relevo/kafka/gen/list-offsets-request';
-import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+} from '@relevo/kafka-protocol/gen/list-offsets-request';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import {
   offsetCommitRequest,
   offsetCommitRequestPartition,
   offsetCommitRequestTopic,
-} from '@relevo/kafka/gen/offset-commit-request';
+} from '@relevo/kafka-protocol/gen/offset-commit-request';
 import {
   offsetFetchRequest,
   offsetFetchRequestGroup,
-} from '@relevo/kafka/gen/offset-fetch-request';
+} from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import {
   partitionProduceData,
   produceRequest,
   topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
+} from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { sizeInBytesAt } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';

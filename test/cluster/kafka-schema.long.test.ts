@@ -4,10 +4,10 @@
  */
 import { readFileSync } from 'node:fs';
 import { beforeAll, expect, test, type TestContext } from 'vitest';
-import { readSchema, versionsWithin, parseVersions } from '../../packages/kafka/schema.ts';
-import type { SchemaField, SchemaMessage } from '../../packages/kafka/schema.ts';
-import { ENCODED, encodedByKafka } from '../../packages/kafka/test/java/encode.ts';
-import { runJava } from '../../packages/kafka/test/java/run-java.ts';
+import { readSchema, versionsWithin, parseVersions } from '../../packages/kafka-protocol/schema.ts';
+import type { SchemaField, SchemaMessage } from '../../packages/kafka-protocol/schema.ts';
+import { ENCODED, encodedByKafka } from '../../packages/kafka-protocol/test/java/encode.ts';
+import { runJava } from '../../packages/kafka-protocol/test/java/run-java.ts';
 import { kafkaClassPath } from '../bench/kafka.ts';
 
 type Value = string | number;

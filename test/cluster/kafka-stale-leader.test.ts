@@ -1,8 +1,8 @@
 /** The workaround `stale_leader`, as raw requests. `chaos --zones` has the real librdkafka. */
 import { Relevo } from '@relevo/client';
-import { ApiVersionsApi, FetchApi } from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
-import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
+import { ApiVersionsApi, FetchApi } from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import { errorNumber } from '@relevo/kafka-server/error-numbers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

@@ -12,13 +12,13 @@ import { ERRORS } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import { FetchApi, ProduceApi } from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import { FetchApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import {
   partitionProduceData,
   produceRequest,
   topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
+} from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { decodeRecords } from '@relevo/record/records';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';

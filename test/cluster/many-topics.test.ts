@@ -1,9 +1,15 @@
 /** Requests with many topics, and the limit for the replicas on a broker. */
 import { Relevo } from '@relevo/client';
-import { CreateTopicsApi, DeleteTopicsApi } from '@relevo/kafka/gen/apis';
-import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
-import { deleteTopicState, deleteTopicsRequest } from '@relevo/kafka/gen/delete-topics-request';
-import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
+import { CreateTopicsApi, DeleteTopicsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  creatableTopic,
+  createTopicsRequest,
+} from '@relevo/kafka-protocol/gen/create-topics-request';
+import {
+  deleteTopicState,
+  deleteTopicsRequest,
+} from '@relevo/kafka-protocol/gen/delete-topics-request';
+import { errorNumber } from '@relevo/kafka-server/error-numbers';
 import { expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

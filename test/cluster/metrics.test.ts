@@ -1,7 +1,7 @@
 /** Real brokers expose exactly the metrics in METRICS.md, and all that rules and dashboards use. */
 import { Relevo } from '@relevo/client';
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

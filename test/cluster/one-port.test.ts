@@ -1,7 +1,7 @@
 /** Brokers that serve gRPC, HTTP and Kafka clients, and each other, on one port (`listener.any`). */
 import { Relevo } from '@relevo/client';
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { otherProtocolAt } from '@relevo/runtime/other-protocol';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { AlterPartitionReassignmentsApi } from '@relevo/kafka/gen/apis';
+import { AlterPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

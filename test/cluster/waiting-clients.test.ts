@@ -5,12 +5,12 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 import { connect } from 'node:tls';
 import { NO_CLIENT } from '@relevo/base/thread-budget';
 import { Relevo } from '@relevo/client';
+import { resolveConfig } from '@relevo/node/config/node-config';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { codecs } from '@relevo/runtime/compression';
 import { createNetwork } from '@relevo/runtime/network';
 import { createPorts } from '@relevo/runtime/ports';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
-import { resolveConfig } from '@relevo/server/config/node-config';
 import { createNode } from '@relevo/server/node';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { secureFiles } from '../lib/secure-files.ts';

@@ -1,13 +1,13 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { FindCoordinatorApi, OffsetCommitApi } from '@relevo/kafka/gen/apis';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { FindCoordinatorApi, OffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
 import {
   offsetCommitRequest,
   offsetCommitRequestPartition,
   offsetCommitRequestTopic,
-} from '@relevo/kafka/gen/offset-commit-request';
+} from '@relevo/kafka-protocol/gen/offset-commit-request';
 import { onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

@@ -1,6 +1,6 @@
 /** The settings in deploy/README.md. Its commands for Docker are run in test/faults/containers. */
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { expect } from 'vitest';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { freePorts } from '../lib/ports.ts';

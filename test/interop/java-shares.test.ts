@@ -1,6 +1,6 @@
 /** Kafka's share consumer against a cluster. `kafka-tools.test.ts` has the tools for share groups. */
-import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
 import { Relevo } from '@relevo/client';
+import { DEAD_LETTER_HEADERS } from '@relevo/domain/queue-headers';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { JAVA } from './clients.ts';

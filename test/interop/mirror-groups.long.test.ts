@@ -1,13 +1,16 @@
 /** A mirror copies group offsets and ACLs from real Kafka, and a failover from it skips nothing. */
 import { Relevo } from '@relevo/client';
-import { bindingOf } from '@relevo/kafka/acl-bindings';
-import * as apis from '@relevo/kafka/gen/apis';
-import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { offsetCommitRequest } from '@relevo/kafka/gen/offset-commit-request';
-import { offsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
-import { txnOffsetCommitRequest } from '@relevo/kafka/gen/txn-offset-commit-request';
+import { bindingOf } from '@relevo/kafka-protocol/acl-bindings';
+import * as apis from '@relevo/kafka-protocol/gen/apis';
+import {
+  creatableTopic,
+  createTopicsRequest,
+} from '@relevo/kafka-protocol/gen/create-topics-request';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { offsetCommitRequest } from '@relevo/kafka-protocol/gen/offset-commit-request';
+import { offsetFetchRequest } from '@relevo/kafka-protocol/gen/offset-fetch-request';
+import { txnOffsetCommitRequest } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { createTopic } from '../bench/kafka-admin.ts';

@@ -24,9 +24,12 @@ import { DEADLINE_MS, until } from './wait.ts';
 dropExtraAuthorities();
 
 /** The benchmarks also run these files with earlier versions, which do not have the setting. */
-const KNOWS_KAFKA = existsSync(
-  fileURLToPath(new URL('../../packages/server/src/doors/kafka', import.meta.url)),
-);
+export const servesKafka = (root: string): boolean =>
+  ['kafka-server', 'server/src/doors/kafka'].some((path) =>
+    existsSync(join(root, 'packages', path)),
+  );
+
+const KNOWS_KAFKA = servesKafka(fileURLToPath(new URL('../..', import.meta.url)));
 
 type Settings = Readonly<Record<string, string | number | boolean>>;
 

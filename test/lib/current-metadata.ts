@@ -1,6 +1,6 @@
 import { ERRORS } from '@relevo/base/errors';
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { BrokerProcess, TestCluster } from './cluster.ts';
 import { KafkaConnection } from './kafka-connection.ts';
 import { until } from './wait.ts';

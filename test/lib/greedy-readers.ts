@@ -3,10 +3,10 @@ import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Method } from '@relevo/base/ports';
-import { requestFrame } from '@relevo/kafka/frames';
-import { FetchApi, ShareFetchApi } from '@relevo/kafka/gen/apis';
-import * as kafka from '@relevo/kafka/gen/fetch-request';
-import { shareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
+import { requestFrame } from '@relevo/kafka-protocol/frames';
+import { FetchApi, ShareFetchApi } from '@relevo/kafka-protocol/gen/apis';
+import * as kafka from '@relevo/kafka-protocol/gen/fetch-request';
+import { shareFetchRequest } from '@relevo/kafka-protocol/gen/share-fetch-request';
 import {
   FetchService,
   consumeRequest,

@@ -4,9 +4,9 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import type { ConnectionOptions } from 'node:tls';
-import { FrameReader, requestFrame } from '@relevo/kafka/frames';
-import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
-import type { MessageCodec } from '@relevo/kafka/wire';
+import { FrameReader, requestFrame } from '@relevo/kafka-protocol/frames';
+import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
+import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 
 const API_VERSIONS = 18;
 const RESPONSE_BYTES_MAX = 2 ** 30;

@@ -1,12 +1,12 @@
 /** Sends batches as they are, and reads plain records, without a client library in between. */
 import { errorCodeOf } from '@relevo/base/errors';
 import type { Transport } from '@relevo/base/ports';
-import { ProduceApi } from '@relevo/kafka/gen/apis';
+import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   partitionProduceData,
   produceRequest,
   topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
+} from '@relevo/kafka-protocol/gen/produce-request';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import { KafkaConnection } from './kafka-connection.ts';

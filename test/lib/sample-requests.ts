@@ -2,8 +2,8 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import { kebabCase } from '../../packages/kafka/generate.ts';
-import { readSchema } from '../../packages/kafka/schema.ts';
+import { kebabCase } from '../../packages/kafka-protocol/generate.ts';
+import { readSchema } from '../../packages/kafka-protocol/schema.ts';
 
 const PROTO = join(import.meta.dirname, '../../proto');
 const lowerFirst = (text: string) => text.charAt(0).toLowerCase() + text.slice(1);
@@ -50,8 +50,8 @@ export function kafkaSamples() {
   return Promise.all(
     requests.map(async (schema) => {
       const name = schema.name.replace(/Request$/, '');
-      const asked = await import(`@relevo/kafka/gen/${kebabCase(name)}-request`);
-      const answered = await import(`@relevo/kafka/gen/${kebabCase(name)}-response`);
+      const asked = await import(`@relevo/kafka-protocol/gen/${kebabCase(name)}-request`);
+      const answered = await import(`@relevo/kafka-protocol/gen/${kebabCase(name)}-response`);
       const fill = (type: string, fields, values) => {
         const filled = fields.flatMap((field) => {
           const key = lowerFirst(field.name);

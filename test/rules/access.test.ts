@@ -2,7 +2,7 @@
  * Every RPC, Kafka API and MQTT request asks Access. Only the broker that the client is connected to refuses,
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
-import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';

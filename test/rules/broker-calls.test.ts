@@ -6,8 +6,8 @@ import { expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
 import { CALLS } from './surface/calls.ts';
 
-const DECLARATIONS = join(ROOT, 'packages/server/src/peers/calls/records.ts');
-const TYPES = join(ROOT, 'packages/server/src/peers/leaders.ts');
+const DECLARATIONS = join(ROOT, 'packages/node/src/peers/calls/records.ts');
+const TYPES = join(ROOT, 'packages/node/src/peers/leaders.ts');
 
 function errorsAfter(from: string, to: string): number {
   const config = join(ROOT, 'tsconfig.calls.json');

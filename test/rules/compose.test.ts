@@ -1,7 +1,7 @@
 /** What can be checked of the compose files without a container engine. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { resolveConfig } from '@relevo/server/config/node-config';
+import { resolveConfig } from '@relevo/node/config/node-config';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { ROOT } from '../lib/paths.ts';

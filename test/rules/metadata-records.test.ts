@@ -1,7 +1,7 @@
 /** The examples come from the .proto file, so a new kind of record is tested without a change here. */
 import { resolve } from 'node:path';
+import { fromWire, toWire } from '@relevo/node/metadata/record-codec';
 import { MetadataRecordCodec } from '@relevo/rpc/gen/cluster/metadata-records';
-import { fromWire, toWire } from '@relevo/server/metadata/record-codec';
 import protobuf from 'protobufjs';
 import { expect, test } from 'vitest';
 

@@ -16,14 +16,14 @@ import {
   checkTopicSetting,
   describeTopicSettings,
 } from '@relevo/controller/topic-config';
-import { CHANGEABLE } from '@relevo/server/config/changeable';
-import { CONFIG_KEYS, ConfigError, resolveConfig } from '@relevo/server/config/node-config';
+import { CHANGEABLE } from '@relevo/node/config/changeable';
+import { CONFIG_KEYS, ConfigError, resolveConfig } from '@relevo/node/config/node-config';
 import { format, resolveConfig as prettierOptions } from 'prettier';
 import { expect, test } from 'vitest';
 
 const root = resolve(import.meta.dirname, '..', '..');
 const PAGE = join(root, 'docs/settings.md');
-const MEANINGS = join(root, 'packages/server/src/config/setting-meanings.ts');
+const MEANINGS = join(root, 'packages/node/src/config/setting-meanings.ts');
 const source = (path: string): string => readFileSync(join(root, 'packages', path), 'utf8');
 
 interface Documented {
@@ -124,9 +124,9 @@ const row = (...cells: readonly string[]): string =>
 
 const brokerComments = (): ReadonlyMap<string, Documented> =>
   commentsIn(
-    readdirSync(join(root, 'packages/server/src/config'))
+    readdirSync(join(root, 'packages/node/src/config'))
       .filter((name) => name.endsWith('-config.ts'))
-      .map((name) => source(`server/src/config/${name}`))
+      .map((name) => source(`node/src/config/${name}`))
       .join('\n'),
   );
 const topicComments = (): ReadonlyMap<string, Documented> =>
@@ -164,7 +164,7 @@ function brokerRows(): string[] {
 function topicRows(): string[] {
   const comments = topicComments();
   const ofBrokers = new Map(
-    [...source('server/src/config/defaults.ts').matchAll(/(\w+): config\['([^']+)'\]/g)].map(
+    [...source('node/src/config/defaults.ts').matchAll(/(\w+): config\['([^']+)'\]/g)].map(
       ([, field = '', key = '']) => [field, key],
     ),
   );

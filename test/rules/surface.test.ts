@@ -20,7 +20,9 @@ const root = resolve(import.meta.dirname, '..', '..');
 const LIST = join(root, 'test/rules/surface/entries.txt');
 const files = readWorkspace(root);
 const productSources = [...files].flatMap(([path, text]) =>
-  /^packages\/(base|server|mirrors|replicas|quorum|runtime|client|streams)\/src\/.*\.ts$/.test(path)
+  /^packages\/(base|domain|node|services|groups|transactions|queues|mqtt|kafka-server|http-server|server|mirrors|replicas|quorum|runtime|client|streams)\/src\/.*\.ts$/.test(
+    path,
+  )
     ? text
     : [],
 );

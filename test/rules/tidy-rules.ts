@@ -31,6 +31,10 @@ const TOP_LEVEL = new Set([
   ...['deploy', 'docs', 'knip.json', 'package-lock.json', 'package.json', 'packages', 'proto'],
   ...['scripts', 'test', 'tsconfig.base.json', 'tsconfig.json', 'vitest.config.ts'],
 ]);
+/** The packages of a broker above its replicas, as part of a regular expression. */
+const BROKER = 'node|services|groups|transactions|queues|mqtt|kafka-server|http-server|server';
+const BROKER_SOURCE = new RegExp(`^packages/(${BROKER})/src/`);
+
 /** Foreign or generated files, which no rule looks at. */
 const LEFT_OUT = new Set(['node_modules', 'dist', 'coverage', '.git', 'data', 'data-archive']);
 
@@ -175,27 +179,25 @@ const importsStayInTheLayers: Rule = (files) =>
 const SHARED =
   /\/test\/[a-z-]+-contract\.ts$|\/coordination\/test\/coordinator\.ts$|\/quorum-world\.ts$|\/test\/lib\/(history-seeds|store-directory|servers\/fake-bucket)\.ts$/;
 
-/** The tests of replicas write and read through doors, so they may import the server's simulated brokers and their clients. */
-const SHARED_WITH_REPLICAS =
-  /\/server\/test\/(partitions\/[a-z-]+|gateway\/plain-world|kafka\/records-client)\.ts$/;
+/** Tests of a broker's parts often need the other parts too, so they share their simulated brokers and clients. */
+const USES_BROKER_WORLDS = new RegExp(`^packages/(replicas|${BROKER})/`);
+const BROKER_WORLDS = new RegExp(String.raw`/(${BROKER})/test/[a-z/-]+\.ts$`);
 
 const testsImportPackagesByName: Rule = (files) =>
   eachSource(files, /^packages\/[^/]+\/(test|[^/]+\.ts)/, (path, text) =>
     importsOf(text)
       .filter((specifier) => !SHARED.test(specifier))
-      .filter(
-        (specifier) =>
-          !(path.startsWith('packages/replicas/') && SHARED_WITH_REPLICAS.test(specifier)),
-      )
+      .filter((specifier) => !(USES_BROKER_WORLDS.test(path) && BROKER_WORLDS.test(specifier)))
       .flatMap((specifier) => relativeFault(path, specifier, `packages/${path.split('/')[1]}/`)),
   );
 
 /** Libraries of small, independent modules, and programs that nothing imports. */
 const EXPORT_EVERYTHING = [
   'base',
+  'domain',
   'record',
   'rpc',
-  'kafka',
+  'kafka-protocol',
   'http-api',
   'runtime',
   'client-core',
@@ -284,91 +286,105 @@ const nodeOnlyListsComponents: Rule = (files) => {
     : [`packages/server/src/node.ts: ${lines} lines; move logic into its component`];
 };
 
-/** Each protocol has its door. Besides, admin calls and some calls between brokers use clients' messages. */
-const CLIENT_MESSAGES = /^@relevo\/(rpc\/gen\/client|kafka)\//;
-const MAY_KNOW_CLIENT_MESSAGES =
-  /^packages\/server\/src\/(doors\/|peers\/|(controller|lifecycle)\/admin-[a-z-]+\.ts$)/;
+/** The folders that speak a client's protocol. Paths in this part are relative to `packages/`. */
+const DOORS = 'server/src/grpc|kafka-server/src|(http-server|mqtt)/src/door';
+const SERVICES =
+  '(services|groups)/src|(transactions|queues|mqtt)/src/services|http-server/src/(stateless|inspection)|server/src/mirrors';
+const COORDINATORS = 'node/src/coordinators|transactions/src/coordinator|queues/src/shares';
+
+const within = (...folders: string[]): RegExp => new RegExp(`^(${folders.join('|')})/`);
+
+/** Besides the doors, admin calls and some calls between brokers use clients' messages. */
+const CLIENT_MESSAGES = /^@relevo\/(rpc\/gen\/client|kafka-protocol)\//;
+const MAY_KNOW_CLIENT_MESSAGES = new RegExp(
+  `^packages/((${DOORS}|node/src/peers)/|node/src/(controller|lifecycle)/admin-)`,
+);
 
 const onlyDoorsKnowClients: Rule = (files) =>
   eachSource(
     files,
-    /^packages\/(server|replicas|quorum|log|broker|controller)\/src\//,
+    new RegExp(`^packages/(${BROKER}|replicas|quorum|log|replication|controller)/src/`),
     (path, text) =>
       MAY_KNOW_CLIENT_MESSAGES.test(path)
         ? []
         : importsOf(text)
             .filter((specifier) => CLIENT_MESSAGES.test(specifier))
-            .map((specifier) => `${path}: imports ${specifier}; only server/src/doors may`),
+            .map((specifier) => `${path}: imports ${specifier}; only doors may`),
   );
 
-/** Each folder of server/src imports only those before it. The files next to `node.ts` connect the folders. */
-const SERVER_FOLDERS = [
-  ...['config', 'metadata', 'security', 'controller', 'lifecycle'],
-  ...['peers', 'coordinators', 'transactions', 'shares', 'archive'],
-  ...[
-    'core',
-    'security',
-    'schemas',
-    'relay',
-    'groups',
-    'transactions',
-    'queues',
-    'stateless',
-    'mqtt',
-    'inspection',
-    'mirrors',
-  ].map((name) => `services/${name}`),
-  'doors',
-];
+/** Within each of these packages, a folder imports only those before it. */
+const BROKER_FOLDERS: Readonly<Record<string, readonly string[]>> = {
+  node: [
+    ...['config', 'metadata', 'security', 'controller'],
+    ...['lifecycle', 'peers', 'coordinators', 'archive'],
+  ],
+  services: ['core', 'security', 'schemas', 'relay'],
+  transactions: ['coordinator', 'services'],
+  queues: ['shares', 'services'],
+  mqtt: ['services', 'door'],
+  'http-server': ['stateless', 'inspection', 'door'],
+  server: ['mirrors', 'grpc'],
+};
 
-/** Paths are relative to server/src. */
-const FORBIDDEN_IMPORTS: readonly { from: RegExp; to: RegExp; why: string }[] = [
+interface ForbiddenImport {
+  readonly from: RegExp;
+  /** Matches the path of the imported module, without `.ts`. */
+  readonly to: RegExp;
+  readonly why: string;
+  readonly exceptFrom?: RegExp;
+}
+
+const FORBIDDEN_IMPORTS: readonly ForbiddenImport[] = [
   {
-    from: /./,
-    to: /^(?!(component|node-deps|start-error)\.ts)[^/]+\.ts$/,
+    from: /^server\/src\/.+\//,
+    to: /^server\/src\/[^/]+$/,
     why: 'that file puts the node together',
   },
   {
-    from: /^doors\/(?!kafka\/proxy\/)/,
-    to: /^(?!@|(doors|services|config|peers\/calls)\/)[^/]+\//,
+    from: within(DOORS),
+    to: within(COORDINATORS, 'node/src/(?!config|peers)[^/]+', 'replicas', 'quorum'),
     why: 'doors call services',
   },
   {
-    from: /^doors\/kafka\/proxy\//,
-    to: /^(?!@|(doors|services|config|peers)\/)[^/]+\//,
-    why: 'the proxy calls services and other brokers',
+    from: within(DOORS),
+    exceptFrom: within('kafka-server/src/proxy'),
+    to: /^node\/src\/peers\/(?!calls\/)/,
+    why: 'only the proxy calls other brokers',
   },
-  { from: /^doors\//, to: /^@relevo\/controller\/image$/, why: 'use services/core/topics.ts' },
-  { from: /^doors\//, to: /^@relevo\/(replicas|quorum|mirrors)\//, why: 'doors call services' },
-  { from: /^doors\//, to: /^services\/core\/access\.ts/, why: 'services authorize' },
+  { from: within(DOORS), to: /^mirrors\/src\/(?!create-mirrors$)/, why: 'doors call services' },
+  { from: within(DOORS), to: /^controller\/src\/image$/, why: 'use services/src/core/topics.ts' },
+  { from: within(DOORS), to: /^services\/src\/core\/access$/, why: 'services authorize' },
+  { from: within(SERVICES), to: within('rpc/src/gen', DOORS), why: 'services use domain types' },
+  { from: within(COORDINATORS), to: within(SERVICES), why: 'services are above coordinators' },
   {
-    from: /^services\//,
-    to: /^@relevo\/rpc\/gen\//,
-    why: 'services use domain types',
-  },
-  {
-    from: /^(coordinators|transactions|shares|services(?!\/core\/log-dirs\.ts))\//,
-    to: /^@relevo\/replicas\/(?!(partition-io|refusals)$)/,
+    from: within(COORDINATORS, SERVICES),
+    exceptFrom: /^services\/src\/core\/log-dirs\.ts$/,
+    to: /^replicas\/src\/(?!(partition-io|refusals)$)/,
     why: 'use PartitionIo',
   },
 ];
 
-const serverFoldersKeepTheirOrder: Rule = (files) =>
-  eachSource(files, /^packages\/server\/src\/[^/]+\//, (path, text) => {
-    const source = posix.relative('packages/server/src', path);
+const brokerFoldersKeepTheirOrder: Rule = (files) =>
+  eachSource(files, BROKER_SOURCE, (path, text) => {
+    const source = posix.relative('packages', path);
+    const [name = '', , ...rest] = source.split('/');
+    const folders = rest.length > 1 ? BROKER_FOLDERS[name] : undefined;
     const rankOf = (file: string): number =>
-      SERVER_FOLDERS.findIndex((folder) => file.startsWith(`${folder}/`));
-    if (rankOf(source) < 0) return [`${path}: give its folder a place in SERVER_FOLDERS`];
+      folders?.findIndex((folder) => file.startsWith(`${name}/src/${folder}/`)) ?? 0;
+    if (rankOf(source) < 0) return [`${path}: give its folder a place in BROKER_FOLDERS`];
+    const rules = FORBIDDEN_IMPORTS.filter(
+      ({ from, exceptFrom }) => from.test(source) && exceptFrom?.test(source) !== true,
+    );
     return importsOf(text)
       .map((specifier) =>
         specifier.startsWith('.')
-          ? posix.join(posix.dirname(source), specifier)
-          : specifier.replace(/^@relevo\/server\/(.+)/, '$1.ts'),
+          ? posix.join(posix.dirname(source), specifier.replace(/\.ts$/, ''))
+          : specifier.replace(/^@relevo\/([^/]+)/, '$1/src'),
       )
       .flatMap((target) =>
         [
           ...(rankOf(target) > rankOf(source) ? [{ why: 'that folder is above this one' }] : []),
-          ...FORBIDDEN_IMPORTS.filter(({ from, to }) => from.test(source) && to.test(target)),
+          ...rules.filter(({ to }) => to.test(target)),
         ].map(({ why }) => `${path}: imports ${target}; ${why}`),
       );
   });
@@ -391,8 +407,9 @@ const logFoldersKeepTheirOrder: Rule = (files) =>
   });
 
 const callsAreDeclaredInOnePlace: Rule = (files) =>
-  eachSource(files, /^packages\/server\/src\/(?!peers\/calls\/)/, (path, text) =>
-    /import \{(?!\s*(?:(?:checked\w*|parseJson|MalformedMessage),?\s*)+\})[^}]*\} from '[^']*calls\/(schema|shard-call)\.ts'/.test(
+  eachSource(files, BROKER_SOURCE, (path, text) =>
+    !path.startsWith('packages/node/src/peers/calls/') &&
+    /import \{(?!\s*(?:(?:checked\w*|parseJson|MalformedMessage),?\s*)+\})[^}]*\} from '[^']*calls\/(schema|shard-call)(\.ts)?'/.test(
       text,
     )
       ? [`${path}: builds a schema; declare the call in peers/calls`]
@@ -445,7 +462,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   namesAreKebabCase,
   nodeOnlyListsComponents,
   onlyDoorsKnowClients,
-  serverFoldersKeepTheirOrder,
+  brokerFoldersKeepTheirOrder,
   logFoldersKeepTheirOrder,
   callsAreDeclaredInOnePlace,
   noWaysAroundTheCompiler,

@@ -29,16 +29,16 @@ const BREAKS: readonly (readonly [
   ],
   [
     'layersPointDown',
-    'log uses broker',
-    edit('scripts/layers.json', '"base", "record"] },\n    "raft"', '"broker"] },\n    "raft"'),
+    'base uses log',
+    edit('scripts/layers.json', '"uses": []', '"uses": ["log"]'),
   ],
   [
     'layersPointDown',
     'raft uses rpc',
     edit(
       'scripts/layers.json',
-      '"raft": { "layer": 2, "pure": true, "uses": ["base"]',
-      '"raft": { "layer": 2, "pure": true, "uses": ["rpc"]',
+      '"raft": { "layer": 1, "pure": true, "uses": ["base"]',
+      '"raft": { "layer": 1, "pure": true, "uses": ["rpc"]',
     ),
   ],
   [
@@ -119,46 +119,41 @@ const BREAKS: readonly (readonly [
   [
     'onlyDoorsKnowClients',
     'a partition answers a Kafka request',
-    source('server', "import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';"),
-  ],
-  [
-    'serverFoldersKeepTheirOrder',
-    'a service imports a door',
-    inServer('services/core', '../../doors/kafka/kafka-door.ts'),
-  ],
-  [
-    'serverFoldersKeepTheirOrder',
-    'a call imports a coordinator',
-    inServer('peers', '../coordinators/groups.ts'),
-  ],
-  [
-    'serverFoldersKeepTheirOrder',
-    'a coordinator goes around PartitionIo',
-    inServer('coordinators', '@relevo/replicas/partition-manager'),
+    source(
+      'server',
+      "import type { FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';",
+    ),
   ],
   ...[
-    ['a door imports a coordinator', 'doors', '../coordinators/groups.ts'],
-    ['a door reads the image', 'doors', '@relevo/controller/image'],
-    ['a door authorizes', 'doors', '../services/core/access.ts'],
-    ['a door uses the name of its package', 'doors', '@relevo/server/coordinators/groups'],
-    ['a door reads a replica', 'doors', '@relevo/replicas/partition-io'],
-    ['a service builds a message', 'services/core', '@relevo/rpc/gen/cluster/replication'],
-    ['the metadata imports the controller', 'metadata', '../controller/proposals.ts'],
-    ['groups import queues', 'services/groups', '../queues/workers.ts'],
-    ['security imports MQTT', 'services/security', '../mqtt/mapping.ts'],
-    ['a folder imports the top', 'security', '../node-types.ts'],
-    ['a folder has no place in the order', 'misc', '../config/paths.ts'],
+    ['a service imports a door', 'mqtt/src/services', '../door/framer.ts'],
+    ['a call imports a coordinator', 'node/src/peers', '../coordinators/groups.ts'],
+    ['a coordinator avoids PartitionIo', 'queues/src/shares', '@relevo/replicas/partition-manager'],
+    ['a coordinator calls a service', 'queues/src/shares', '@relevo/services/core/admin'],
+    ['a door imports a coordinator', 'kafka-server/src', '@relevo/node/coordinators/groups'],
+    ['a door imports share partitions', 'server/src/grpc', '@relevo/queues/shares/job-reader'],
+    ['a door calls a broker', 'kafka-server/src/apis', '@relevo/node/peers/leaders'],
+    ['a door reads the image', 'mqtt/src/door', '@relevo/controller/image'],
+    ['a door authorizes', 'http-server/src/door', '@relevo/services/core/access'],
+    ['a door reads a replica', 'server/src/grpc', '@relevo/replicas/partition-io'],
+    ['a service builds a message', 'groups/src', '@relevo/rpc/gen/cluster/replication'],
+    ['the metadata imports the controller', 'node/src/metadata', '../controller/proposals.ts'],
+    ['a folder imports the top', 'server/src/grpc', '../node-types.ts'],
+    ['a folder has no place in the order', 'node/src/misc', '../config/paths.ts'],
   ].map(([what, folder, target]) => [
-    'serverFoldersKeepTheirOrder',
+    'brokerFoldersKeepTheirOrder',
     what,
-    inServer(folder, target),
+    inFolder(folder, target),
   ]),
   [
     'callsAreDeclaredInOnePlace',
     'a service has its own schema',
-    source('server', "import { checked, object } from './peers/calls/schema.ts';"),
+    source('server', "import { checked, object } from '@relevo/node/peers/calls/schema';"),
   ],
-  ['packagesListTheirExports', 'an unlisted module', inServer('peers', '@relevo/replicas/appends')],
+  [
+    'packagesListTheirExports',
+    'an unlisted module',
+    inFolder('node/src/peers', '@relevo/replicas/appends'),
+  ],
   [
     'packagesListTheirExports',
     'a pattern',
@@ -220,9 +215,9 @@ function source(name: string, text: string) {
   return (): [string, string] => [`packages/${name}/src/broken.ts`, `${text}\n`];
 }
 
-function inServer(folder: string, specifier: string) {
+function inFolder(folder: string, specifier: string) {
   return (): [string, string] => [
-    `packages/server/src/${folder}/broken.ts`,
+    `packages/${folder}/broken.ts`,
     `import { x } from '${specifier}';\n`,
   ];
 }

@@ -3,10 +3,10 @@
  * topic, groups and ids share. The name decides which broker coordinates them.
  */
 import { Client, credentials } from '@grpc/grpc-js';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/base/groups-topic';
 import type { Method } from '@relevo/base/ports';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { Relevo } from '@relevo/client';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import * as groups from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import * as queues from '@relevo/rpc/gen/client/queues';

@@ -1,7 +1,7 @@
 /** Users, rules, a role, a quota and audit events, for the recorded data directories. */
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
-import type { AuditEvent } from '@relevo/base/audit-event';
 import { Relevo } from '@relevo/client';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import type { AuditEvent } from '@relevo/domain/audit-event';
 
 /** Users may log in and need rights. Clients without a login may do everything. */
 export const OPTIONAL_LOGINS = {

@@ -1,7 +1,7 @@
 /** Positions and times in options: --from, --until, --to, --deliver-at. */
 import { parseDuration } from '@relevo/base/quantities';
-import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { StartPosition } from '@relevo/client';
+import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
 import type { Output } from './output.ts';

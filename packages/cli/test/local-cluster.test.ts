@@ -10,6 +10,9 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import { KAFKA } from '@relevo/node/config/client-protocols';
+import { readConfig } from '@relevo/node/config/config-file';
+import { resolveConfig } from '@relevo/node/config/node-config';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { consoleLines } from '#compiled/local-cluster/http-port';
 import {
@@ -22,9 +25,6 @@ import {
   type LocalCluster,
 } from '#compiled/local-cluster/layout';
 import { lastErrors } from '#compiled/local-cluster/processes';
-import { readConfig } from '@relevo/server/config/config-file';
-import { KAFKA } from '@relevo/server/config/client-protocols';
-import { resolveConfig } from '@relevo/server/config/node-config';
 
 let directory = '';
 beforeEach(() => {

@@ -1,4 +1,5 @@
 /** Admin calls for topics, settings, groups and the cluster. `admin-calls.ts` sends them. */
+import { timelineOf } from '@relevo/domain/timeline';
 import {
   AdminService,
   createPartitionsRequest,
@@ -101,7 +102,6 @@ import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
-import { timelineOf } from '@relevo/base/timeline';
 
 export interface AdminDeps {
   readonly ports: ClientPorts;

@@ -161,7 +161,7 @@ export type {
   TopicRestoreOptions,
   TopicConfig,
 } from './admin-options.ts';
-export type { AuditEvent } from '@relevo/base/audit-event';
+export type { AuditEvent } from '@relevo/domain/audit-event';
 export type { Acl, DeadLetterRight, Right } from '@relevo/base/rights';
 export type { SaslOptions, SecurityOptions } from './security/connection-options.ts';
 export type {
@@ -175,7 +175,7 @@ export type {
 export type { AuditQuery } from './security/audit-log.ts';
 export type { Suggestions } from './security/suggestions.ts';
 export type { NeededRight, RightPattern, Tasks } from './security/tasks.ts';
-export type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/base/mqtt-clients';
+export type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/domain/mqtt-clients';
 export type {
   ArchiveResetOptions,
   ArchiveStatus,

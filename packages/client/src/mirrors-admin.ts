@@ -1,8 +1,8 @@
 /** `admin.mirrors`: copies of the topics of another cluster, with the same offsets. */
 import { assert } from '@relevo/base/assert';
-import { waitOut } from '@relevo/base/passing-states';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
+import { waitOut } from '@relevo/domain/passing-states';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';

@@ -1,6 +1,6 @@
 /** `admin.mqtt`: the MQTT clients of all brokers. */
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
-import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/base/mqtt-clients';
+import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
+import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/domain/mqtt-clients';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
 import { checkCall } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';

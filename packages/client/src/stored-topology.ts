@@ -1,5 +1,5 @@
-import { TOPOLOGY_SUFFIX, parseTopology } from '@relevo/base/stream-topology';
-import type { StoredTopology } from '@relevo/base/stream-topology';
+import { TOPOLOGY_SUFFIX, parseTopology } from '@relevo/domain/stream-topology';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { RelevoError } from './errors.ts';
 import type { Relevo } from './relevo.ts';
 

@@ -1,7 +1,7 @@
 /** Tests what a pipeline needs, and sends a few records through its transform. Writes nothing. */
-import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { Relevo, RightPattern } from '@relevo/client';
+import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { SinkRecord } from './connector.ts';
 import { RefusedError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';

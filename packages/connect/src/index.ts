@@ -31,4 +31,4 @@ export { verifyPipeline } from './verify.ts';
 export type { Verdict } from './verify.ts';
 export { runPipeline, runsOn } from './worker/worker.ts';
 export type { RunOptions } from './worker/worker.ts';
-export type { PipelineStatus, TaskStatus } from '@relevo/base/pipeline-status';
+export type { PipelineStatus, TaskStatus } from '@relevo/domain/pipeline-status';

@@ -1,7 +1,7 @@
 /** Reads records outside the pipeline's group. */
 import type { Relevo } from '@relevo/client';
+import { checkPosition, idsOf } from '@relevo/domain/timeline';
 import type { DeliveredRange, SinkRecord } from './connector.ts';
-import { checkPosition, idsOf } from '@relevo/base/timeline';
 
 /** All that the topic has now. */
 export async function* readTopic(

@@ -1,6 +1,6 @@
 /** Deletes the positions of a pipeline, so that it begins anew. What it has copied stays. */
-import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
 import type { Relevo } from '@relevo/client';
+import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { FatalError } from './errors.ts';
 import type { Pipeline } from './pipeline/pipeline.ts';
 import { unlessMissing } from './status.ts';

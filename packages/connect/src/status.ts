@@ -1,8 +1,8 @@
 /** What the cluster knows about a pipeline. */
-import { GROUP_SUFFIX, STATUS_SUFFIX, pipelineStatus } from '@relevo/base/pipeline-status';
-import type { PipelineStatus } from '@relevo/base/pipeline-status';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
+import { GROUP_SUFFIX, STATUS_SUFFIX, pipelineStatus } from '@relevo/domain/pipeline-status';
+import type { PipelineStatus } from '@relevo/domain/pipeline-status';
 import { readTopic } from './read-topic.ts';
 
 /** A pipeline that has never run is `stopped`, without tasks. */

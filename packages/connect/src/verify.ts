@@ -1,7 +1,7 @@
 /** Compares the other system with the topics. The connector compares; this reads the topics and counts. */
-import { GROUP_SUFFIX } from '@relevo/base/pipeline-status';
 import { stringHeaders } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
+import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { DeliveredRange, SinkRecord, Verification } from './connector.ts';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';

@@ -1,4 +1,4 @@
-import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
+import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
 import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
 import { learnBrokers } from './api/brokers.ts';

@@ -1,5 +1,5 @@
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { token } from './api/credentials.ts';

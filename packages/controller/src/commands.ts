@@ -13,7 +13,7 @@ import type {
   Uuid,
 } from '@relevo/base/ids';
 import type { Actor } from '@relevo/base/rights';
-import type { Timeline } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
 import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';

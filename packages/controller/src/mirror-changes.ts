@@ -1,5 +1,5 @@
 /** What brokers ask the controller to change about mirrors. */
-import type { Timeline } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
 import type {
   Cut,
   MirrorCheckpoint,

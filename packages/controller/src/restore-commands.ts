@@ -9,11 +9,11 @@
  * the user to start with an empty cluster.
  */
 import { defined } from '@relevo/base/assert';
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';
 import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { checkScope } from './archive-commands.ts';
 import type {
   ClusterDefaults,

@@ -1,7 +1,5 @@
 /** Creation, growth, deletion and settings of topics. */
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';
-import { MIRROR_STATE_TOPIC } from '@relevo/base/groups-topic';
 import {
   NO_BROKER,
   NO_LEADER_EPOCH,
@@ -13,8 +11,10 @@ import {
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
-import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import type {
   AlterTopicConfig,
   ClusterDefaults,

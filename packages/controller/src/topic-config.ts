@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { nearest } from '@relevo/base/nearest';
-import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
+import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
 import type { SettingKind, SettingType } from './setting-kinds.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';

@@ -4,7 +4,7 @@
  * may have taken since.
  */
 import type { Uuid } from '@relevo/base/ids';
-import type { Timeline } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
 import type { PartitionImage } from './parts/partitions.ts';
 
 /** A topic that has replicas on brokers, whether or not clients can see it. */

@@ -1,7 +1,7 @@
 /** The planner with 100 brokers and 100,000 replicas. Work is counted in steps, not timed. */
-import { EVEN } from '#compiled/balancer/plan';
-import { Balancer } from '@relevo/server/controller/balancer';
+import { Balancer } from '@relevo/node/controller/balancer';
 import { World } from '@relevo/simulation/world';
+import { EVEN } from '#compiled/balancer/plan';
 import { expect, test } from 'vitest';
 import { MIB, PlannedCluster, fewestMoves, spread } from './planned-cluster.ts';
 

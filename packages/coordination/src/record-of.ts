@@ -1,5 +1,5 @@
-import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka/coordinator-record';
-import type { RecordKind } from '@relevo/kafka/coordinator-record';
+import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
 import type { CoordinatorRecord } from './shard.ts';
 
 /** Encodes a record. Without a value it is a tombstone. */

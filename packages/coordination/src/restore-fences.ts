@@ -3,8 +3,8 @@
  * old cluster. What those clients did after the restore point is lost. If they could go on, they
  * would commit half a transaction, or the offsets of records that no longer exist.
  */
-import { recordType } from '@relevo/kafka/coordinator-record';
-import { groupMetadataRecord } from '@relevo/kafka/gen/record-kinds';
+import { recordType } from '@relevo/kafka-protocol/coordinator-record';
+import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { ClassicGroup } from './groups/classic-group.ts';
 import { classicGroupRecord, readClassicGroup } from './groups/classic-records.ts';
 import { epochRecord } from './groups/consumer-group-records.ts';

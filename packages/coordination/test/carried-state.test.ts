@@ -1,5 +1,6 @@
 /** States that last only milliseconds at a source, so that simulations seldom find a moment in them. */
-import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { expect, test } from 'vitest';
 import { SESSIONS_TOPIC, RETAINED_TOPIC, unpackEntry } from '../src/carried/entries.ts';
 import { StateFold } from '../src/carried/state-fold.ts';
@@ -8,7 +9,6 @@ import { Table } from '../src/mqtt/table.ts';
 import { WillIndex } from '../src/mqtt/will-index.ts';
 import { recordOf } from '../src/record-of.ts';
 import { TransactionTable } from '../src/transactions/transaction-table.ts';
-import { uuidFromBytes } from '@relevo/base/ids';
 
 const id = uuidFromBytes(new Uint8Array(16).fill(1));
 const AT = { offset: 0, timestampMs: 0, producerId: -1, producerEpoch: 0 };

@@ -3,9 +3,9 @@ import {
   decodeAssignment,
   decodeSubscription,
   encodeAssignment,
-} from '@relevo/kafka/consumer-protocol';
-import type { ConsumerProtocolAssignment } from '@relevo/kafka/gen/consumer-protocol-assignment';
-import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka/gen/consumer-protocol-subscription';
+} from '@relevo/kafka-protocol/consumer-protocol';
+import type { ConsumerProtocolAssignment } from '@relevo/kafka-protocol/gen/consumer-protocol-assignment';
+import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
 import type { JoinGroupAnswer, SyncGroupAnswer } from '#compiled/groups/classic-calls';
 import { ClassicMember, outcomeOf } from './classic-member.ts';
 import type { Asked, Coordinator } from './coordinator.ts';

@@ -1,7 +1,7 @@
+import { decodeRecordValue, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
+import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { describe, expect, test } from 'vitest';
-import { decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
-import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka/gen/consumer-protocol-subscription';
-import { groupMetadataRecord } from '@relevo/kafka/gen/record-kinds';
 import { ClassicConsumer } from './classic-consumer.ts';
 import { ClassicMember, outcomeOf } from './classic-member.ts';
 import type { ClassicOptions } from './classic-member.ts';

@@ -5,9 +5,9 @@
  *     node --expose-gc --import tsx --conditions=@relevo/source packages/coordination/test/offset-load-speed.ts
  */
 import process from 'node:process';
+import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../src/shard.ts';
-import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka/coordinator-record';
-import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
 import { Coordinator, START_MS, replayAll } from './coordinator.ts';
 import { Member, settle } from './member.ts';
 

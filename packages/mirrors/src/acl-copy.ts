@@ -8,12 +8,12 @@ import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { AccessRule } from '@relevo/controller/parts/security';
-import { ANY, aclOf } from '@relevo/kafka/acl-bindings';
+import { ANY, aclOf } from '@relevo/kafka-protocol/acl-bindings';
 import {
   DescribeAclsApi,
   DescribeClientQuotasApi,
   DescribeUserScramCredentialsApi,
-} from '@relevo/kafka/gen/apis';
+} from '@relevo/kafka-protocol/gen/apis';
 import type { CallerFor, LocalAcls } from './broker-services.ts';
 import { callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';

@@ -5,12 +5,7 @@
  * and for a moment two coordinators may run.
  */
 import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
-import { isPassing, problemOf } from '@relevo/base/passing-states';
 import type { Ports } from '@relevo/base/ports';
-import { CONTEXT_SETTING } from '@relevo/base/schema-contexts';
-import { forkBetween, timelineOf } from '@relevo/base/timeline';
-import type { Timeline } from '@relevo/base/timeline';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import {
   CONTEXTS_LEVEL,
   METADATA_VERSION,
@@ -25,6 +20,11 @@ import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors'
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import { isPassing, problemOf } from '@relevo/domain/passing-states';
+import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
+import { forkBetween, timelineOf } from '@relevo/domain/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclCopy } from './acl-copy.ts';

@@ -1,6 +1,6 @@
 /** Helpers shared by the code that mirrors group offsets, schemas and ACLs. */
 import { ApiError } from '@relevo/base/errors';
-import { problemOf } from '@relevo/base/passing-states';
+import { problemOf } from '@relevo/domain/passing-states';
 import type { Caller, CallerFor } from './broker-services.ts';
 import type { Link } from './link.ts';
 

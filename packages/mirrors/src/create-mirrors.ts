@@ -14,8 +14,16 @@ import { SchemaCopy } from './schema-copy.ts';
 import type { SchemaCopyDeps } from './schema-copy.ts';
 import { StateImport } from './state/state-import.ts';
 
+export type { Mirrors, SourceMoments };
+
 type Parts =
-  'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy' | 'stateImport' | 'sourceMoments';
+  | 'host'
+  | 'changes'
+  | 'groupOffsets'
+  | 'schemaCopy'
+  | 'aclCopy'
+  | 'stateImport'
+  | 'sourceMoments';
 
 export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
   GroupOffsetsDeps &

@@ -1,11 +1,11 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
 import { defined } from '@relevo/base/assert';
-import { passing } from '@relevo/base/passing-states';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { isCompacted } from '@relevo/controller/topic-config';
+import { passing } from '@relevo/domain/passing-states';
 import { isPaused } from './link.ts';
 import type { Link } from './link.ts';
 import { CopyStop, divergence } from './mirrored-run.ts';

@@ -5,7 +5,6 @@
  * accepts only the latest round, so delayed offsets from any broker cannot overwrite newer ones.
  */
 import { ApiError } from '@relevo/base/errors';
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
@@ -13,9 +12,10 @@ import { hasTimelines } from '@relevo/controller/features';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { Entry } from '@relevo/coordination/carried/entries';
-import { actionNumber } from '@relevo/kafka/acl-bindings';
-import { DescribeClusterApi } from '@relevo/kafka/gen/apis';
-import { describeClusterRequest } from '@relevo/kafka/gen/describe-cluster-request';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
+import { DescribeClusterApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeClusterRequest } from '@relevo/kafka-protocol/gen/describe-cluster-request';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { LocalGroups, LocatedCoordinator } from './broker-services.ts';

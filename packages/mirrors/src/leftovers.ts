@@ -4,7 +4,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { timelineOf } from '@relevo/base/timeline';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   checkpointOf,
@@ -13,6 +12,7 @@ import {
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { timelineOf } from '@relevo/domain/timeline';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsets, SourceGroup } from './group-offsets.ts';

@@ -2,7 +2,6 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { waitOut } from '@relevo/base/passing-states';
 import { sleep } from '@relevo/base/sleep';
 import { hasTimelines } from '@relevo/controller/features';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
@@ -11,6 +10,7 @@ import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { checkHasMirrors, checkHasTimelines, mirrorNamed } from '@relevo/controller/mirror-rules';
 import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { waitOut } from '@relevo/domain/passing-states';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';

@@ -7,7 +7,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
-import { passing, problemOf } from '@relevo/base/passing-states';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -15,6 +14,7 @@ import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/pa
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { passing, problemOf } from '@relevo/domain/passing-states';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {
   AppendOutcome,

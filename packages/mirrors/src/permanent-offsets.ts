@@ -3,8 +3,8 @@
  * its release is from before metadata.version 17. So they are also known by what applications commit.
  * Taking another offset for one of them only keeps it until its group commits here, or is deleted.
  */
-import { GROUP_SUFFIX } from '@relevo/base/pipeline-status';
-import { PERMANENT_EPOCH } from '@relevo/kafka/mirror-source-api';
+import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PERMANENT_EPOCH } from '@relevo/kafka-protocol/mirror-source-api';
 
 /** The groups of connectors and redrives have these endings. */
 const GROUP_SUFFIXES = [GROUP_SUFFIX, '.redrive'];

@@ -4,10 +4,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { problemOf } from '@relevo/base/passing-states';
 import type { Ports } from '@relevo/base/ports';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
+import { problemOf } from '@relevo/domain/passing-states';
 import {
   MirrorPeersService as methods,
   mirrorProgress,

@@ -6,8 +6,6 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
-import type { RegistryGet } from '@relevo/base/registry-get';
-import { contextOf, unqualified } from '@relevo/base/schema-contexts';
 import { NO_CLIENT } from '@relevo/base/thread-budget';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
@@ -29,8 +27,10 @@ import {
   planSchemaChange,
 } from '@relevo/controller/schemas/schema-commands';
 import type { SubjectCopy } from '@relevo/controller/schemas/schema-commands';
-import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
-import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import type { RegistryGet } from '@relevo/domain/registry-get';
+import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
+import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
 import {
   RemoteRegistryError,

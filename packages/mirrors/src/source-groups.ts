@@ -1,20 +1,20 @@
 /** Reads the selected groups of a mirror's source. Whatever makes a result incomplete is added to `failures`. */
 import { errorCodeOf } from '@relevo/base/errors';
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
-import { passing, refusalText } from '@relevo/base/passing-states';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { passing, refusalText } from '@relevo/domain/passing-states';
 import {
   DescribeGroupsApi,
   FindCoordinatorApi,
   ListGroupsApi,
   OffsetFetchApi,
-} from '@relevo/kafka/gen/apis';
-import { describeGroupsRequest } from '@relevo/kafka/gen/describe-groups-request';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
-import { listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
+} from '@relevo/kafka-protocol/gen/apis';
+import { describeGroupsRequest } from '@relevo/kafka-protocol/gen/describe-groups-request';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
+import { listGroupsRequest } from '@relevo/kafka-protocol/gen/list-groups-request';
 import {
   offsetFetchRequestGroup,
   offsetFetchRequest,
-} from '@relevo/kafka/gen/offset-fetch-request';
+} from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import { groupBy, tryEach } from './copy-support.ts';
 import type { Link } from './link.ts';
 import { isPermanentOffset } from './permanent-offsets.ts';

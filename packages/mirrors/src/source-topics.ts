@@ -1,17 +1,17 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { refusalText } from '@relevo/base/passing-states';
-import { CONTEXT_SETTING, contextSetTo } from '@relevo/base/schema-contexts';
 import {
   FOLLOWED_SETTINGS,
   FROZEN_SETTING,
   PINNED_SETTINGS,
 } from '@relevo/controller/mirror-rules';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/topic-config';
-import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
-import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
-import type { DescribeConfigsResult } from '@relevo/kafka/gen/describe-configs-response';
+import { refusalText } from '@relevo/domain/passing-states';
+import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
+import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
+import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { Link } from './link.ts';
 import { SourceError } from './source/source.ts';
 import type { Source, SourceBound, SourceMetadata, SourceTopic } from './source/source.ts';

@@ -1,6 +1,5 @@
 /** Puts the status of a mirror together from the metadata and from what the brokers report. */
 import { NO_BROKER } from '@relevo/base/ids';
-import { passing } from '@relevo/base/passing-states';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
@@ -10,6 +9,7 @@ import type {
   MirrorEntry,
   MirroredTopic,
 } from '@relevo/controller/parts/mirrors';
+import { passing } from '@relevo/domain/passing-states';
 import type {
   MirrorStatus,
   MirroredPartitionStatus,

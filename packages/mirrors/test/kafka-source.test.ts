@@ -1,13 +1,13 @@
 /** What a healthy broker cannot be made to do. `test/cluster/security/mirror-source*` uses real ones. */
 import type { Ports, Socket } from '@relevo/base/ports';
-import { FrameReader, readRequestHeader, responseFrame } from '@relevo/kafka/frames';
-import { apiVersionsResponse } from '@relevo/kafka/gen/api-versions-response';
-import * as apis from '@relevo/kafka/gen/apis';
-import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';
-import { fetchResponse, partitionData } from '@relevo/kafka/gen/fetch-response';
-import type { PartitionData } from '@relevo/kafka/gen/fetch-response';
-import { metadataResponse } from '@relevo/kafka/gen/metadata-response';
-import { saslAuthenticateResponse } from '@relevo/kafka/gen/sasl-authenticate-response';
+import { FrameReader, readRequestHeader, responseFrame } from '@relevo/kafka-protocol/frames';
+import { apiVersionsResponse } from '@relevo/kafka-protocol/gen/api-versions-response';
+import * as apis from '@relevo/kafka-protocol/gen/apis';
+import type { FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
+import { fetchResponse, partitionData } from '@relevo/kafka-protocol/gen/fetch-response';
+import type { PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
+import { metadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
+import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
 import { mirrorDefinition, mirrorSource, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { signForMsk } from '@relevo/runtime/msk-signer';

@@ -8,12 +8,12 @@ import type { LogIndex } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { hasObservers } from '@relevo/server/controller/voter-changes';
-import { RaftDriver } from '#compiled/raft-driver';
-import type { AppliedEntry, QuorumLeadership, RaftDriverOptions } from '#compiled/quorum-types';
+import { hasObservers } from '@relevo/node/controller/voter-changes';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { World } from '@relevo/simulation/world';
 import type { LogLine, WorldOptions } from '@relevo/simulation/world';
+import { RaftDriver } from '#compiled/raft-driver';
+import type { AppliedEntry, QuorumLeadership, RaftDriverOptions } from '#compiled/quorum-types';
 
 const DATA = '/data';
 export const METADATA = `${DATA}/quorum`;

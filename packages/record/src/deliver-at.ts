@@ -1,6 +1,6 @@
 /** Reads and checks the header `relevo-deliver-at`. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { DELIVER_AT_AHEAD_MAX_MS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+import { DELIVER_AT_AHEAD_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 
 export const DELIVER_AT_NAME: Uint8Array = utf8Encode(DELIVER_AT_HEADER);
 const DIGIT_ZERO = 0x30;

@@ -5,10 +5,10 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { ClientLatency } from '@relevo/broker/client-latency';
-import type { FollowerReplica } from '@relevo/broker/follower-replica';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { FollowerReplica } from '@relevo/replication/follower-replica';
 import type { LoopTurn } from './loop-turn.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 

@@ -6,10 +6,10 @@ import type { Loading } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { TryAllocate } from '@relevo/base/ports';
-import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ProducerKind } from '@relevo/log/producers/batch-decision';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { RecordCursor } from '@relevo/record/records';
+import type { EpochEnd } from '@relevo/replication/divergence';
 import type {
   ReportFloorsRequest,
   ReportFloorsResponse,

@@ -10,24 +10,25 @@
 import type { Objects } from '@relevo/archive/objects';
 import type { BrokerEpoch, BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
-import { ClientLatency } from '@relevo/broker/client-latency';
-import type { BrokerView } from '@relevo/broker/leader-replica';
 import type { ThrottleOf } from '@relevo/controller/copy-limits';
+import { degradedBrokers } from '@relevo/controller/degradation';
+import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
 import {
   COMPACTION_LEVEL,
   METADATA_VERSION,
   MOVES_LEVEL,
   levelOf,
 } from '@relevo/controller/features';
-import { degradedBrokers } from '@relevo/controller/degradation';
-import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { addingOf } from '@relevo/controller/moves';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogEnd } from '@relevo/log/directory/clean-mark';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import { ClientLatency } from '@relevo/replication/client-latency';
+import type { BrokerView } from '@relevo/replication/leader-replica';
 import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
@@ -89,7 +90,6 @@ import { RecordDeletions } from './cleanup/record-deletions.ts';
 import { ReceiptChecks } from './integrity/receipt-checks.ts';
 import { Reconciler } from './reconciler.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
-import { storedPartition } from '@relevo/controller/partition-image';
 import { repairRoute } from './integrity/repair-calls.ts';
 import { Repairs } from './integrity/repairs.ts';
 import { ReplicaReports } from './integrity/replica-reports.ts';

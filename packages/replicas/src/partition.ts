@@ -13,21 +13,6 @@ import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { RackRule } from '@relevo/base/in-sync';
 import type { Logger } from '@relevo/base/ports';
-import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/broker/divergence';
-import { FollowerReplica } from '@relevo/broker/follower-replica';
-import { LeaderReplica } from '@relevo/broker/leader-replica';
-import type {
-  IsrProposal,
-  LeaderReplicaOptions,
-  PartitionState,
-} from '@relevo/broker/leader-replica';
-import { ReplicaState } from '@relevo/broker/replica-state';
-import type {
-  FollowerEnd,
-  Report,
-  Situation,
-  SubscriptionEffect,
-} from '@relevo/broker/replica-state';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { storedPartition } from '@relevo/controller/partition-image';
@@ -40,9 +25,24 @@ import type { PartitionRewind } from '@relevo/controller/rewinds';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { labelOf } from '@relevo/controller/topic-image';
-import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
+import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/replication/divergence';
+import { FollowerReplica } from '@relevo/replication/follower-replica';
+import { LeaderReplica } from '@relevo/replication/leader-replica';
+import type {
+  IsrProposal,
+  LeaderReplicaOptions,
+  PartitionState,
+} from '@relevo/replication/leader-replica';
+import { ReplicaState } from '@relevo/replication/replica-state';
+import type {
+  FollowerEnd,
+  Report,
+  Situation,
+  SubscriptionEffect,
+} from '@relevo/replication/replica-state';
 import { GroupCommit } from './group-commit.ts';
 import type { GroupCommitDeps } from './group-commit.ts';
 import { LeaderRole } from './leader-role.ts';

@@ -25,7 +25,6 @@
  * restart, whose leader epochs must not be used again (invariant P2: a leader epoch and an offset
  * always identify the same record).
  */
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
@@ -39,8 +38,9 @@ import { rackPolicyOf } from '@relevo/controller/racks';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { hasRetention, isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import type { LogConfig } from '@relevo/log/files/log-config';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogConfig } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { StoreLoads } from './archive/store-loads.ts';

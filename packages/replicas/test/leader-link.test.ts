@@ -1,4 +1,4 @@
-import { FollowerReplica } from '@relevo/broker/follower-replica';
+import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { World } from '@relevo/simulation/world';
 import { LoopTurn } from '#compiled/loop-turn';
 import { LeaderLink } from '#compiled/replication/leader-link';

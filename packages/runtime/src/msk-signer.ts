@@ -1,5 +1,5 @@
 /** Signs logins to Amazon MSK with Signature Version 4. */
-import type { SourceLogins } from '@relevo/base/source-logins';
+import type { SourceLogins } from '@relevo/domain/source-logins';
 import { Sha256 } from '@smithy/core/checksum';
 import { SignatureV4 } from '@smithy/signature-v4';
 import { ownCredentials } from './stores/s3-signer.ts';

@@ -2,7 +2,7 @@
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RegistryAnswer, RegistryGet, RegistryRequest } from '@relevo/base/registry-get';
+import type { RegistryAnswer, RegistryGet, RegistryRequest } from '@relevo/domain/registry-get';
 
 const TIMEOUT_MS = 30_000;
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;

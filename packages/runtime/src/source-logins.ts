@@ -1,5 +1,5 @@
 /** The credentials for mirrors' sources. Amazon's libraries are loaded at the first login that needs them. */
-import type { SourceLogins } from '@relevo/base/source-logins';
+import type { SourceLogins } from '@relevo/domain/source-logins';
 import { requestWithRetries } from './registry-get.ts';
 
 export const sourceLogins: SourceLogins = {

@@ -5,7 +5,7 @@ import {
   contextOf,
   referencesIn,
   unqualified,
-} from '@relevo/base/schema-contexts';
+} from '@relevo/domain/schema-contexts';
 import { isJsonObject } from './exact-json.ts';
 import type { JsonObject } from './exact-json.ts';
 

@@ -3,12 +3,12 @@
  * broker's memory limit for fetched records (`FetchBudget`).
  */
 import type { MessageStream, Route } from '@relevo/base/ports';
+import { memberPath } from '@relevo/node/security/member-routes';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
-import { memberPath } from './security/member-routes.ts';
-import type { MemoryPool } from './services/core/memory-pool.ts';
-import { BYTE_QUOTAS } from './doors/grpc/throttled-stream.ts';
+import type { MemoryPool } from '@relevo/services/core/memory-pool';
+import { BYTE_QUOTAS } from './grpc/throttled-stream.ts';
 
 /**
  * The methods whose streams carry records for another broker to relay. Such a stream serves many

@@ -1,25 +1,30 @@
 import { brokerId } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { ProducerBudget } from '@relevo/log/producers/producer-budget';
-import { ArchiveControllerService } from '@relevo/rpc/gen/cluster/archive';
-import { LoadService } from '@relevo/rpc/gen/cluster/load';
-import type { Component } from './component.ts';
-import type { NodeConfig } from './config/node-config.ts';
-import { settingsAt } from './config/node-settings.ts';
-import type { NodeSettings } from './config/node-settings.ts';
-import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
-import type { ControllerClient } from './lifecycle/controller-client.ts';
-import type { DiskHealthCheck } from './lifecycle/disk-health-check.ts';
-import type { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
-import { stretched } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import type { Component } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { settingsAt } from '@relevo/node/config/node-settings';
+import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
+import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
+import type { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { LoadReporter } from '@relevo/replicas/load-reporter';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { PartitionManagerDeps } from '@relevo/replicas/partition-manager';
+import { ArchiveControllerService } from '@relevo/rpc/gen/cluster/archive';
+import { LoadService } from '@relevo/rpc/gen/cluster/load';
 
 type OfTheNode =
-  'commitPointers' | 'alterPartitions' | 'reportReplicas' | 'brokerEpoch' | 'lease' | 'synced';
+  | 'commitPointers'
+  | 'alterPartitions'
+  | 'reportReplicas'
+  | 'brokerEpoch'
+  | 'lease'
+  | 'synced';
 
 export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
   readonly stateBudgets: StateBudgets;

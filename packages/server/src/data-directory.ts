@@ -1,7 +1,7 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { NodeConfig } from './config/node-config.ts';
+import type { NodeConfig } from '@relevo/node/config/node-config';
 
 /** Locks the node's data directory for this process, and creates it if it does not exist. */
 export const openDirectory = (config: NodeConfig, ports: Ports): LogDirectory =>

@@ -1,18 +1,18 @@
 /** The addresses that a node listens on, and what is served on each. */
 import type { Listener, Logger, Transport } from '@relevo/base/ports';
-import type { Component } from './component.ts';
-import { securityOf } from './config/listener-security.ts';
-import type { NodeConfig } from './config/node-config.ts';
+import type { Component } from '@relevo/node/component';
+import { securityOf } from '@relevo/node/config/listener-security';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { onlyForCluster } from '@relevo/node/peers/own-cluster';
+import { onlyWithSeenStarts } from '@relevo/node/peers/seen-starts';
+import type { SeenStartsDeps } from '@relevo/node/peers/seen-starts';
+import { routesOn, logAudience, logOpenListeners } from '@relevo/node/security/listener-audience';
+import type { Members } from '@relevo/node/security/members';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import { budgeted } from './budgeted-routes.ts';
-import { refusalsOfBrokerCalls } from './doors/grpc/broker-only-routes.ts';
-import { guardedRoutes } from './doors/grpc/guarded-routes.ts';
-import type { GuardDeps } from './doors/grpc/guarded-routes.ts';
-import { onlyForCluster } from './peers/own-cluster.ts';
-import { onlyWithSeenStarts } from './peers/seen-starts.ts';
-import type { SeenStartsDeps } from './peers/seen-starts.ts';
-import { routesOn, logAudience, logOpenListeners } from './security/listener-audience.ts';
-import type { Members } from './security/members.ts';
-import type { FetchBudget } from './services/core/fetch-budget.ts';
+import { refusalsOfBrokerCalls } from './grpc/broker-only-routes.ts';
+import { guardedRoutes } from './grpc/guarded-routes.ts';
+import type { GuardDeps } from './grpc/guarded-routes.ts';
 
 /** How long open calls may take to finish when the listeners close. */
 const GRACE_MS = 500;

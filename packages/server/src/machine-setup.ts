@@ -12,6 +12,24 @@ import { hasHostName, parseHostPort } from '@relevo/base/host-port';
 import { StoreError, type Cipher, type ObjectStore } from '@relevo/base/object-store';
 import { savedText } from '@relevo/base/saved-text';
 import type { ClusterImage } from '@relevo/controller/image';
+import { isAzure, isS3 } from '@relevo/node/config/archive-config';
+import { CLIENT_PROTOCOLS } from '@relevo/node/config/client-protocols';
+import {
+  clientListeners,
+  httpListenerName,
+  mechanismsOf,
+  securityOf,
+} from '@relevo/node/config/listener-security';
+import { ConfigError, parseSetting, type NodeConfig } from '@relevo/node/config/node-config';
+import { archiveDirectory } from '@relevo/node/config/paths';
+import { namesIn } from '@relevo/node/config/security-config';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import {
+  SecretError,
+  checkSecretMode,
+  secretsIn,
+  secretsOf,
+} from '@relevo/node/security/cluster-secret';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { addressesOf } from '@relevo/runtime/host-addresses';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
@@ -21,20 +39,7 @@ import { AzureStore } from '@relevo/runtime/stores/azure-store';
 import { createCipher } from '@relevo/runtime/stores/cipher';
 import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
 import { S3Store } from '@relevo/runtime/stores/s3-store';
-import { isAzure, isS3 } from './config/archive-config.ts';
-import { CLIENT_PROTOCOLS } from './config/client-protocols.ts';
-import {
-  clientListeners,
-  httpListenerName,
-  mechanismsOf,
-  securityOf,
-} from './config/listener-security.ts';
-import { ConfigError, parseSetting, type NodeConfig } from './config/node-config.ts';
-import { archiveDirectory } from './config/paths.ts';
-import { namesIn } from './config/security-config.ts';
-import type { NodeDeps } from './node-deps.ts';
 import type { Node } from './node-types.ts';
-import { SecretError, checkSecretMode, secretsIn, secretsOf } from './security/cluster-secret.ts';
 
 /**
  * Reads the cluster secrets, the admin password and the archive's secrets from their files. Throws

@@ -5,18 +5,19 @@
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
+import { readConfig } from '@relevo/node/config/config-file';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { serviceLinksIn } from '@relevo/node/config/service-links';
+import { StartError } from '@relevo/node/start-error';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { codecs } from '@relevo/runtime/compression';
-import { ownAddresses } from '@relevo/runtime/host-addresses';
-import type { HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { heapLimitBytes } from '@relevo/runtime/heap-limit';
+import { ownAddresses } from '@relevo/runtime/host-addresses';
+import type { HttpServer } from '@relevo/runtime/http-server';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { registryGet } from '@relevo/runtime/registry-get';
 import { sourceLogins } from '@relevo/runtime/source-logins';
-import { readConfig } from './config/config-file.ts';
-import type { NodeConfig } from './config/node-config.ts';
-import { serviceLinksIn } from './config/service-links.ts';
 import {
   networkOptions,
   openStore,
@@ -27,7 +28,6 @@ import {
 } from './machine-setup.ts';
 import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
-import { StartError } from './start-error.ts';
 
 /**
  * The exit codes of the process. `configuration` is EX_CONFIG of sysexits: a restart without a

@@ -1,9 +1,9 @@
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { AddressChange } from './lifecycle/address-change.ts';
-import type { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
+import type { AddressChange } from '@relevo/node/lifecycle/address-change';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { Members } from '@relevo/node/security/members';
 import type { PartitionManager, PartitionsStatus } from '@relevo/replicas/partition-manager';
-import type { Members } from './security/members.ts';
-import type { NodeState } from './services/core/node-description.ts';
+import type { NodeState } from '@relevo/services/core/node-description';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {

@@ -2,21 +2,21 @@ import type { Origin } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Component } from './component.ts';
-import type { NodeSettings } from './config/node-settings.ts';
-import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
-import type { QuorumView } from './metadata/cluster-description.ts';
+import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
+import type { StatelessServices } from '@relevo/http-server/stateless/create-stateless';
+import type { Component } from '@relevo/node/component';
+import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { QuorumView } from '@relevo/node/metadata/cluster-description';
+import type { StartError } from '@relevo/node/start-error';
+import type { ShareIo } from '@relevo/queues/shares/share-io';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import type { Authorizer } from './services/core/access.ts';
-import type { InternalTopics } from './coordinators/internal-topics.ts';
-import type { FetchBudget } from './services/core/fetch-budget.ts';
-import type { ProducerIds } from './services/core/producer-ids.ts';
-import type { InspectionServices } from './services/inspection/create-inspection.ts';
-import type { GroupConsumers } from './services/groups/relayed/group-consumers.ts';
-import type { Relay } from './services/relay/relay.ts';
-import type { StatelessServices } from './services/stateless/create-stateless.ts';
-import type { ShareIo } from './shares/share-io.ts';
-import type { StartError } from './start-error.ts';
+import type { Authorizer } from '@relevo/services/core/access';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { ProducerIds } from '@relevo/services/core/producer-ids';
+import type { Relay } from '@relevo/services/relay/relay';
 
 /** A node of the cluster: a controller, a broker, or both. */
 export interface Node {

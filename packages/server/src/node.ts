@@ -5,37 +5,47 @@
 import { Objects } from '@relevo/archive/objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
+import { LocalHealth } from '@relevo/base/local-health';
 import { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
-import { ArchiveController } from './archive/archive-controller.ts';
-import { clientServices } from './client-services.ts';
-import type { Component } from './component.ts';
-import { followDefaults } from './config/defaults.ts';
-import { mqttRules } from './config/mqtt-config.ts';
-import type { NodeConfig } from './config/node-config.ts';
-import { AddressChange } from './lifecycle/address-change.ts';
-import { ControllerAdminClient } from './lifecycle/admin-client.ts';
+import { Mapping } from '@relevo/mqtt/services/mapping';
+import { ArchiveController } from '@relevo/node/archive/archive-controller';
+import type { Component } from '@relevo/node/component';
+import { followDefaults } from '@relevo/node/config/defaults';
+import { mqttRules } from '@relevo/node/config/mqtt-config';
+import type { NodeConfig } from '@relevo/node/config/node-config';
 import {
   controllerComponent,
   createController,
   quorumLeadership,
-} from './controller/create-controller.ts';
-import { metadataOverGrpc } from './doors/grpc/grpc-door.ts';
-import { ChangeOrder } from './lifecycle/change-order.ts';
-import { ControllerClient } from './lifecycle/controller-client.ts';
-import { controlledShutdown, createLifecycle } from './lifecycle/create-lifecycle.ts';
-import { DiskHealthCheck } from './lifecycle/disk-health-check.ts';
-import { watchDistance } from './lifecycle/distance-watch.ts';
-import { Reachability } from './lifecycle/reachability.ts';
-import { retire } from './lifecycle/retirement.ts';
-import { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
+} from '@relevo/node/controller/create-controller';
+import { quorumView } from '@relevo/node/controller/quorum-view';
+import { AddressChange } from '@relevo/node/lifecycle/address-change';
+import { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import { ChangeOrder } from '@relevo/node/lifecycle/change-order';
+import { ControllerClient } from '@relevo/node/lifecycle/controller-client';
+import { controlledShutdown, createLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
+import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
+import { watchDistance } from '@relevo/node/lifecycle/distance-watch';
+import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import { Reachability } from '@relevo/node/lifecycle/reachability';
+import { retire } from '@relevo/node/lifecycle/retirement';
+import { KnownVoters } from '@relevo/node/metadata/known-voters';
+import { createFollower } from '@relevo/node/metadata/metadata-follower';
+import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
+import { createQuorumNames } from '@relevo/node/metadata/quorum-names';
+import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { expectingCluster } from '@relevo/node/peers/own-cluster';
+import { createMembers } from '@relevo/node/security/create-members';
+import { StartError } from '@relevo/node/start-error';
+import { createClusterServices } from '@relevo/services/core/cluster-services';
+import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createSecurity } from '@relevo/services/security/create-security';
+import { clientServices } from './client-services.ts';
+import { metadataOverGrpc } from './grpc/grpc-door.ts';
 import { Listeners } from './listeners.ts';
-import { LocalHealth } from '@relevo/base/local-health';
-import { KnownVoters } from './metadata/known-voters.ts';
-import { createFollower } from './metadata/metadata-follower.ts';
-import { MetadataPublisher } from './metadata/metadata-publisher.ts';
-import { featuresComponent, supportedFeatures } from './metadata/supported-features.ts';
-import type { NodeDeps } from './node-deps.ts';
 import { NodeHealth } from './node-health.ts';
 import type { Node, StartOptions } from './node-types.ts';
 import {
@@ -43,18 +53,8 @@ import {
   loadReportsComponent,
   partitionsComponent,
 } from './create-partitions.ts';
-import { BrokerCalls } from './peers/broker-calls.ts';
-import { createQuorumNames } from './metadata/quorum-names.ts';
-import { quorumView } from './controller/quorum-view.ts';
-import { expectingCluster } from './peers/own-cluster.ts';
 import { RunningNode } from './running-node.ts';
 import type { Assembled, Opened } from './running-node.ts';
-import { createMembers } from './security/create-members.ts';
-import { createClusterServices } from './services/core/cluster-services.ts';
-import { createFetchBudget } from './services/core/fetch-budget.ts';
-import { Mapping } from './services/mqtt/mapping.ts';
-import { createSecurity } from './services/security/create-security.ts';
-import { StartError } from './start-error.ts';
 
 const DEFAULT_HEAP_BYTES = 4 * 1024 ** 3;
 

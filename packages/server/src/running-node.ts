@@ -2,18 +2,18 @@
 import { defined } from '@relevo/base/assert';
 import type { Origin } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { Component } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { NodeSettings } from '@relevo/node/config/node-settings';
+import { retirementOf } from '@relevo/node/lifecycle/retirement';
+import type { QuorumView } from '@relevo/node/metadata/cluster-description';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import { startError } from '@relevo/node/start-error';
+import type { StartError } from '@relevo/node/start-error';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
-import type { Component } from './component.ts';
-import type { NodeConfig } from './config/node-config.ts';
-import { NodeSettings } from './config/node-settings.ts';
 import { openDirectory } from './data-directory.ts';
-import { retirementOf } from './lifecycle/retirement.ts';
-import type { QuorumView } from './metadata/cluster-description.ts';
-import type { NodeDeps } from './node-deps.ts';
 import type { NodeHealth } from './node-health.ts';
 import type { Node } from './node-types.ts';
-import { startError } from './start-error.ts';
-import type { StartError } from './start-error.ts';
 
 /** The parts of a node, which are built once its data directory is open. */
 export interface Assembled {

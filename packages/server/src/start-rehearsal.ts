@@ -12,16 +12,16 @@ import { isOlderCopy } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, LogFields, Logger } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
-import { LogError } from '@relevo/log/files/log-error';
-import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { readMetaProperties } from '@relevo/log/directory/meta-properties';
-import { OverlayDisk } from '@relevo/log/tools/overlay-disk';
-import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
-import type { Finding } from '@relevo/log/tools/verify-log';
-import { imageOf } from './metadata/metadata-publisher.ts';
 import { storedPartition } from '@relevo/controller/partition-image';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
+import { readMetaProperties } from '@relevo/log/directory/meta-properties';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
+import { OverlayDisk } from '@relevo/log/tools/overlay-disk';
+import type { Finding } from '@relevo/log/tools/verify-log';
+import { imageOf } from '@relevo/node/metadata/metadata-publisher';
 import { VoterDirectory } from '@relevo/quorum/voter-directory';
 
 export interface RehearsalDeps {

@@ -2,11 +2,11 @@
 import { readdirSync } from 'node:fs';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Method, Transport } from '@relevo/base/ports';
-import { resolveConfig } from '#compiled/config/node-config';
-import { createNode } from '#compiled/node';
+import { resolveConfig } from '@relevo/node/config/node-config';
 import { CLUSTER_SECRET } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { World } from '@relevo/simulation/world';
+import { createNode } from '#compiled/node';
 import { expect, test } from 'vitest';
 
 type Service = Record<string, Method<unknown, unknown>>;

@@ -2,7 +2,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { readConfig } from '#compiled/config/config-file';
+import { readConfig } from '@relevo/node/config/config-file';
 import { openStore, probeStore, readSecrets } from '#compiled/machine-setup';
 import { afterAll, expect, test } from 'vitest';
 import { LOCKS, fakeBucket } from '../../../test/lib/servers/fake-bucket.ts';

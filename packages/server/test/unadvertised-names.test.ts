@@ -1,7 +1,7 @@
 /** Hints to callers that connected with another name than the broker advertises. */
 import { ANONYMOUS, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
-import { UnadvertisedNames } from '#compiled/doors/grpc/unadvertised-names';
+import { UnadvertisedNames } from '#compiled/grpc/unadvertised-names';
 import { expect, test, vi } from 'vitest';
 
 const INSIDE = { listener: 'inside', address: 'broker-1:9093' };

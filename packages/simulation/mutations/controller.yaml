@@ -1,7 +1,7 @@
 - name: moved-broker-leads
   why: A broker at a new IP address does not wait until all can reach it.
   edits:
-    - file: server/src/lifecycle/address-change.ts
+    - file: node/src/lifecycle/address-change.ts
       right: |-
         if (this.#isPending) void this.#wait();
         else this.#finish();
@@ -24,7 +24,7 @@
 - name: degraded-controller-stays
   why: A degraded broker keeps the leadership of the quorum.
   edits:
-    - file: server/src/controller/degradations.ts
+    - file: node/src/controller/degradations.ts
       right: |-
         if (to === undefined) return;
       wrong: |-
@@ -222,7 +222,7 @@
   why: Heartbeats do not report an fsync that hangs.
   mistakes: [27]
   edits:
-    - file: server/src/lifecycle/disk-health-check.ts
+    - file: node/src/lifecycle/disk-health-check.ts
       right: |-
         return Math.max(lastMs, this.#diskTimeMs(this.#beganAtMs, nowMs - this.#beganAtMs));
       wrong: |-
@@ -268,7 +268,7 @@
   why: A controller rejects requests without confirming with a majority that it still leads.
   mistakes: [39]
   edits:
-    - file: server/src/controller/proposals.ts
+    - file: node/src/controller/proposals.ts
       right: |-
         await Promise.all([last === undefined ? undefined : this.#join(last), this.confirmed()]);
       wrong: |-
@@ -291,11 +291,11 @@
 - name: controllers-only-from-settings
   why: A broker does not find the active controller if its own settings do not list it.
   edits:
-    - file: server/src/controller/create-controller.ts
+    - file: node/src/controller/create-controller.ts
       right: |-
         all.push(...configuration.voters, ...configuration.learners);
       wrong: ''
-    - file: server/src/controller/create-controller.ts
+    - file: node/src/controller/create-controller.ts
       right: |-
         if (leaderId !== undefined && leaderAddress) all.push({ id: leaderId, address: leaderAddress });
       wrong: ''
@@ -305,7 +305,7 @@
 - name: deaf-broker-leads
   why: Heartbeats count though their broker hears no replies.
   edits:
-    - file: server/src/controller/session-streams.ts
+    - file: node/src/controller/session-streams.ts
       right: |-
         const counts = this.#record(connection, heartbeat, nowMs);
       wrong: |-
@@ -316,7 +316,7 @@
 - name: fenced-before-all-are-heard
   why: A new controller fences missing brokers before it knows which other brokers are alive.
   edits:
-    - file: server/src/controller/session-streams.ts
+    - file: node/src/controller/session-streams.ts
       right: |-
         if (unheard.size === 0) this.#stockTaken(stock);
       wrong: |-
@@ -327,13 +327,13 @@
 - name: first-elections-forgotten
   why: A large topic keeps partitions without a leader if the controller fails while it elects the first ones.
   edits:
-    - file: server/src/controller/first-elections.ts
+    - file: node/src/controller/first-elections.ts
       right: |-
         for (const { partitions } of image.storedTopics.values()) {
       wrong: |-
         return;
         for (const { partitions } of image.storedTopics.values()) {
-    - file: server/src/controller/first-elections.ts
+    - file: node/src/controller/first-elections.ts
       right: |-
         const servesAgain = delta.brokers.length > 0;
       wrong: |-
@@ -344,7 +344,7 @@
 - name: heartbeats-unconfirmed
   why: A controller extends leases without confirming with a majority that it still leads.
   edits:
-    - file: server/src/controller/session-streams.ts
+    - file: node/src/controller/session-streams.ts
       right: |-
         connection.unconfirmed++;
       wrong: |-
@@ -356,13 +356,13 @@
 - name: starting-broker-denies-topics
   why: A starting broker answers from old metadata that a topic does not exist.
   edits:
-    - file: server/src/lifecycle/metadata-freshness.ts
+    - file: node/src/lifecycle/metadata-freshness.ts
       right: |-
         if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
       wrong: |-
         return;
         if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
-    - file: server/src/lifecycle/metadata-freshness.ts
+    - file: node/src/lifecycle/metadata-freshness.ts
       right: |-
         #caughtUp(): boolean {
       wrong: |-
@@ -374,7 +374,7 @@
 - name: unfenced-unaware
   why: A broker is unfenced before it knows that it was fenced.
   edits:
-    - file: server/src/controller/session-streams.ts
+    - file: node/src/controller/session-streams.ts
       right: |-
         if (after.fenced) {
           this.#sessions.fenced(after.id, after.epoch, delta.to);
@@ -396,7 +396,7 @@
 - name: late-change-lands
   why: A delayed admin change is carried out after a later change of the same thing.
   edits:
-    - file: server/src/lifecycle/admin-client.ts
+    - file: node/src/lifecycle/admin-client.ts
       right: |-
         if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
       wrong: |-
@@ -419,7 +419,7 @@
 - name: vacant-vote-forgotten
   why: A vote that no node could take at a decommission is lost for good.
   edits:
-    - file: server/src/controller/voter-changes.ts
+    - file: node/src/controller/voter-changes.ts
       right: |-
         const keepsVacancies = ({ features }: ClusterImage): boolean =>
           levelOf(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;

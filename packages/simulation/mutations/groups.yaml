@@ -15,7 +15,7 @@
   why: An internal topic is created without waiting for enough brokers.
   mistakes: [44]
   edits:
-    - file: server/src/coordinators/internal-topics.ts
+    - file: node/src/coordinators/internal-topics.ts
       right: |-
         await controller.createTopic({ ...request, internal: true });
       wrong: |-
@@ -94,7 +94,7 @@
 - name: markers-before-decision
   why: Markers are written before the decision is replicated.
   edits:
-    - file: server/src/coordinators/running-shard.ts
+    - file: node/src/coordinators/running-shard.ts
       right: |-
         if (this.#nextOffset <= this.#highWatermark) this.#deliver(decision);
       wrong: |-

@@ -23,7 +23,7 @@
 - name: frozen-takes-progress
   why: The old site takes commits and results of jobs after a switch.
   edits:
-    - file: server/src/coordinators/held-topics.ts
+    - file: node/src/coordinators/held-topics.ts
       right: |-
         checkNotFrozen(image, topicId, action);
       wrong: ''

@@ -1,7 +1,7 @@
 - name: mqtt-delivery-unstored
   why: A message with QoS 2 is sent before its packet id is stored.
   edits:
-    - file: server/src/services/mqtt/deliveries.ts
+    - file: mqtt/src/services/deliveries.ts
       right: |-
         if (mustStore) {
       wrong: |-
@@ -12,7 +12,7 @@
 - name: mqtt-packet-ids-forgotten
   why: A resumed session forgets which messages with QoS 2 wait for PUBREL.
   edits:
-    - file: server/src/services/mqtt/publisher.ts
+    - file: mqtt/src/services/publisher.ts
       right: |-
         this.received = new Set(received);
       wrong: |-
@@ -23,7 +23,7 @@
 - name: mqtt-outbox-renumbered
   why: A batch of the outbox is written again with a new producer id or epoch.
   edits:
-    - file: server/src/services/mqtt/outbox-writer.ts
+    - file: mqtt/src/services/outbox-writer.ts
       right: |-
         batch.producer,
       wrong: |-
@@ -34,7 +34,7 @@
 - name: mqtt-queued-is-sent
   why: The stored position of a session passes messages that are read but not sent.
   edits:
-    - file: server/src/services/mqtt/inbox.ts
+    - file: mqtt/src/services/inbox.ts
       right: |-
         if (from === 'log' && hasPosition) positions[message.partition] ??= message.offset;
       wrong: ''
@@ -68,7 +68,7 @@
 - name: mqtt-share-forgets-held
   why: What a member of a shared subscription has not acknowledged goes to no other.
   edits:
-    - file: server/src/services/mqtt/shares.ts
+    - file: mqtt/src/services/shares.ts
       right: |-
         const again = [...member.held.values()].filter(({ packetId }) => packetId !== 0);
       wrong: |-
@@ -80,7 +80,7 @@
 - name: mqtt-repeats-unlimited
   why: Deliveries that are repeated after a reconnect ignore the Receive Maximum.
   edits:
-    - file: server/src/services/mqtt/deliveries.ts
+    - file: mqtt/src/services/deliveries.ts
       right: |-
         } else if (this.#sentCount >= owner.receiveMaximum && next.qos > 0) break;
         else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
@@ -92,7 +92,7 @@
 - name: mqtt-epochs-ignored
   why: A leader appends the messages of a replaced MQTT connection.
   edits:
-    - file: server/src/services/relay/writer-epochs.ts
+    - file: services/src/relay/writer-epochs.ts
       right: |-
         if (this.#bytes > BYTES_MAX) this.#forget();
       wrong: |-
@@ -104,7 +104,7 @@
 - name: mqtt-stall-unnoticed
   why: A broker that was frozen goes on with its MQTT requests at once.
   edits:
-    - file: server/src/services/mqtt/stalls.ts
+    - file: mqtt/src/services/stalls.ts
       right: |-
         if (nowMs - this.#awakeMs > STALL_MS && this.#timer !== undefined)
           [this.#startMs, this.#endMs] = [this.#awakeMs, nowMs];
@@ -115,7 +115,7 @@
 - name: mqtt-same-will-ignored
   why: A device with a new client id does not wait for its earlier will.
   edits:
-    - file: server/src/services/mqtt/predecessors.ts
+    - file: mqtt/src/services/predecessors.ts
       right: |-
         if (!hasEpochs(this.#deps)) return [];
       wrong: |-
@@ -126,7 +126,7 @@
 - name: mqtt-late-connect-wins
   why: A CONNECT that has waited in a broker replaces a newer connection.
   edits:
-    - file: server/src/services/mqtt/connections.ts
+    - file: mqtt/src/services/connections.ts
       right: |-
         const arrivedMs = stalls.arrivalMs(readMs);
       wrong: |-
@@ -137,12 +137,12 @@
 - name: mqtt-session-taken-twice
   why: A connection takes its session again after a lost answer, though its will was sent meanwhile.
   edits:
-    - file: server/src/services/mqtt/connections.ts
+    - file: mqtt/src/services/connections.ts
       right: |-
         const arrivedMs = stalls.arrivalMs(readMs);
       wrong: |-
         const arrivedMs = Infinity;
-    - file: server/src/services/mqtt/connections.ts
+    - file: mqtt/src/services/connections.ts
       right: |-
         if (state === null && will) break;
       wrong: ''

@@ -29,7 +29,7 @@
   why: A batch is appended though its transaction has ended since the coordinator confirmed it.
   mistakes: [29]
   edits:
-    - file: server/src/services/transactions/transactional-appends.ts
+    - file: transactions/src/services/transactional-appends.ts
       right: |-
         if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
       wrong: |-
@@ -103,7 +103,7 @@
   why: A broker gives the same producer id to two producers.
   mistakes: [40]
   edits:
-    - file: server/src/services/core/producer-ids.ts
+    - file: services/src/core/producer-ids.ts
       right: |-
         const id = producerIdOf(this.#next++, this.#deps.random.float());
       wrong: |-
@@ -129,7 +129,7 @@
       right: |-
         if (!isIdValid) return refused('unissuedId');
       wrong: ''
-    - file: server/src/services/core/producer-ids.ts
+    - file: services/src/core/producer-ids.ts
       right: |-
         const id = producerIdOf(this.#next++, this.#deps.random.float());
       wrong: |-
@@ -140,7 +140,7 @@
 - name: producer-ids-guessable
   why: Producer ids are consecutive, so anybody who guesses the next one can write as that producer.
   edits:
-    - file: server/src/services/core/producer-ids.ts
+    - file: services/src/core/producer-ids.ts
       right: |-
         const id = producerIdOf(this.#next++, this.#deps.random.float());
       wrong: |-
@@ -151,7 +151,7 @@
 - name: hidden-topics-get-no-markers
   why: A transaction ends without markers in its hidden topics.
   edits:
-    - file: server/src/transactions/marker-sender.ts
+    - file: transactions/src/coordinator/marker-sender.ts
       right: |-
         const { leader, leaderEpoch } = known;
       wrong: |-

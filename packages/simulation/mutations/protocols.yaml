@@ -2,7 +2,7 @@
   why: A fetch session forgets the leader epoch after its first response.
   mistakes: [4]
   edits:
-    - file: server/src/doors/kafka/fetch-sessions.ts
+    - file: kafka-server/src/fetch-sessions.ts
       right: |-
         const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
       wrong: |-
@@ -14,7 +14,7 @@
 - name: answers-overtake
   why: A connection of the Kafka protocol sends responses as they come, not in the order of the requests.
   edits:
-    - file: server/src/doors/kafka/connection.ts
+    - file: kafka-server/src/connection.ts
       right: |-
         const next = this.#queue[0];
         if (next === undefined || !next.isAnswered || this.#isClosed || this.#hasEnded) return;
@@ -29,7 +29,7 @@
 - name: fetched-memory-used-again
   why: Records for a client of the Kafka protocol are overwritten while they wait to be sent.
   edits:
-    - file: server/src/doors/kafka/connection.ts
+    - file: kafka-server/src/connection.ts
       right: |2-
           this.#unread.stalled(() => this.client.close(TOO_SLOW));
         }
@@ -43,7 +43,7 @@
 - name: http-keys-forgotten
   why: A repeat of an unfinished request with an idempotency key uses a new producer.
   edits:
-    - file: server/src/services/stateless/keyed-sends.ts
+    - file: http-server/src/stateless/keyed-sends.ts
       right: |-
         if (!isOwn) batches = batchesOf(topic, records, plan);
       wrong: ''
@@ -53,7 +53,7 @@
 - name: http-leases-ignored
   why: A take gets a partition that another take has leased.
   edits:
-    - file: server/src/services/stateless/group-leases.ts
+    - file: http-server/src/stateless/group-leases.ts
       right: |-
         if (this.#leases.has(key)) return false;
       wrong: ''
@@ -63,7 +63,7 @@
 - name: http-stale-take-commits
   why: A take is committed although its group has moved on.
   edits:
-    - file: server/src/services/stateless/group-leases.ts
+    - file: http-server/src/stateless/group-leases.ts
       right: |-
         if (free.length < spans.length || isStale) return false;
       wrong: |-
@@ -74,7 +74,7 @@
 - name: send-numbers-ignored
   why: Calls numbered by the client are appended again when they are repeated.
   edits:
-    - file: server/src/services/relay/numbered-sends.ts
+    - file: services/src/relay/numbered-sends.ts
       right: |-
         if (missing.length === 4) return undefined;
       wrong: |-

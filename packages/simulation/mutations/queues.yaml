@@ -1,7 +1,7 @@
 - name: share-aborted-jobs-delivered
   why: A read_committed queue delivers the jobs of aborted transactions.
   edits:
-    - file: server/src/shares/job-reader.ts
+    - file: queues/src/shares/job-reader.ts
       right: |-
         const filter = new BatchFilter(read.aborted);
       wrong: |-
@@ -22,7 +22,7 @@
 - name: share-confirmed-before-stored
   why: A leader answers an acknowledgement while its write is under way.
   edits:
-    - file: server/src/shares/state-store.ts
+    - file: queues/src/shares/state-store.ts
       right: |-
         this.#state = 'writing';
       wrong: |-
@@ -34,7 +34,7 @@
 - name: share-dead-letter-sequence-reused
   why: New dead letters get the sequence number of the last batch, so they are dropped as duplicates.
   edits:
-    - file: server/src/shares/dead-letters.ts
+    - file: queues/src/shares/dead-letters.ts
       right: |-
         baseSequence: batch.sequence,
       wrong: |-

@@ -65,7 +65,7 @@
           core.commit >= role.startIndex;
       wrong: |-
         export const leadsForSure = (core: Core, role: LeaderRole): boolean => true;
-    - file: server/src/controller/controller-service.ts
+    - file: node/src/controller/controller-service.ts
       right: |-
         await (barrier ? propose(encodeRecords([])) : undefined);
       wrong: |-

@@ -2,7 +2,7 @@
   why: A follower truncates its log to its high watermark before it subscribes.
   mistakes: [1]
   edits:
-    - file: broker/src/follower-replica.ts
+    - file: replication/src/follower-replica.ts
       right: |-
         this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
       wrong: |-
@@ -15,7 +15,7 @@
   why: A leader compares only the offsets if it lacks the last epoch of a follower.
   mistakes: [2]
   edits:
-    - file: broker/src/divergence.ts
+    - file: replication/src/divergence.ts
       right: |-
         return { kind: 'diverging', from: own };
       wrong: |-
@@ -40,7 +40,7 @@
   why: A follower raises its high watermark over records that it must truncate.
   mistakes: [5]
   edits:
-    - file: broker/src/follower-replica.ts
+    - file: replication/src/follower-replica.ts
       right: |-
         const to = truncationPoint(log, from);
       wrong: |-
@@ -53,7 +53,7 @@
   why: The high watermark advances with fewer in-sync replicas than min.insync.replicas.
   mistakes: [6]
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         if (!this.hasEnoughInSync) return false;
       wrong: ''
@@ -95,7 +95,7 @@
 - name: degraded-ignores-minimums
   why: A degraded follower leaves without regard to min.insync.replicas and min.insync.racks.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
       wrong: |-
@@ -106,7 +106,7 @@
 - name: degraded-leaves-one-copy
   why: A degraded follower leaves although only one replica remains in sync.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
       wrong: |-
@@ -117,7 +117,7 @@
 - name: degraded-leaves-unaware
   why: A degraded former leader leaves the in-sync set before it knows its successor.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         else if (this.hasHeardInSync) leaving.push(brokerId);
       wrong: |-
@@ -128,7 +128,7 @@
 - name: degraded-never-rejoins
   why: A degraded follower stays out of sync when another replica is lost.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         if (!canSpare) continue;
       wrong: |-
@@ -139,7 +139,7 @@
 - name: leader-ignores-racks
   why: The high watermark advances with in-sync replicas in fewer racks than min.insync.racks.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         return isEnoughInSync(ids, Math.max(1, this.minIsr), this.#racks);
       wrong: |-
@@ -151,7 +151,7 @@
   why: The high watermark leaves a follower behind before the controller has agreed.
   mistakes: [7]
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         if (follower.holdsBack && follower.syncedEnd < lowest) lowest = follower.syncedEnd;
       wrong: |-
@@ -188,12 +188,12 @@
   why: A replica whose log was truncated by recovery leads, though another in-sync replica may have more.
   mistakes: [20]
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         if (!isTruncated) return;
       wrong: |-
         return;
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         const untilMs = nowMs + this.#takeOverMs;
       wrong: |-
@@ -247,7 +247,7 @@
 - name: cut-follower-leaves
   why: A follower with a truncated log leaves the in-sync sets although it has all committed records.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         if (isBehind && leader !== state.longer && progress === 'caughtUp') return 'waits';
       wrong: |-
@@ -259,7 +259,7 @@
 - name: damage-unreported
   why: A broker does not report a damaged log to the controller.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         return isKnown ? undefined : { offline, mayLack: false };
       wrong: |-
@@ -270,7 +270,7 @@
 - name: damaged-replica-leaves
   why: A damaged replica goes offline, though no other replica is sure to have all of its intact records.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         if (!isr.includes(localId) || offline.includes(localId)) return 'none';
       wrong: |-
@@ -282,7 +282,7 @@
 - name: damaged-replica-stays
   why: A damaged replica keeps leading though an intact one could take over.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         const isFit = (id: BrokerId): boolean => id !== localId && isLive(id) && !offline.includes(id);
       wrong: |-
@@ -317,7 +317,7 @@
 - name: longer-logs-out-of-sync
   why: A leader whose log has lost its end only gives way to in-sync followers, not to eligible leaders.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         const untilMs = nowMs + this.#takeOverMs;
       wrong: |-
@@ -351,7 +351,7 @@
 - name: short-log-leads
   why: A leader whose log has lost its end keeps leading, though an in-sync follower has more records.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         const untilMs = nowMs + this.#takeOverMs;
       wrong: |-
@@ -440,7 +440,7 @@
 - name: unconfirmed-leader-admits
   why: A restarted leader that has lost records adds an outdated follower to the in-sync set.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         return this.#waitsForPeers(nowMs) ? 'peers' : 'any';
       wrong: |-
@@ -451,7 +451,7 @@
 - name: unconfirmed-leader-appends
   why: A restarted leader appends before it has compared its log with the in-sync replicas.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         return !this.#waitsForPeers(nowMs);
       wrong: |-
@@ -462,7 +462,7 @@
 - name: unconfirmed-leader-confirms
   why: A follower trusts its log because it equals that of a leader that has lost records too.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         const isProven = isVerified || kind === 'restored';
       wrong: |-
@@ -483,7 +483,7 @@
 - name: unconfirmed-leader-truncates
   why: A restarted leader that has lost records truncates a follower outside the in-sync sets that has them.
   edits:
-    - file: broker/src/replica-state.ts
+    - file: replication/src/replica-state.ts
       right: |-
         if (!this.#waitsForPeers(nowMs)) return COMPARE;
       wrong: |-
@@ -531,7 +531,7 @@
 - name: former-leader-removed
   why: A move removes a former leader that does not know of its successor.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         return this.#followers.some(
           ({ brokerId, syncedEnd }) =>
@@ -617,7 +617,7 @@
 - name: eligible-leaders-unasked
   why: A leader extends its lease without the eligible leaders.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         .filter(({ brokerId, holdsBack }) => holdsBack || this.#elr.includes(brokerId))
       wrong: |-
@@ -628,7 +628,7 @@
 - name: joining-replica-unasked
   why: A leader extends its lease without a replica that it has proposed for the in-sync set.
   edits:
-    - file: broker/src/leader-replica.ts
+    - file: replication/src/leader-replica.ts
       right: |-
         get successors(): readonly BrokerId[] {
       wrong: |-

@@ -2,7 +2,7 @@
   why: Cluster services answer callers that have not authenticated.
   mistakes: [37]
   edits:
-    - file: server/src/security/member-routes.ts
+    - file: node/src/security/member-routes.ts
       right: |-
         if (!this.#options.required()) return;
       wrong: |-
@@ -13,7 +13,7 @@
 - name: any-proof-is-taken
   why: A proof of cluster membership is not checked against the secret.
   edits:
-    - file: server/src/security/handshake.ts
+    - file: node/src/security/handshake.ts
       right: |-
         let proved = false;
       wrong: |-
@@ -24,7 +24,7 @@
 - name: nonces-come-again
   why: A listener does not use a new nonce for each stream.
   edits:
-    - file: server/src/security/member-routes.ts
+    - file: node/src/security/member-routes.ts
       right: |-
         listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
       wrong: |-
@@ -39,7 +39,7 @@
       right: |-
         if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
       wrong: ''
-    - file: server/src/lifecycle/admin-client.ts
+    - file: node/src/lifecycle/admin-client.ts
       right: |-
         if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
       wrong: |-
@@ -51,7 +51,7 @@
 - name: lease-proves-rights
   why: A broker trusts its users and rules while it has a lease, though it gets no metadata.
   edits:
-    - file: server/src/services/security/sessions.ts
+    - file: services/src/security/sessions.ts
       right: |-
         const [{ status }] = await Promise.allSettled([freshness.untilCurrent()]);
       wrong: |-
@@ -64,7 +64,7 @@
 - name: old-password-lingers
   why: The sessions of a changed password end only at the next sweep.
   edits:
-    - file: server/src/services/security/create-security.ts
+    - file: services/src/security/create-security.ts
       right: |-
         const hasNewPasswords = before.credentials !== now.credentials;
       wrong: |-
@@ -75,7 +75,7 @@
 - name: revocation-answered-early
   why: A change of rights succeeds before the live brokers have it.
   edits:
-    - file: server/src/controller/admin-security.ts
+    - file: node/src/controller/admin-security.ts
       right: |-
         if (behind === undefined) return { index };
       wrong: |-

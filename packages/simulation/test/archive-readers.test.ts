@@ -1,6 +1,6 @@
 /** Readers of records that are only in a slow or failing store, and their neighbours. */
 import type { Relevo } from '@relevo/client';
-import { CLUSTER } from '@relevo/server/services/core/caller';
+import { CLUSTER } from '@relevo/services/core/caller';
 import { expect, test } from 'vitest';
 import { TIERED, numbers, staged } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';

@@ -1,6 +1,6 @@
 /** A leader whose disk hangs, or that is cut off from the other brokers, keeps no client waiting. */
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';

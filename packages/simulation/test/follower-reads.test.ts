@@ -1,7 +1,7 @@
 /** Reads in the client's zone. Broker 0 leads, and the readers are in the zone of broker 1. */
-import { FetchApi } from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
-import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
+import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
 import {
   KAFKA_SETTINGS,
   KafkaClients,

@@ -2,22 +2,22 @@
  * An outsider calls the cluster's internal services. Nothing that it sends may change anything or
  * stop a broker.
  */
-import { expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Ports, StreamEvents, Transport } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
+import { memberPath, rawMethod } from '@relevo/node/security/member-routes';
+import { Members } from '@relevo/node/security/members';
 import { ControllerService, registerBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
+import type { RegisterBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
-import type { RegisterBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
 import { ReplicationService, followerMessage } from '@relevo/rpc/gen/cluster/replication';
-import { memberPath, rawMethod } from '@relevo/server/security/member-routes';
-import { Members } from '@relevo/server/security/members';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
 
 const DISK = 'AAAAAAAAAAAAAAAAAAAAAA';
 const TERM_MAX = 2 ** 31 - 1;

@@ -1,9 +1,9 @@
 /** A Kafka client's batch counts as a repeat only if nothing proves that it has other records. */
 import { gzipSync } from 'node:zlib';
 import { errorCodeOf } from '@relevo/base/errors';
-import { InitProducerIdApi, ProduceApi } from '@relevo/kafka/gen/apis';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
+import { InitProducerIdApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';

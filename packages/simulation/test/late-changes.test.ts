@@ -1,15 +1,19 @@
 /** An admin change that is delayed does not take effect after its undo (K9). */
 import type { Method } from '@relevo/base/ports';
-import { CreateAclsApi, DeleteAclsApi, IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
+import {
+  CreateAclsApi,
+  DeleteAclsApi,
+  IncrementalAlterConfigsApi,
+} from '@relevo/kafka-protocol/gen/apis';
 import { AdminService as admin, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, aclRule, alterSecurityRequest } from '@relevo/rpc/gen/client/security';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
 import { KAFKA_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
+import { CheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
 
 type Call = <Request, Response>(

@@ -1,9 +1,9 @@
 /** A failover to one moment, a planned switch, and the way back. */
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
-import { MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
-import { SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
+import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { KafkaSource } from '@relevo/mirrors/source/kafka-source';
+import { SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { numbers } from './archive-stage.ts';
 import { copyUntil, mirrored, MirrorStage } from './mirrors-stage.ts';
 

@@ -5,8 +5,8 @@ import {
   DescribeConfigsApi,
   FetchApi,
   MetadataApi,
-} from '@relevo/kafka/gen/apis';
-import { describeConfigsResourceResult } from '@relevo/kafka/gen/describe-configs-response';
+} from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import { afterEach, expect, test, vi } from 'vitest';
 import { commit, topic } from './mirror-offsets-history.ts';
 import { mirrored } from './mirrors-stage.ts';

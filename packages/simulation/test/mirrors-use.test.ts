@@ -1,7 +1,7 @@
 /** What the users of a mirror see. */
-import { expect, test } from 'vitest';
 import { MirroredRun } from '@relevo/mirrors/mirrored-run';
-import { CLUSTER } from '@relevo/server/services/core/caller';
+import { CLUSTER } from '@relevo/services/core/caller';
+import { expect, test } from 'vitest';
 import { numbers } from './archive-stage.ts';
 import { commit, topic } from './mirror-offsets-history.ts';
 import { mirrored } from './mirrors-stage.ts';

@@ -2,7 +2,7 @@
 import {
   AlterPartitionReassignmentsApi,
   ListPartitionReassignmentsApi,
-} from '@relevo/kafka/gen/apis';
+} from '@relevo/kafka-protocol/gen/apis';
 import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';

@@ -2,7 +2,7 @@
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { SchemasService, getSchemaRequest, newSchema } from '@relevo/rpc/gen/client/schemas';
 import { framed } from '@relevo/schema/framing';
-import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import type { Stage } from './archive-stage.ts';
 
 await loadFormats();

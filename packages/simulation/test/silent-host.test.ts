@@ -1,9 +1,9 @@
-import { expect, test } from 'vitest';
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
 
 test('the simulated Kafka client gets past a host that is silent for ever', async () => {
   const world = new World({ seed: 1 });

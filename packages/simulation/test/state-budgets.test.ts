@@ -1,15 +1,15 @@
 /** Clients fill each budget of a tiny heap. Newcomers then wait, and those who came earlier go on. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
-import * as apis from '@relevo/kafka/gen/apis';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { joinGroupRequest } from '@relevo/kafka/gen/join-group-request';
+import * as apis from '@relevo/kafka-protocol/gen/apis';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { joinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-request';
 import {
   offsetCommitRequest,
   offsetCommitRequestPartition,
   offsetCommitRequestTopic,
-} from '@relevo/kafka/gen/offset-commit-request';
+} from '@relevo/kafka-protocol/gen/offset-commit-request';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';

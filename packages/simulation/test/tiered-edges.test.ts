@@ -5,11 +5,11 @@ import {
   FetchApi,
   InitProducerIdApi,
   ProduceApi,
-} from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
-import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
+} from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import type { FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { KafkaClient } from '@relevo/simulation/kafka/kafka-client';

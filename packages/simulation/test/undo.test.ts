@@ -1,8 +1,8 @@
 /** Deleted topics are kept for a while, and can be restored. */
 import { defined } from '@relevo/base/assert';
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import type { AppendOutcome } from '@relevo/replicas/partition-io';

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
-import { mermaidOf } from '@relevo/base/stream-topology';
 import { RelevoError } from '@relevo/client';
 import type { MetricsRegistry, Relevo, Topic } from '@relevo/client';
 import { invalid, memberFactoryOf, portsOf, untilAvailable } from '@relevo/client/internal';
+import { mermaidOf } from '@relevo/domain/stream-topology';
 import type {
   GlobalTable,
   GlobalTableOptions,

@@ -1,6 +1,6 @@
-import type { PartitionTime } from '@relevo/base/stream-times';
 import { metricFamily } from '@relevo/client/internal';
 import type { Register } from '@relevo/client/internal';
+import type { PartitionTime } from '@relevo/domain/stream-times';
 
 /** What this instance has committed since it started. */
 export class Counters {

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
-import { localZoneSettings } from '@relevo/server/config/local-zones';
-import { resolveConfig } from '@relevo/server/config/node-config';
-import type { NodeConfig } from '@relevo/server/config/node-config';
-import { storeLocation } from '@relevo/server/config/paths';
+import { localZoneSettings } from '@relevo/node/config/local-zones';
+import { resolveConfig } from '@relevo/node/config/node-config';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { storeLocation } from '@relevo/node/config/paths';
 import { secureSettings } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
 import type { BrokerSettings, CheckedOptions } from './options.ts';

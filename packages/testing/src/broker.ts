@@ -1,8 +1,8 @@
 /** A broker of the cluster: the node that production runs too, on ports that can die. */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { httpListenerName, securityOf } from '@relevo/server/config/listener-security';
-import type { NodeConfig } from '@relevo/server/config/node-config';
+import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
+import type { NodeConfig } from '@relevo/node/config/node-config';
 import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';

@@ -5,6 +5,8 @@
 import { setMaxListeners } from 'node:events';
 import type { ObjectStore } from '@relevo/base/object-store';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { NodeDeps } from '@relevo/node/node-deps';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
@@ -17,9 +19,7 @@ import type { Network } from '@relevo/runtime/network';
 import { registryGet } from '@relevo/runtime/registry-get';
 import { sourceLogins } from '@relevo/runtime/source-logins';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
-import type { NodeConfig } from '@relevo/server/config/node-config';
 import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
-import type { NodeDeps } from '@relevo/server/node-deps';
 import type { Life } from './life.ts';
 import { MortalDisk } from './mortal-disk.ts';
 import type { MortalDiskOptions } from './mortal-disk.ts';

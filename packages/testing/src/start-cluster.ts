@@ -1,7 +1,7 @@
 import { StoreError } from '@relevo/base/object-store';
 import { SILENT_LOGGER } from '@relevo/base/ports';
+import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createLogger } from '@relevo/runtime/logger';
-import type { NodeConfig } from '@relevo/server/config/node-config';
 import { openStore, probeStore } from '@relevo/server/machine-setup';
 import { Broker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';

@@ -1,6 +1,6 @@
 /** Three brokers of Apache Kafka, with a second listener for TLS and SCRAM. */
 import { readFileSync } from 'node:fs';
-import { DescribeQuorumApi } from '@relevo/kafka/gen/apis';
+import { DescribeQuorumApi } from '@relevo/kafka-protocol/gen/apis';
 import { freePorts } from '../../lib/ports.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';

@@ -1,8 +1,15 @@
 /** A cluster under test. Both systems are prepared in the same way, over Kafka's protocol. */
 import assert from 'node:assert/strict';
-import { AlterUserScramCredentialsApi, ListOffsetsApi, MetadataApi } from '@relevo/kafka/gen/apis';
-import { listOffsetsPartition, listOffsetsRequest } from '@relevo/kafka/gen/list-offsets-request';
-import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+import {
+  AlterUserScramCredentialsApi,
+  ListOffsetsApi,
+  MetadataApi,
+} from '@relevo/kafka-protocol/gen/apis';
+import {
+  listOffsetsPartition,
+  listOffsetsRequest,
+} from '@relevo/kafka-protocol/gen/list-offsets-request';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import { CREDENTIAL } from '../../interop/differential/login.ts';
 import { KafkaConnection, type KafkaMessages } from '../../lib/kafka-connection.ts';
 import { until } from '../../lib/wait.ts';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { TestCluster } from '../../lib/cluster.ts';
+import { TestCluster, servesKafka } from '../../lib/cluster.ts';
 import type { Figures } from '../../lib/figures.ts';
 import { at, cliBench } from '../programs.ts';
 import { KIB, LATENCY_RECORD_BYTES, PARTITIONS } from '../systems.ts';
@@ -30,7 +30,7 @@ export class RelevoSystem implements System {
   /** `root` is a workspace that is built. */
   static async start(root: string, brokers = 3): Promise<RelevoSystem> {
     const cli = join(root, 'packages/cli/bin/launch.cjs');
-    const knowsKafka = existsSync(join(root, 'packages/server/src/doors/kafka'));
+    const knowsKafka = servesKafka(root);
     const knowsUndo = existsSync(join(root, 'packages/controller/src/purge-policy.ts'));
     const kafka: string[] = [];
     const cluster = await TestCluster.start({

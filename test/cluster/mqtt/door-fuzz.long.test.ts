@@ -1,7 +1,7 @@
 /** Clients that send damaged packets, too many, or none, against a real broker. */
-import { decode } from '@relevo/server/doors/mqtt/decode';
-import { Framer } from '@relevo/server/doors/mqtt/framer';
-import { Refusal } from '@relevo/server/doors/mqtt/reasons';
+import { decode } from '@relevo/mqtt/door/decode';
+import { Framer } from '@relevo/mqtt/door/framer';
+import { Refusal } from '@relevo/mqtt/door/reasons';
 import { Prng } from '@relevo/simulation/world/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';

@@ -1,5 +1,5 @@
-import { HeartbeatApi } from '@relevo/kafka/gen/apis';
-import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
+import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
+import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
 import type { TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { pause } from '../../lib/wait.ts';

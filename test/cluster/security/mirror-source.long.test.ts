@@ -1,7 +1,7 @@
 /** Mirrors from Apache Kafka with each kind of login, and with the stores that keytool makes. */
 import { pbkdf2Sync } from 'node:crypto';
 import { dirname } from 'node:path';
-import { AlterUserScramCredentialsApi } from '@relevo/kafka/gen/apis';
+import { AlterUserScramCredentialsApi } from '@relevo/kafka-protocol/gen/apis';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { installKafka } from '../../bench/kafka.ts';
 import { output } from '../../bench/programs.ts';

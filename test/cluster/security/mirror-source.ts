@@ -4,9 +4,12 @@ import { inspect } from 'node:util';
 import { NO_PRODUCER_EPOCH, NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
-import * as apis from '@relevo/kafka/gen/apis';
-import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
-import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
+import * as apis from '@relevo/kafka-protocol/gen/apis';
+import {
+  creatableTopic,
+  createTopicsRequest,
+} from '@relevo/kafka-protocol/gen/create-topics-request';
+import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { crc32c } from '@relevo/runtime/crc32c';

@@ -2,9 +2,9 @@
 import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync } from 'node:fs';
-import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
-import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
 import { Relevo } from '@relevo/client';
+import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { OAuth2Server } from 'oauth2-mock-server';

@@ -1,7 +1,7 @@
 /** What happens to open streams and connections when a right, a user or a CA goes, or a quota comes. All on one shared port. */
 import { Relevo } from '@relevo/client';
-import { FetchApi } from '@relevo/kafka/gen/apis';
-import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
 import { createCertificate } from '@relevo/runtime/certificate-authority';

@@ -4,9 +4,9 @@
  */
 import { once } from 'node:events';
 import { Relevo } from '@relevo/client';
-import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
-import { ApiVersionsApi, MetadataApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import { ApiVersionsApi, MetadataApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import { createPorts } from '@relevo/runtime/ports';

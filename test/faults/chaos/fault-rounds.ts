@@ -3,8 +3,8 @@
  * A broker is only hit when all brokers are ready. The input waits for that, so a slow machine sees as many faults.
  */
 import { randomInt } from 'node:crypto';
-import { groupPartition } from '@relevo/base/groups-topic';
 import type { Relevo } from '@relevo/client';
+import { groupPartition } from '@relevo/domain/groups-topic';
 import type { BrokerProcess } from '../../lib/cluster.ts';
 import { DEADLINE_MS, pause, until } from '../../lib/wait.ts';
 import type { Context } from './figures.ts';

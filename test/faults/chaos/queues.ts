@@ -1,7 +1,7 @@
 /** Eight workers share a queue with two partitions: under faults, and without faults against one worker. */
 import { existsSync, readFileSync, statSync } from 'node:fs';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
-import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { DEAD_LETTER_HEADERS } from '@relevo/domain/queue-headers';
 import type { Figures } from '../../lib/figures.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { deliveriesOf } from './deliveries.ts';

@@ -1,7 +1,7 @@
 /** Three instances copy a topic in transactions, while brokers and instances are killed and frozen. */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { Relevo } from '@relevo/client';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { Figures } from '../../lib/figures.ts';
 import type { Command } from '../../interop/install.ts';
 import { checkCopy } from './copy-checker.ts';

@@ -1,6 +1,6 @@
 /** What idle connections of Kafka clients cost a broker. */
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { Figures } from '../../lib/figures.ts';
 import { nowMs, processCost } from '../../lib/cluster.ts';
 import type { TestCluster } from '../../lib/cluster.ts';

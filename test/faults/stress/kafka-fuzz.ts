@@ -9,13 +9,13 @@ import type { Socket } from 'node:net';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
-import { FrameReader, requestFrame } from '@relevo/kafka/frames';
+import { FrameReader, requestFrame } from '@relevo/kafka-protocol/frames';
 import {
   ApiVersionsRequestCodec,
   apiVersionsRequest,
-} from '@relevo/kafka/gen/api-versions-request';
-import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
-import { Decoder } from '@relevo/kafka/wire';
+} from '@relevo/kafka-protocol/gen/api-versions-request';
+import { ApiVersionsResponseCodec } from '@relevo/kafka-protocol/gen/api-versions-response';
+import { Decoder } from '@relevo/kafka-protocol/wire';
 import { int32At } from '@relevo/record/ints';
 import { History } from '@relevo/simulation/history';
 import { KafkaClient } from '@relevo/simulation/kafka/kafka-client';

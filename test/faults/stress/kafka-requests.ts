@@ -3,14 +3,14 @@
  * existing values, and the same ones damaged. They are made from the schema, so a new API needs nothing here.
  */
 import { ZERO_UUID, uuidFromBytes } from '@relevo/base/ids';
-import { requestFrame } from '@relevo/kafka/frames';
-import type { MessageCodec } from '@relevo/kafka/wire';
+import { requestFrame } from '@relevo/kafka-protocol/frames';
+import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/runtime/crc32c';
 import type { Prng } from '@relevo/simulation/prng';
-import { versionsWithin } from '../../../packages/kafka/schema.ts';
-import type { SchemaField, SchemaMessage } from '../../../packages/kafka/schema.ts';
-import { MESSAGE_VERSIONS } from '../../../packages/kafka/test/examples.ts';
+import { versionsWithin } from '../../../packages/kafka-protocol/schema.ts';
+import type { SchemaField, SchemaMessage } from '../../../packages/kafka-protocol/schema.ts';
+import { MESSAGE_VERSIONS } from '../../../packages/kafka-protocol/test/examples.ts';
 
 const PRODUCE = 0;
 /** Metadata, CreateTopics, DeleteTopics, CreatePartitions: files are made and synced, so they are sent less often. */

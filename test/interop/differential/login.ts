@@ -1,6 +1,6 @@
 /** Logs a raw connection in: the admin with PLAIN, and other users with SCRAM-SHA-256. */
 import { createHash, createHmac, pbkdf2Sync, randomUUID } from 'node:crypto';
-import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
+import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { ADMIN } from '../../lib/secure-files.ts';
 

@@ -1,9 +1,9 @@
 /** Kafka's messages as plain data, with the schema that describes them. */
 import { ZERO_UUID } from '@relevo/base/ids';
-import { versionsWithin } from '../../../packages/kafka/schema.ts';
-import type { SchemaField, SchemaMessage } from '../../../packages/kafka/schema.ts';
-import { MESSAGE_VERSIONS } from '../../../packages/kafka/test/examples.ts';
-import type { MessageVersion } from '../../../packages/kafka/test/examples.ts';
+import { versionsWithin } from '../../../packages/kafka-protocol/schema.ts';
+import type { SchemaField, SchemaMessage } from '../../../packages/kafka-protocol/schema.ts';
+import { MESSAGE_VERSIONS } from '../../../packages/kafka-protocol/test/examples.ts';
+import type { MessageVersion } from '../../../packages/kafka-protocol/test/examples.ts';
 
 export type Message = Readonly<Record<string, unknown>>;
 

@@ -1,7 +1,7 @@
 /** Each retriable state of a broker reaches clients as a code that they retry. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { retriedCode, retriedCodeOf } from '@relevo/server/doors/kafka/retried-codes';
+import { retriedCode, retriedCodeOf } from '@relevo/kafka-server/retried-codes';
 import { expect, test } from 'vitest';
 import { notRetrying } from '../../lib/client-reactions.ts';
 

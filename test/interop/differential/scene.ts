@@ -1,7 +1,7 @@
 /** What one case works with: a connection, names of its own, and what the broker has told it. */
 import { setTimeout } from 'node:timers/promises';
 import { ERRORS } from '@relevo/base/errors';
-import type { MessageCodec } from '@relevo/kafka/wire';
+import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { batch } from './batch.ts';
 import { logIn } from './login.ts';

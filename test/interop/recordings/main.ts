@@ -3,7 +3,7 @@
  * [--python PROGRAM] [--kafkajs FOLDER] [SCENARIO…]`
  *
  * Records how real clients share work in classic groups of Apache Kafka, for the tests of
- * `packages/coordination`. Each scenario gives a file in `packages/server/test/kafka/recordings/`,
+ * `packages/coordination`. Each scenario gives a file in `packages/kafka-server/test/recordings/`,
  * with one request and its response per line. Needed only for new scenarios or clients.
  *
  * Kafka needs Java and Maven. The Python program needs `confluent-kafka`; in
@@ -18,7 +18,7 @@ import { KafkaCluster } from '../../bench/kafka.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { RecordingProxy, type Exchange } from './recording-proxy.ts';
 
-const OUTPUT = join(ROOT, 'packages', 'server', 'test', 'kafka', 'recordings');
+const OUTPUT = join(ROOT, 'packages', 'kafka-server', 'test', 'recordings');
 /** The port that Kafka tells its clients. */
 const PROXY_PORT = 19_099;
 

@@ -3,18 +3,18 @@
  * what the broker answers.
  */
 import { createConnection, createServer, type AddressInfo, type Socket } from 'node:net';
-import { HeartbeatRequestCodec } from '@relevo/kafka/gen/heartbeat-request';
-import { HeartbeatResponseCodec } from '@relevo/kafka/gen/heartbeat-response';
-import { JoinGroupRequestCodec } from '@relevo/kafka/gen/join-group-request';
-import { JoinGroupResponseCodec } from '@relevo/kafka/gen/join-group-response';
-import { LeaveGroupRequestCodec } from '@relevo/kafka/gen/leave-group-request';
-import { LeaveGroupResponseCodec } from '@relevo/kafka/gen/leave-group-response';
-import { OffsetCommitRequestCodec } from '@relevo/kafka/gen/offset-commit-request';
-import { OffsetCommitResponseCodec } from '@relevo/kafka/gen/offset-commit-response';
-import type { SyncGroupRequest } from '@relevo/kafka/gen/sync-group-request';
-import { SyncGroupRequestCodec } from '@relevo/kafka/gen/sync-group-request';
-import { SyncGroupResponseCodec } from '@relevo/kafka/gen/sync-group-response';
-import type { VersionedCodec } from '@relevo/kafka/versioned';
+import { HeartbeatRequestCodec } from '@relevo/kafka-protocol/gen/heartbeat-request';
+import { HeartbeatResponseCodec } from '@relevo/kafka-protocol/gen/heartbeat-response';
+import { JoinGroupRequestCodec } from '@relevo/kafka-protocol/gen/join-group-request';
+import { JoinGroupResponseCodec } from '@relevo/kafka-protocol/gen/join-group-response';
+import { LeaveGroupRequestCodec } from '@relevo/kafka-protocol/gen/leave-group-request';
+import { LeaveGroupResponseCodec } from '@relevo/kafka-protocol/gen/leave-group-response';
+import { OffsetCommitRequestCodec } from '@relevo/kafka-protocol/gen/offset-commit-request';
+import { OffsetCommitResponseCodec } from '@relevo/kafka-protocol/gen/offset-commit-response';
+import type { SyncGroupRequest } from '@relevo/kafka-protocol/gen/sync-group-request';
+import { SyncGroupRequestCodec } from '@relevo/kafka-protocol/gen/sync-group-request';
+import { SyncGroupResponseCodec } from '@relevo/kafka-protocol/gen/sync-group-response';
+import type { VersionedCodec } from '@relevo/kafka-protocol/versioned';
 
 interface Api {
   readonly name: string;

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { ROOT } from '../../lib/paths.ts';
 
 const modules = await Promise.all(
-  readdirSync(join(ROOT, 'packages/server/src/peers/calls')).map(
-    (file) => import(join(ROOT, 'packages/server/dist/peers/calls', file.replace(/ts$/, 'js'))),
+  readdirSync(join(ROOT, 'packages/node/src/peers/calls')).map(
+    (file) => import(join(ROOT, 'packages/node/dist/peers/calls', file.replace(/ts$/, 'js'))),
   ),
 );
 

@@ -12,9 +12,9 @@ import {
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/topic-config';
 import { ROUTES } from '@relevo/http-api/api';
 import { schemaOf } from '@relevo/http-api/openapi';
+import { CONFIG_KEYS, resolveConfig } from '@relevo/node/config/node-config';
 import { startHttpServer } from '@relevo/runtime/http-server';
 import { PromMetrics } from '@relevo/runtime/metrics';
-import { CONFIG_KEYS, resolveConfig } from '@relevo/server/config/node-config';
 import protobuf from 'protobufjs';
 import { absolutePath, protoPaths } from '../../../packages/rpc/proto-files.ts';
 

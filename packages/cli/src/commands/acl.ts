@@ -1,8 +1,8 @@
 /** `relevo acl`: who may do what. */
-import { Command } from 'commander';
-import { CLIENT_ID_PLACEHOLDER } from '@relevo/base/mqtt-rules';
 import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
 import type { Suggestions } from '@relevo/client';
+import { CLIENT_ID_PLACEHOLDER } from '@relevo/domain/mqtt-rules';
+import { Command } from 'commander';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { table } from '../output.ts';

@@ -1,7 +1,13 @@
 /** `relevo mqtt`: where a device is connected, why it last left, and how far behind it is. */
-import { Command } from 'commander';
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX, originText, totalLag } from '@relevo/base/mqtt-clients';
+import { shellOption } from '@relevo/base/shell-words';
 import type { MqttClient, MqttClientDetails } from '@relevo/client';
+import {
+  MQTT_PAGE_DEFAULT,
+  MQTT_PAGE_MAX,
+  originText,
+  totalLag,
+} from '@relevo/domain/mqtt-clients';
+import { Command } from 'commander';
 import {
   action,
   integerBetween,
@@ -10,7 +16,6 @@ import {
   type Host,
 } from '../context.ts';
 import { table } from '../output.ts';
-import { shellOption } from '@relevo/base/shell-words';
 import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';
 

@@ -1,9 +1,9 @@
 /** `relevo schema`: the schema registry. What needs the formats is loaded only when it runs. */
-import { contextOf, unqualified } from '@relevo/base/schema-contexts';
-import { Command, Option } from 'commander';
 import type { SchemaQuery } from '@relevo/client';
+import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
+import { Command, Option } from 'commander';
 import { action, integerBetween, withClusterOptions } from '../context.ts';
 import type { CommandContext, Host } from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';

@@ -1,10 +1,10 @@
 /** `relevo start`: runs a local cluster, one process per broker, until it is stopped. */
 import { relative } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Command } from 'commander';
 import type { DescribedCluster, ListedTopic } from '@relevo/client';
-import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/server/config/client-protocols';
-import { ZONES_MAX } from '@relevo/server/config/local-zones';
+import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/node/config/client-protocols';
+import { ZONES_MAX } from '@relevo/node/config/local-zones';
+import { Command } from 'commander';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
 import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';

@@ -1,7 +1,7 @@
 /** `relevo streams`: shows the applications of `@relevo/streams`, and deletes their state. */
-import { Command, Option } from 'commander';
-import { TOPOLOGY_SUFFIX, applicationIds, mermaidOf } from '@relevo/base/stream-topology';
 import { readTopology } from '@relevo/client/internal';
+import { TOPOLOGY_SUFFIX, applicationIds, mermaidOf } from '@relevo/domain/stream-topology';
+import { Command, Option } from 'commander';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { describeEach } from '../group/overview.ts';

@@ -1,6 +1,6 @@
 /** Finds the words that can follow on a command line, from commander's own description of the commands. */
+import { applicationIds } from '@relevo/domain/stream-topology';
 import type { Argument, Command, Option } from 'commander';
-import { applicationIds } from '@relevo/base/stream-topology';
 import { MECHANISMS } from '../security/credential-options.ts';
 
 export interface Suggestion {

@@ -1,7 +1,7 @@
 /** `relevo connect status`. */
-import { pipelineIds } from '@relevo/base/pipeline-status';
-import type { PipelineStatus, TaskStatus } from '@relevo/base/pipeline-status';
 import { printable } from '@relevo/base/printable';
+import { pipelineIds } from '@relevo/domain/pipeline-status';
+import type { PipelineStatus, TaskStatus } from '@relevo/domain/pipeline-status';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { describeEach } from '../group/overview.ts';

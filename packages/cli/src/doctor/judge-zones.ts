@@ -1,9 +1,9 @@
 /** Says for each zone what its loss would stop or lose now, and which partitions have too few zones already. */
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { brokerId } from '@relevo/base/ids';
 import { isEnoughInSync, spansRacks, type RackRule } from '@relevo/base/in-sync';
 import { listText } from '@relevo/base/list-text';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { QuorumVoter, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import { plural } from '../units.ts';

@@ -1,5 +1,4 @@
 /** Shows groups as text, for `group describe` and `group lag`. */
-import { blockers, lagText, lagTimeText, totalLag, type ReportedLag } from '@relevo/base/group-lag';
 import { printable } from '@relevo/base/printable';
 import type {
   DescribedGroup,
@@ -7,6 +6,13 @@ import type {
   DescribedMember,
   Rebalance,
 } from '@relevo/client';
+import {
+  blockers,
+  lagText,
+  lagTimeText,
+  totalLag,
+  type ReportedLag,
+} from '@relevo/domain/group-lag';
 import { table } from '../output.ts';
 import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';

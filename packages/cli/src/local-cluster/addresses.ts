@@ -1,7 +1,7 @@
 /** Finds out who uses the addresses of a local cluster: nobody, its own brokers, or another program. */
 import { createServer } from 'node:net';
 import { parseHostPort } from '@relevo/base/host-port';
-import { CLIENT_PROTOCOLS, MQTT } from '@relevo/server/config/client-protocols';
+import { CLIENT_PROTOCOLS, MQTT } from '@relevo/node/config/client-protocols';
 import { CommandError } from '../exit-codes.ts';
 import type { LocalBroker, LocalCluster } from './layout.ts';
 

@@ -1,5 +1,5 @@
 /** The HTTP ports of a local cluster, as their files and the environment configure them. */
-import { httpListenerName, securityOf } from '@relevo/server/config/listener-security';
+import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
 import type { Host } from '../context.ts';
 import { configIn, type LocalBroker, type LocalCluster } from './layout.ts';
 

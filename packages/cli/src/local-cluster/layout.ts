@@ -27,12 +27,12 @@ import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:pat
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { savedText } from '@relevo/base/saved-text';
-import { CLIENT_PROTOCOLS, MQTT } from '@relevo/server/config/client-protocols';
-import type { ClientProtocol } from '@relevo/server/config/client-protocols';
-import { readConfig } from '@relevo/server/config/config-file';
-import { ZONES_MAX, localZoneSettings } from '@relevo/server/config/local-zones';
-import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config';
-import { retirementFile } from '@relevo/server/lifecycle/retirement';
+import { CLIENT_PROTOCOLS, MQTT } from '@relevo/node/config/client-protocols';
+import type { ClientProtocol } from '@relevo/node/config/client-protocols';
+import { readConfig } from '@relevo/node/config/config-file';
+import { ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
+import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
+import { retirementFile } from '@relevo/node/lifecycle/retirement';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { withMqtt, writeMqttListener } from './mqtt-ports.ts';
 import type { MqttOptions } from './mqtt-ports.ts';

@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseHostPort } from '@relevo/base/host-port';
 import { savedText } from '@relevo/base/saved-text';
-import { MQTT } from '@relevo/server/config/client-protocols';
-import type { ClientProtocol } from '@relevo/server/config/client-protocols';
+import { MQTT } from '@relevo/node/config/client-protocols';
+import type { ClientProtocol } from '@relevo/node/config/client-protocols';
 import { usageError } from '../exit-codes.ts';
 
 export const MQTT_PORT_DEFAULT = 1883;

@@ -1,4 +1,4 @@
-/** Creates the file with a cluster's secret; for its format see packages/server/src/security. */
+/** Creates the file with a cluster's secret; for its format see packages/node/src/security. */
 import { randomBytes } from 'node:crypto';
 import { existsSync, linkSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';

@@ -1,10 +1,10 @@
 /** The schemas in a user's files: schema files, and modules that export typed topics. */
-import { contextOf, qualified, unqualified } from '@relevo/base/schema-contexts';
 import { readFile } from 'node:fs/promises';
 import { parse, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
+import { contextOf, qualified, unqualified } from '@relevo/domain/schema-contexts';
 import type { RecordPart } from '@relevo/schema/framing';
 import { parseSchemaChoice } from '@relevo/schema/json-records';
 import type { SchemaType } from '@relevo/schema/schema';

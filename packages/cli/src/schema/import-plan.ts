@@ -1,7 +1,7 @@
 /** Compares another registry with this one, and finds what an import must do, and what would make it fail. */
 import { messageOf } from '@relevo/base/errors';
-import { contextOf, referencesIn } from '@relevo/base/schema-contexts';
 import type { RegisteredSchema, SchemaQuery, SchemasAdmin, SubjectSummary } from '@relevo/client';
+import { contextOf, referencesIn } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { parseImported } from '@relevo/schema/formats';
 import { unlessNotFound } from '@relevo/schema/json-records';

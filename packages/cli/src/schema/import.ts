@@ -3,8 +3,8 @@
  * in the mode IMPORT while they change, and get the source's settings at the end.
  */
 import { messageOf } from '@relevo/base/errors';
-import { contextOf } from '@relevo/base/schema-contexts';
 import type { SchemasAdmin, SubjectSettings } from '@relevo/client';
+import { contextOf } from '@relevo/domain/schema-contexts';
 import {
   RemoteRegistryError,
   readRegistry,

@@ -1,7 +1,7 @@
 /** GET requests to another registry, with the login from the command line. */
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
-import type { RegistryAnswer } from '@relevo/base/registry-get';
+import type { RegistryAnswer } from '@relevo/domain/registry-get';
 import { registryGet } from '@relevo/runtime/registry-get';
 import type { Get } from '@relevo/schema/remote-registry';
 import type { Host } from '../context.ts';

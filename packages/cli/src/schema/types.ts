@@ -1,11 +1,11 @@
 /** `schema types`. The module has no ids, versions or times, so all clusters with the same schemas give the same text. */
-import { contextOf, unqualified } from '@relevo/base/schema-contexts';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
+import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
 import type { RecordPart } from '@relevo/schema/framing';
 import { parseSchemaChoice } from '@relevo/schema/json-records';
 import type { GeneratedCode, SchemaDefinition } from '@relevo/schema/typed-schema';

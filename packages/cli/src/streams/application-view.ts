@@ -1,10 +1,10 @@
 /** Shows stream applications, for `streams list` and `streams describe`. */
-import { totalLag, type TotalLag } from '@relevo/base/group-lag';
-import { partitionTimes } from '@relevo/base/stream-times';
-import type { PartitionTime } from '@relevo/base/stream-times';
-import { addressOf, applicationState, topologyEpochOf } from '@relevo/base/stream-topology';
-import type { StoredTopology } from '@relevo/base/stream-topology';
 import type { DescribedGroup } from '@relevo/client';
+import { totalLag, type TotalLag } from '@relevo/domain/group-lag';
+import { partitionTimes } from '@relevo/domain/stream-times';
+import type { PartitionTime } from '@relevo/domain/stream-times';
+import { addressOf, applicationState, topologyEpochOf } from '@relevo/domain/stream-topology';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { lagCells, nameOf } from '../group/group-view.ts';
 import { table } from '../output.ts';
 import type { Style } from '../style.ts';

@@ -1,9 +1,9 @@
 /** What the cluster knows about a stream application. */
 import { printable } from '@relevo/base/printable';
-import { TOPOLOGY_SUFFIX, applicationIds } from '@relevo/base/stream-topology';
-import type { StoredTopology } from '@relevo/base/stream-topology';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedGroup } from '@relevo/client';
+import { TOPOLOGY_SUFFIX, applicationIds } from '@relevo/domain/stream-topology';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { CommandError } from '../exit-codes.ts';
 
 const INTERNAL_TOPIC = /^([^.]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs)$/;

@@ -1,7 +1,7 @@
 /** Reads the headers of a dead letter. Queues and the SDK's consumers each have their own. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DEAD_LETTER_HEADER_PREFIX } from '@relevo/base/queue-headers';
 import { sha256Hex } from '@relevo/base/sha256';
+import { DEAD_LETTER_HEADER_PREFIX } from '@relevo/domain/queue-headers';
 
 const PREFIXES = [DEAD_LETTER_HEADER_PREFIX, 'dead-letter.'];
 

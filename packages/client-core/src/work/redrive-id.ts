@@ -1,6 +1,6 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { sha256Hex } from '@relevo/base/sha256';
-import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
+import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 
 const SUFFIX = '.redrive';
 

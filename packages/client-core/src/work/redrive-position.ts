@@ -12,10 +12,10 @@
  * a commit with the ";" replace marks. They drop a ";" at the end, which gives the format of 0.1 again.
  */
 import { ApiError } from '@relevo/base/errors';
+import { idsOf, timelineOf } from '@relevo/domain/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
 import { errorIdOf } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
-import { idsOf, timelineOf } from '@relevo/base/timeline';
-import type { Timeline } from '@relevo/base/timeline';
 
 export const MARKS_SEPARATOR = ';';
 

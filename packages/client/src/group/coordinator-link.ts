@@ -5,13 +5,13 @@
  *   searching --found--> open --end--> waiting (backoff) --> searching
  *                        open --new coordinator--> open
  */
-import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ERRORS } from '@relevo/base/errors';
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
+import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { Renewals } from '@relevo/client-core/group/renewals';
 import type { RenewedMember } from '@relevo/client-core/group/renewals';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, memberResponse } from '@relevo/rpc/gen/client/groups';
 import type {
   GroupHeartbeatResponse,

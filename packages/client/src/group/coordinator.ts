@@ -2,7 +2,7 @@
  * Which broker coordinates a group: the leader of the partition that has the group's state. So a client that watches the
  * metadata knows a new coordinator as soon as it is elected.
  */
-import { GROUPS_TOPIC, groupPartition } from '@relevo/base/groups-topic';
+import { GROUPS_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
 import type { ClusterView } from '../cluster-view.ts';
 
 export interface Coordinator {

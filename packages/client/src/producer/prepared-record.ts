@@ -1,7 +1,7 @@
 /** A record of the user, checked and serialized, ready to be added to a batch. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
-import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';

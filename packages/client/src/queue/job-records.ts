@@ -1,4 +1,5 @@
 /** Reads records from the log for `peek` and `redrive`. */
+import type { TopicHistory } from '@relevo/domain/timeline';
 import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
 import { Consumer } from '../consumer/consumer.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
@@ -8,7 +9,6 @@ import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Isolation } from '../isolation.ts';
 import { bounded, deferred } from '../waiting.ts';
 import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
-import type { TopicHistory } from '@relevo/base/timeline';
 
 /** The default of all admin calls. */
 export const TIMEOUT_MS = 30_000;

@@ -2,14 +2,14 @@
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
+import { RENEW, jobName } from '@relevo/client-core/work/held-job';
+import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
   DELAY_MAX_MS,
   JOB_ERROR_LENGTH_MAX,
   JOB_RESULT_BYTES_MAX,
-} from '@relevo/base/queue-headers';
-import { RENEW, jobName } from '@relevo/client-core/work/held-job';
-import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
-import type { JobAction } from '@relevo/client-core/work/leader-messages';
+} from '@relevo/domain/queue-headers';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import { RelevoError } from '../errors.ts';

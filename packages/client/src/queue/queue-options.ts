@@ -1,6 +1,6 @@
 /** Options of a worker, and their checks. */
-import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
+import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import type { ReadingOptions } from '../consumer/consumer-options.ts';
 import type { RelevoError } from '../errors.ts';
 import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';

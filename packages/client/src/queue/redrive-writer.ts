@@ -2,9 +2,9 @@
  * Writes the jobs of a redrive and its position in one transaction. `QUEUE.redrive` is both the consumer group that has
  * the position and the transactional id, so a redrive fences the one before it.
  */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError, abortedError } from '../errors.ts';

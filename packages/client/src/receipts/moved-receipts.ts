@@ -5,7 +5,7 @@
  * A token names no timeline, and a topic keeps its id through a restore and on the way back. So an offset beyond the fork of
  * that id may be a lost record or a later one. Only the producer's own batch tells them apart.
  */
-import { checkPosition, timelineOf } from '@relevo/base/timeline';
+import { checkPosition, timelineOf } from '@relevo/domain/timeline';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { Judgement, ReplicaCopy } from './verdict.ts';

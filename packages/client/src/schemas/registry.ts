@@ -1,6 +1,6 @@
 /** What one client knows of the registry: the ids of its own schemas, and the schemas that records were written with. */
 import { assert } from '@relevo/base/assert';
-import { contextOf, qualified } from '@relevo/base/schema-contexts';
+import { contextOf, qualified } from '@relevo/domain/schema-contexts';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';

@@ -1,5 +1,5 @@
 /** `admin.schemas`: the schema registry. */
-import { qualified } from '@relevo/base/schema-contexts';
+import { qualified } from '@relevo/domain/schema-contexts';
 import * as wire from '@relevo/rpc/gen/client/schemas';
 import { isDerived, versionOfDefinition } from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';

@@ -1,7 +1,7 @@
 /** Reads the audit log. */
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
-import type { AuditEvent } from '@relevo/base/audit-event';
 import { sleep } from '@relevo/base/sleep';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import type { AuditEvent } from '@relevo/domain/audit-event';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError } from '../errors.ts';
 import { checkNames, flag, within } from '../options.ts';

@@ -1,9 +1,9 @@
 /** `admin.security`: users, rights, roles, quotas and the audit log. */
 import { Buffer } from 'node:buffer';
-import type { AuditEvent } from '@relevo/base/audit-event';
 import { aclKey } from '@relevo/base/rights';
 import type { Acl, DeadLetterRight, Right } from '@relevo/base/rights';
 import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
+import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
   SecurityService,
   alterSecurityRequest,

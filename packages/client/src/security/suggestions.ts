@@ -1,14 +1,14 @@
 /** The smallest rules for what clients have used while `acl.mode` was `learn`. */
-import type { AuditEvent } from '@relevo/base/audit-event';
+import { printable } from '@relevo/base/printable';
+import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
+import type { Acl, Right } from '@relevo/base/rights';
+import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
   CLIENT_ID_PLACEHOLDER,
   filterFor,
   validateMqttRule,
   isPlaceholder,
-} from '@relevo/base/mqtt-rules';
-import { printable } from '@relevo/base/printable';
-import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
-import type { Acl, Right } from '@relevo/base/rights';
+} from '@relevo/domain/mqtt-rules';
 import { lastingPartOf } from '../processor/processor-id.ts';
 import type { RightPattern } from './tasks.ts';
 

@@ -1,7 +1,7 @@
 /** What a service does, and the rights that this needs. */
-import { validateMqttRule } from '@relevo/base/mqtt-rules';
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
+import { validateMqttRule } from '@relevo/domain/mqtt-rules';
 import { RelevoError } from '../errors.ts';
 import { checkNames, flag, invalid, list, oneOf, text } from '../options.ts';
 import type { NamesOf } from '../options.ts';

@@ -1,5 +1,5 @@
 /** Adds the offsets of a group to an open transaction (KIP-447). */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import type {
   CommitInTransactionRequest,

@@ -1,5 +1,5 @@
 /** What applications see of transactions, and the checks of their options. */
-import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
+import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 import type { GroupConsumer } from '../group/group-consumer.ts';
 import { DAY_MS, checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';

@@ -13,8 +13,8 @@
  */
 import { assert } from '@relevo/base/assert';
 import { producerEpoch, producerId } from '@relevo/base/ids';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
 import { RelevoError, callError } from '../errors.ts';

@@ -1,4 +1,4 @@
-import { GROUPS_TOPIC, groupPartition } from '@relevo/base/groups-topic';
+import { GROUPS_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
 import { CoordinatorLink } from '#compiled/group/coordinator-link';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { groupScenario, outcomeOf, upTo } from './group-world.ts';

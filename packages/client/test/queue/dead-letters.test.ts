@@ -1,9 +1,9 @@
 /** Retries, discards and redrives through the brokers and the SDK, against a plain list of the letters that wait. */
-import { expect, test } from 'vitest';
-import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
+import { DEAD_LETTER_HEADERS } from '@relevo/domain/queue-headers';
+import type { Redrive } from '@relevo/http-server/inspection/redrives';
 import type { BrokerParts } from '@relevo/server/node-types';
-import { CLUSTER } from '@relevo/server/services/core/access';
-import type { Redrive } from '@relevo/server/services/inspection/redrives';
+import { CLUSTER } from '@relevo/services/core/access';
+import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';

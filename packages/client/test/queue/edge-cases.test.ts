@@ -1,4 +1,4 @@
-import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { expect, test } from 'vitest';
 import { outcomeOf } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';

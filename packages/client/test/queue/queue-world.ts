@@ -2,8 +2,8 @@
 import type { Ports } from '@relevo/base/ports';
 import { Relevo, serializers } from '@relevo/client';
 import type { Job, Queue, QueueOptions, Receipt } from '@relevo/client';
-import type { Authorizer } from '@relevo/server/services/core/access';
 import type { StartOptions } from '@relevo/server/node-types';
+import type { Authorizer } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';

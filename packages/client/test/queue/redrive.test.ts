@@ -1,5 +1,5 @@
+import { DEAD_LETTER_HEADERS } from '@relevo/domain/queue-headers';
 import { expect, test } from 'vitest';
-import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';

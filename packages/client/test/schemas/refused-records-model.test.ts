@@ -4,7 +4,7 @@
  */
 import { defineTopic, serializers } from '@relevo/client';
 import type { RelevoError } from '@relevo/client';
-import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';

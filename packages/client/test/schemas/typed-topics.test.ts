@@ -3,7 +3,7 @@ import { Relevo, defineTopic, serializers, stringHeaders } from '@relevo/client'
 import type { Topic } from '@relevo/client';
 import { avro } from '@relevo/client/avro';
 import { protobuf } from '@relevo/client/protobuf';
-import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { expect, test } from 'vitest';
 import { z } from 'zod';

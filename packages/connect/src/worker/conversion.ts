@@ -1,6 +1,6 @@
 /** Turns records into the rows of a sink, through the transform. */
-import { POSITIONS_SUFFIX } from '@relevo/base/pipeline-status';
 import type { Relevo } from '@relevo/client';
+import { POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { Change } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';

@@ -1,8 +1,8 @@
 /** What a pipeline does when a promotion, a failover or a restore has put its topics on new timelines. */
-import { forksSince } from '@relevo/base/timeline';
-import type { Timeline } from '@relevo/base/timeline';
 import type { Admin } from '@relevo/client';
 import type { OwnedPartition } from '@relevo/client/internal';
+import { forksSince } from '@relevo/domain/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 

@@ -11,9 +11,9 @@
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
-import { checkPosition, idsOf } from '@relevo/base/timeline';
-import type { TopicHistory } from '@relevo/base/timeline';
 import type { Admin } from '@relevo/client';
+import { checkPosition, idsOf } from '@relevo/domain/timeline';
+import type { TopicHistory } from '@relevo/domain/timeline';
 import type { SinkPartition, SinkWriter } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';

@@ -1,8 +1,8 @@
 /** Writes the status of tasks when it has changed, and now and then as a sign of life. */
 import { hostname } from 'node:os';
-import { STATUS_REPEAT_MS, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
-import type { TaskStatus } from '@relevo/base/pipeline-status';
 import type { Producer } from '@relevo/client';
+import { STATUS_REPEAT_MS, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import type { Task } from './task.ts';
 

@@ -1,10 +1,10 @@
 /** The work on one partition, from its assignment until it is given up. After an error it begins again at the last commit. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { TaskStatus } from '@relevo/base/pipeline-status';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client';
 import type { OwnedPartition, TransactionalMember } from '@relevo/client/internal';
+import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { isFatal } from '../errors.ts';
 import type { PipelineLogger } from '../pipeline/pipeline.ts';
 import type { Committer } from './committer.ts';

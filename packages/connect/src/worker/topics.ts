@@ -1,8 +1,8 @@
 /** The topics that a pipeline needs. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
 import { RelevoError } from '@relevo/client';
 import type { Admin, TopicConfig } from '@relevo/client';
+import { POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
 export interface TopicRules {

@@ -2,10 +2,10 @@
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/base/pipeline-status';
-import type { TaskStatus } from '@relevo/base/pipeline-status';
 import type { Producer, Relevo, RelevoError } from '@relevo/client';
 import { deferred, memberFactoryOf, onAbort, untilAvailable } from '@relevo/client/internal';
+import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
+import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { FatalError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { Committer } from './committer.ts';

@@ -1,5 +1,5 @@
 /** The JSON, text and hex views of a value. */
-import { guessTypedKey, typedKeyOf, type TypedKey } from '@relevo/base/typed-key';
+import { guessTypedKey, typedKeyOf, type TypedKey } from '@relevo/domain/typed-key';
 import type { ApiRecord } from '@relevo/http-api/api';
 
 export interface Token {

@@ -14,7 +14,7 @@
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Fork, Timeline } from '@relevo/base/timeline';
+import type { Fork, Timeline } from '@relevo/domain/timeline';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';

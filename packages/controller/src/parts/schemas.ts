@@ -9,7 +9,7 @@
  * imports make two contexts use the same id.
  */
 import { assert, defined } from '@relevo/base/assert';
-import { contextOf } from '@relevo/base/schema-contexts';
+import { contextOf } from '@relevo/domain/schema-contexts';
 import { entriesIn, valueIn, withValue } from './buckets.ts';
 import type { Buckets } from './buckets.ts';
 import { validateText } from './limits.ts';

@@ -12,7 +12,7 @@ import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
-import type { Timeline } from '@relevo/base/timeline';
+import type { Timeline } from '@relevo/domain/timeline';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
 import { LayeredMap } from '../layered-map.ts';
 import { recounted } from '../replica-counts.ts';

@@ -10,7 +10,7 @@ import {
   contextSetTo,
   qualified,
   unqualified,
-} from '@relevo/base/schema-contexts';
+} from '@relevo/domain/schema-contexts';
 import type { ClusterImage } from '../image.ts';
 import type { SchemasState } from '../parts/schemas.ts';
 import { schemasNamed, usesOf } from './lookups.ts';

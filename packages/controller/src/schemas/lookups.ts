@@ -1,6 +1,6 @@
 /** Read-only lookups in the schema registry of an image. */
 import { defined } from '@relevo/base/assert';
-import { GLOBAL_CONTEXT, contextOf, referencesIn } from '@relevo/base/schema-contexts';
+import { GLOBAL_CONTEXT, contextOf, referencesIn } from '@relevo/domain/schema-contexts';
 import { entriesIn, valueIn } from '../parts/buckets.ts';
 import { sortedByKey } from '../parts/part.ts';
 import { ALL_SUBJECTS } from '../parts/schemas.ts';

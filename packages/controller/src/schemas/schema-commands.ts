@@ -6,7 +6,12 @@
  * succeeds.
  */
 import { ApiError } from '@relevo/base/errors';
-import { GLOBAL_CONTEXT, contextOf, referencesIn, unqualified } from '@relevo/base/schema-contexts';
+import {
+  GLOBAL_CONTEXT,
+  contextOf,
+  referencesIn,
+  unqualified,
+} from '@relevo/domain/schema-contexts';
 import { CONTEXTS_LEVEL, METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';
 import type { ClusterImage } from '../image.ts';
 import { valueIn } from '../parts/buckets.ts';

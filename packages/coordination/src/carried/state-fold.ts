@@ -1,11 +1,11 @@
 /** Folds the logs of another cluster's coordinators into the entries that a mirror carries. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
-import { decodeRecordKey, recordType } from '@relevo/kafka/coordinator-record';
-import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
-import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
+import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import {
   offsetCommitRecord,
   shareDelayPageRecord,
@@ -13,7 +13,7 @@ import {
   shareSnapshotRecord,
   shareUpdateRecord,
   shareWriterRecord,
-} from '@relevo/kafka/gen/record-kinds';
+} from '@relevo/kafka-protocol/gen/record-kinds';
 import { NEVER_MS, decodeOffset } from '../groups/offset-codec.ts';
 import { PendingOffsets } from '../groups/pending-offsets.ts';
 import { unpackRow } from '../mqtt/table.ts';

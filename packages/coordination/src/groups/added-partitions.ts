@@ -3,7 +3,7 @@
  * with the usual rule for partitions without an offset, most members would start at their end, and miss what was written
  * before they noticed.
  */
-import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord, Now } from '../shard.ts';
 import { recordOf } from '../record-of.ts';
 import type { GroupChange } from './group-change.ts';

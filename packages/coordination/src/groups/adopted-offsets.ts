@@ -1,6 +1,6 @@
 /** Fits the offsets of groups to a mirrored topic that fails over to a moment, or rejoins. */
 import { partitionName } from '@relevo/base/ids';
-import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { BEYOND_CUT, CUT_PRODUCERS, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';

@@ -1,7 +1,7 @@
 /** What tools see of a classic group. */
 import { partitionName } from '@relevo/base/ids';
-import { decodeAssignment, decodeSubscription } from '@relevo/kafka/consumer-protocol';
-import { MalformedMessage } from '@relevo/kafka/versioned';
+import { decodeAssignment, decodeSubscription } from '@relevo/kafka-protocol/consumer-protocol';
+import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { PartitionCounts } from './added-partitions.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { CONSUMER_PROTOCOL, topicsOfSubscription } from './classic-group.ts';

@@ -14,8 +14,8 @@
  */
 import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
-import { readTopics } from '@relevo/kafka/consumer-protocol';
-import { MalformedMessage } from '@relevo/kafka/versioned';
+import { readTopics } from '@relevo/kafka-protocol/consumer-protocol';
+import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { CallId } from '../shard.ts';
 import type { PartitionCounts } from './added-partitions.ts';
 import type { ClassicProtocol } from './classic-calls.ts';

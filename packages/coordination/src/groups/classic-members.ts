@@ -10,9 +10,9 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { decodeSubscription } from '@relevo/kafka/consumer-protocol';
-import type { ConsumerProtocolSubscription } from '@relevo/kafka/gen/consumer-protocol-subscription';
-import { MalformedMessage } from '@relevo/kafka/versioned';
+import { decodeSubscription } from '@relevo/kafka-protocol/consumer-protocol';
+import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
+import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { Now } from '../shard.ts';
 import type {
   ClassicClaim,

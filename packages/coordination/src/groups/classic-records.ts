@@ -4,9 +4,9 @@ import {
   decodeRecordValue,
   encodeRecordKey,
   encodeRecordValue,
-} from '@relevo/kafka/coordinator-record';
-import type { GroupMetadataValue } from '@relevo/kafka/gen/group-metadata-value';
-import { groupMetadataRecord } from '@relevo/kafka/gen/record-kinds';
+} from '@relevo/kafka-protocol/coordinator-record';
+import type { GroupMetadataValue } from '@relevo/kafka-protocol/gen/group-metadata-value';
+import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../shard.ts';
 import { ClassicGroup } from './classic-group.ts';
 

@@ -5,10 +5,10 @@ import {
   decodeSubscription,
   encodeAssignment,
   subscriptionVersion,
-} from '@relevo/kafka/consumer-protocol';
-import type { ConsumerProtocolAssignment } from '@relevo/kafka/gen/consumer-protocol-assignment';
-import type { ConsumerProtocolSubscription } from '@relevo/kafka/gen/consumer-protocol-subscription';
-import { MalformedMessage } from '@relevo/kafka/versioned';
+} from '@relevo/kafka-protocol/consumer-protocol';
+import type { ConsumerProtocolAssignment } from '@relevo/kafka-protocol/gen/consumer-protocol-assignment';
+import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
+import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { CONSUMER_PROTOCOL, ClassicGroup as Group } from './classic-group.ts';
 import type { ConsumerGroup, GroupMember, Upgrade } from './consumer-group.ts';

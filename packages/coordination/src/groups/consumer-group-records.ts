@@ -3,9 +3,9 @@
  * members joined and why partitions moved.
  */
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { RecordKind } from '@relevo/kafka/coordinator-record';
-import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka/coordinator-record';
-import type { TopicPartitions as OwnedTopic } from '@relevo/kafka/gen/consumer-group-current-member-assignment-value';
+import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
+import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import type { TopicPartitions as OwnedTopic } from '@relevo/kafka-protocol/gen/consumer-group-current-member-assignment-value';
 import {
   consumerGroupCurrentMemberAssignmentRecord,
   consumerGroupMemberMetadataRecord,
@@ -15,7 +15,7 @@ import {
   consumerGroupTargetAssignmentMetadataRecord,
   groupMemberJoinRecord,
   groupRebalanceRecord,
-} from '@relevo/kafka/gen/record-kinds';
+} from '@relevo/kafka-protocol/gen/record-kinds';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup, GroupMember, MemberFacts } from './consumer-group.ts';

@@ -10,11 +10,11 @@ import {
   decodeRecordValue,
   encodeRecordKey,
   encodeRecordValue,
-} from '@relevo/kafka/coordinator-record';
-import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
-import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
-import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
-import { PERMANENT_EPOCH } from '@relevo/kafka/mirror-source-api';
+} from '@relevo/kafka-protocol/coordinator-record';
+import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
+import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
+import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
+import { PERMANENT_EPOCH } from '@relevo/kafka-protocol/mirror-source-api';
 import type { Adoption } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';

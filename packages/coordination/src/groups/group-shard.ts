@@ -8,8 +8,8 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { recordType } from '@relevo/kafka/coordinator-record';
-import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { recordType } from '@relevo/kafka-protocol/coordinator-record';
+import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { Adoption } from '../carried/entries.ts';
 import { ShardProducers } from '../shard-producers.ts';
 import type {

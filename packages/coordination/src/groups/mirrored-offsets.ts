@@ -4,8 +4,8 @@
  * gets a full retention time. The copy of a permanent offset stays permanent.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
-import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
+import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { recordOf } from '../record-of.ts';
 import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
 import type { CommittedOffsets, StoredOffset, TopicOffsets } from './committed-offsets.ts';

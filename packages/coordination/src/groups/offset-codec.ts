@@ -2,8 +2,8 @@
  * Converts between committed offsets and Kafka's OffsetCommitValue. That format has no field for the
  * origin, so the origin is stored as a leader epoch that no client can commit.
  */
-import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
-import { PERMANENT_EPOCH } from '@relevo/kafka/mirror-source-api';
+import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
+import { PERMANENT_EPOCH } from '@relevo/kafka-protocol/mirror-source-api';
 import type { StoredOffset } from './committed-offsets.ts';
 
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;

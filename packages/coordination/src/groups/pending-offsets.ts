@@ -3,8 +3,8 @@
  * partition counts already. So the order of the records decides, as it does for compaction, not the order of the markers.
  */
 import { partitionName } from '@relevo/base/ids';
-import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
-import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
+import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
+import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 
 const OFFSET_BYTES = 600;
 

@@ -1,14 +1,14 @@
 /** The state of share groups, and its records in `__consumer_offsets`. They have Kafka's formats. */
-import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka/coordinator-record';
-import type { RecordKind } from '@relevo/kafka/coordinator-record';
+import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
 import {
   shareGroupCurrentMemberAssignmentRecord as ASSIGNMENT,
   shareGroupMemberMetadataRecord as MEMBER,
   shareGroupMetadataRecord as EPOCH,
   shareGroupStatePartitionMetadataRecord as TOPICS,
-} from '@relevo/kafka/gen/record-kinds';
-import type { ShareGroupCurrentMemberAssignmentValue } from '@relevo/kafka/gen/share-group-current-member-assignment-value';
-import type { ShareGroupMemberMetadataValue } from '@relevo/kafka/gen/share-group-member-metadata-value';
+} from '@relevo/kafka-protocol/gen/record-kinds';
+import type { ShareGroupCurrentMemberAssignmentValue } from '@relevo/kafka-protocol/gen/share-group-current-member-assignment-value';
+import type { ShareGroupMemberMetadataValue } from '@relevo/kafka-protocol/gen/share-group-member-metadata-value';
 import type { CoordinatorRecord } from '../shard.ts';
 import { recordOf } from '../record-of.ts';
 import type { TopicPartitions } from './group-calls.ts';

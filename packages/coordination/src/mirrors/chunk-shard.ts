@@ -4,7 +4,7 @@
  * the text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { MIRROR_STATE_TOPIC } from '@relevo/base/groups-topic';
+import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, Shard } from '../shard.ts';
 

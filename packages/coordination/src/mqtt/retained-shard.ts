@@ -5,8 +5,8 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { covers } from '@relevo/base/mqtt-names';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
+import { covers } from '@relevo/domain/mqtt-names';
 import type { Adoption } from '../carried/entries.ts';
 import { NOTHING } from '../shard.ts';
 import type {

@@ -1,6 +1,6 @@
 /** What brokers ask the coordinator of an MQTT session, and what it stores. */
-import type { MqttClient, MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
 import type { Principal } from '@relevo/base/ports';
+import type { MqttClient, MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
 
 /** By partition key: `TOPIC_ID/PARTITION`. */
 export type Offsets = Readonly<Record<string, number>>;

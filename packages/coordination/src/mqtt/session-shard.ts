@@ -8,8 +8,8 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
+import type { MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
 import type { Adoption } from '../carried/entries.ts';
 import { NOTHING } from '../shard.ts';
 import type {

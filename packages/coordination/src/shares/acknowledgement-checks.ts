@@ -1,5 +1,5 @@
 /** Why acknowledgements are refused. All of a request are checked before any is applied. */
-import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/base/queue-headers';
+import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
 import type { Acknowledgement } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 

@@ -4,13 +4,13 @@
  * not run jobs that the source has finished. Queues that exist only here are just cut with the log.
  */
 import { ZERO_UUID, partitionName, uuidFromBytes } from '@relevo/base/ids';
-import { encodeRecordKey } from '@relevo/kafka/coordinator-record';
+import { encodeRecordKey } from '@relevo/kafka-protocol/coordinator-record';
 import {
   shareDelayPageRecord,
   shareJobNoteRecord,
   shareWriterRecord,
-} from '@relevo/kafka/gen/record-kinds';
-import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
+} from '@relevo/kafka-protocol/gen/record-kinds';
+import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
 import { MOVED_QUEUES, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';

@@ -1,5 +1,5 @@
 /** How jobs enter the window: from the log, and when their delay ends. */
-import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/base/queue-headers';
+import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/domain/queue-headers';
 import type { DelayedJob } from './delay-page.ts';
 import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
 import type { JobRange } from './job-window.ts';

@@ -1,11 +1,11 @@
 /** Errors, progress and results of jobs, on the coordinator. Notes expire, and the oldest ones go when there are too many. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { StateBudgets } from '@relevo/base/state-budgets';
-import { decodeRecordKey, recordType } from '@relevo/kafka/coordinator-record';
-import { shareJobNoteRecord } from '@relevo/kafka/gen/record-kinds';
-import type { ShareJobNoteKey } from '@relevo/kafka/gen/share-job-note-key';
-import type { ShareJobNoteValue } from '@relevo/kafka/gen/share-job-note-value';
+import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
+import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import { shareJobNoteRecord } from '@relevo/kafka-protocol/gen/record-kinds';
+import type { ShareJobNoteKey } from '@relevo/kafka-protocol/gen/share-job-note-key';
+import type { ShareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { JobEvent, JobHistory } from './share-calls.ts';

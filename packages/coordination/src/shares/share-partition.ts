@@ -16,7 +16,7 @@
  * share partition if a write is refused (S4).
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { JOB_ERROR_LENGTH_MAX } from '@relevo/base/queue-headers';
+import { JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
 import type { CallRefusal, Now } from '../shard.ts';
 import { whyInvalid, whyNotHeld } from './acknowledgement-checks.ts';
 import { choose } from './job-choice.ts';
@@ -56,7 +56,13 @@ export interface Grant {
 
 /** `abandoned`: the lock ran out or the member is gone. `deleted`: the log lost the record of an unfinished job. */
 export type JobOutcome =
-  'delivered' | 'accepted' | 'released' | 'abandoned' | 'rejected' | 'exhausted' | 'deleted';
+  | 'delivered'
+  | 'accepted'
+  | 'released'
+  | 'abandoned'
+  | 'rejected'
+  | 'exhausted'
+  | 'deleted';
 
 interface Failure {
   readonly type: 'released' | 'abandoned' | 'rejected';

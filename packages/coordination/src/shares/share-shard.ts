@@ -5,8 +5,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
-import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
-import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
+import { shareWriterRecord } from '@relevo/kafka-protocol/gen/record-kinds';
+import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
 import type { Adoption } from '../carried/entries.ts';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';

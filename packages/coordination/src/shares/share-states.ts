@@ -7,18 +7,22 @@
  *
  * Pages of delayed jobs and notes belong to a store. A reset takes a new store, and the old one is deleted bit by bit.
  */
-import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
-import type { RecordKind } from '@relevo/kafka/coordinator-record';
+import {
+  decodeRecordKey,
+  decodeRecordValue,
+  recordType,
+} from '@relevo/kafka-protocol/coordinator-record';
+import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
 import {
   shareDelayPageRecord,
   shareSnapshotRecord,
   shareUpdateRecord,
   shareWriterRecord,
-} from '@relevo/kafka/gen/record-kinds';
-import type { ShareSnapshotKey } from '@relevo/kafka/gen/share-snapshot-key';
-import type { ShareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
-import type { ShareUpdateValue } from '@relevo/kafka/gen/share-update-value';
-import type { ShareWriterValue } from '@relevo/kafka/gen/share-writer-value';
+} from '@relevo/kafka-protocol/gen/record-kinds';
+import type { ShareSnapshotKey } from '@relevo/kafka-protocol/gen/share-snapshot-key';
+import type { ShareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
+import type { ShareUpdateValue } from '@relevo/kafka-protocol/gen/share-update-value';
+import type { ShareWriterValue } from '@relevo/kafka-protocol/gen/share-writer-value';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import { PageTable } from './page-table.ts';

@@ -2,7 +2,7 @@
  * A window as Kafka's state batches, which cover all offsets from its start to its end. Delayed jobs appear there as
  * acknowledged: their pages say that they are not.
  */
-import type { StateBatch } from '@relevo/kafka/gen/share-snapshot-value';
+import type { StateBatch } from '@relevo/kafka-protocol/gen/share-snapshot-value';
 import { appendRange, firstIndexWhere } from './offset-ranges.ts';
 import type { RangeState, StoredRange, StoredWindow } from './share-calls.ts';
 

@@ -1,6 +1,6 @@
 /** What callers can ask the coordinator of a transaction. Requests and responses are plain JSON values. */
 import { ApiError } from '@relevo/base/errors';
-import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
+import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 import type { RequestOf, ResponseOf } from '../shard.ts';
 import type {
   BumpCause,

@@ -8,8 +8,11 @@ import {
   encodeRecordKey,
   encodeRecordValue,
   recordType,
-} from '@relevo/kafka/coordinator-record';
-import { formerProducerRecord, transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
+} from '@relevo/kafka-protocol/coordinator-record';
+import {
+  formerProducerRecord,
+  transactionLogRecord,
+} from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../shard.ts';
 import { BUMP_CAUSES, TRANSACTION_STATES, isOpen } from './transaction.ts';
 import type { FormerIdentity, Transaction } from './transaction.ts';

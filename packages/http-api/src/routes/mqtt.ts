@@ -1,4 +1,4 @@
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
+import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import { z } from 'zod';
 import { boolean, name, nothing, number, short, string } from '../route.ts';
 import type { Route } from '../route.ts';

@@ -1,4 +1,4 @@
-import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/base/queue-headers';
+import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
 import { z } from 'zod';
 import {
   boolean,

@@ -14,8 +14,8 @@
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerId } from '@relevo/base/ids';
-import { isLastingId } from '@relevo/base/lasting-ids';
 import type { Clock } from '@relevo/base/ports';
+import { isLastingId } from '@relevo/domain/lasting-ids';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
 import type { Duplicate } from '../segment/log-types.ts';

@@ -3,12 +3,12 @@
  * there that the promotion would leave behind. The rest is an ordinary promotion.
  */
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
-import { problemOf, refusalText } from '@relevo/base/passing-states';
 import { sleep } from '@relevo/base/sleep';
 import { FROZEN_SETTING } from '@relevo/controller/mirror-rules';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
+import { problemOf, refusalText } from '@relevo/domain/passing-states';
+import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import { finding } from '../copy-support.ts';
 import { whyHalted } from '../link.ts';

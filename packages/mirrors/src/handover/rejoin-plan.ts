@@ -3,12 +3,12 @@
  * their timelines part.
  */
 import { Semaphore } from '@relevo/base/semaphore';
-import { forkBetween, timelineOf } from '@relevo/base/timeline';
 import type { TopicTransition } from '@relevo/controller/mirror-changes';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { Cut } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
+import { forkBetween, timelineOf } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import { notAdopted } from '../coordinator.ts';

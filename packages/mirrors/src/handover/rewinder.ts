@@ -4,7 +4,6 @@
  * has the logs rewound. Every step can be repeated, so any coordinator can take over.
  */
 import { ApiError } from '@relevo/base/errors';
-import { problemOf } from '@relevo/base/passing-states';
 import { Semaphore } from '@relevo/base/semaphore';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -15,6 +14,7 @@ import type {
   MirrorPhase,
 } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
+import { problemOf } from '@relevo/domain/passing-states';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { abridged, finding, groupBy } from '../copy-support.ts';
@@ -212,5 +212,5 @@ export class Rewinder {
 }
 
 /** Like `Promise.all`, but waits for the rest after a failure, so that attempts do not overlap. */
-const allEnded = <Result,>(all: readonly Promise<Result>[]): Promise<Result[]> =>
+const allEnded = <Result>(all: readonly Promise<Result>[]): Promise<Result[]> =>
   Promise.allSettled(all).then(() => Promise.all(all));

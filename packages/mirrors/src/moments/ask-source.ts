@@ -1,7 +1,7 @@
 /** Asks a mirror's source what only a Relevo cluster can tell. */
 import { errorCodeOf } from '@relevo/base/errors';
-import { refusalText } from '@relevo/base/passing-states';
-import { MirrorSourceApi } from '@relevo/kafka/mirror-source-api';
+import { refusalText } from '@relevo/domain/passing-states';
+import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import {
   SourceAnswerCodec,
   sourceQuestion,

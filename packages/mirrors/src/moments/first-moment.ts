@@ -6,11 +6,11 @@
  * A rejoin that removes records has no such moment, because the state here counts on those records.
  */
 import { ApiError } from '@relevo/base/errors';
-import { timelineOf } from '@relevo/base/timeline';
 import type { ClusterImage } from '@relevo/controller/image';
 import { NO_MOMENT } from '@relevo/controller/mirror-moments';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
+import { timelineOf } from '@relevo/domain/timeline';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { readOwnState } from '../state/own-state.ts';

@@ -4,9 +4,9 @@
  * before it committed then lies below those ends, so a failover may repeat work but skips none.
  */
 import { bytesEqual } from '@relevo/base/bytes';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Ports } from '@relevo/base/ports';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { DescribedTopic, SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { finding } from '../copy-support.ts';
 import type { Link } from '../link.ts';

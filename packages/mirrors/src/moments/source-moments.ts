@@ -9,22 +9,22 @@
  * So all the offsets were current at one time, as those of a restore point. Appends and replication
  * go on meanwhile; acknowledgements wait for one round trip.
  */
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { overDistance } from '@relevo/base/distance';
 import type { DistanceDeps } from '@relevo/base/distance';
 import { ApiError } from '@relevo/base/errors';
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
-import { timelineOf } from '@relevo/base/timeline';
 import { hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isFrozen } from '@relevo/controller/mirror-rules';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { timelineOf } from '@relevo/domain/timeline';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import {
   MomentPeersService as methods,

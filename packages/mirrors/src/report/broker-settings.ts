@@ -1,7 +1,7 @@
 /** Compares the broker settings that clients notice. A mirror never changes those of this cluster. */
 import { shellWord } from '@relevo/base/shell-words';
-import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
-import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import { unlessRefused } from '../source/source.ts';
 import type { Source, SourceMetadata } from '../source/source.ts';
 import { command } from './command.ts';

@@ -2,8 +2,8 @@
 import { ZERO_UUID } from '@relevo/base/ids';
 import { METADATA_VERSION, TIMELINES_LEVEL, hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
-import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { Findings, Link } from '../link.ts';
 import { offers } from '../source/connection.ts';
 import { TOKEN_MECHANISMS } from '../source/login.ts';

@@ -1,6 +1,6 @@
 /** Finds likely mistakes in the choice of a mirror's topics and groups. */
-import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
 import { shellOption } from '@relevo/base/shell-words';
+import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { finding, groupBy } from '../copy-support.ts';
 import { unmatched } from '../link.ts';
 import type { Link } from '../link.ts';

@@ -3,9 +3,9 @@
  * authenticated and checked to belong to the expected cluster.
  */
 import { Semaphore } from '@relevo/base/semaphore';
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import type { ApiMessages } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { AccessTokens } from './access-tokens.ts';
 import { Connection, Disconnected, Oversized } from './connection.ts';

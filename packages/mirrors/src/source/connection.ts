@@ -5,14 +5,14 @@
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { Ports, Socket, SocketEvents, SocketTls, TimerHandle } from '@relevo/base/ports';
-import type { SourceLogins } from '@relevo/base/source-logins';
-import { requestFrame } from '@relevo/kafka/frames';
-import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
-import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
-import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
-import type { ApiMessages } from '@relevo/kafka/gen/apis';
-import { MIRROR_CLIENT_ID } from '@relevo/kafka/mirror-source-api';
-import { Decoder } from '@relevo/kafka/wire';
+import type { SourceLogins } from '@relevo/domain/source-logins';
+import { requestFrame } from '@relevo/kafka-protocol/frames';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
+import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
+import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
+import { Decoder } from '@relevo/kafka-protocol/wire';
 import { SourceError, UnsupportedApi } from './source.ts';
 
 const SETUP_TIMEOUT_MS = 5_000;

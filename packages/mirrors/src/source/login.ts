@@ -8,7 +8,7 @@ import {
   scramKeys,
   xor,
 } from '@relevo/base/scram';
-import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
+import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { AccessTokens } from './access-tokens.ts';
 import { LIFETIME_USE } from './connection.ts';

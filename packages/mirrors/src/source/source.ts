@@ -5,7 +5,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { ApiMessages } from '@relevo/kafka/gen/apis';
+import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 
 /**
  * A failure to read a mirror's source. The message names the address and says what to do. It never

@@ -5,7 +5,7 @@ import { SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import { offsetKey } from '@relevo/coordination/carried/state-fold';
 import { packRow } from '@relevo/coordination/mqtt/table';
-import { DescribeShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
+import { DescribeShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { abridged, finding, groupBy, tryEach } from '../copy-support.ts';
 import type { Link } from '../link.ts';

@@ -5,8 +5,8 @@
  */
 import type { Entry } from '@relevo/coordination/carried/entries';
 import { offsetKey } from '@relevo/coordination/carried/state-fold';
-import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
-import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { Source } from '../source/source.ts';
 
 const MINUTE_MS = 60_000;

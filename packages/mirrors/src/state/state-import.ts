@@ -1,5 +1,4 @@
 /** Makes this cluster's groups, queues and MQTT sessions in mirrored topics what the source's are. */
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/base/groups-topic';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import { hasTimelines } from '@relevo/controller/features';
@@ -14,6 +13,7 @@ import {
   unpackEntry,
 } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { LocalGroups, LogOffsets } from '../broker-services.ts';
 import { abridged, finding, groupBy } from '../copy-support.ts';

@@ -9,11 +9,11 @@ import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogs } from '@relevo/archive/remote-logs';
 import { ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { EpochEnd } from '@relevo/broker/divergence';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { LeaderEpochCache } from '@relevo/log/files/leader-epoch-cache';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
+import type { EpochEnd } from '@relevo/replication/divergence';
 import type { Partition } from '../partition.ts';
 import type { UploadChecksDeps } from './upload-checks.ts';
 

@@ -3,19 +3,20 @@
  * groups have not read yet. Retention asks for the result. A new leader knows nothing until all
  * coordinators have reported. Nor does one that has been quiet, because it gets no reports meanwhile.
  */
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { checkSpeaksFor } from '@relevo/base/node-caller';
 import { route } from '@relevo/base/ports';
 import type { Clock, Route } from '@relevo/base/ports';
-import { MinCommittedOffsets, lowerMinOffset } from '@relevo/broker/min-committed-offsets';
+import type { ClusterImage } from '@relevo/controller/image';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { MinCommittedOffsets, lowerMinOffset } from '@relevo/replication/min-committed-offsets';
 import type {
   MinOffsetReport,
   GroupMinOffset,
   MinCommittedOffset,
-} from '@relevo/broker/min-committed-offsets';
-import type { ClusterImage } from '@relevo/controller/image';
+} from '@relevo/replication/min-committed-offsets';
 import {
   GroupFloorsService as methods,
   reportFloorsResponse,
@@ -23,7 +24,6 @@ import {
   type ReportFloorsRequest,
   type ReportFloorsResponse,
 } from '@relevo/rpc/gen/cluster/group-floors';
-import { checkSpeaksFor } from '@relevo/base/node-caller';
 import type { LeaderRole } from '../leader-role.ts';
 import { MIN_OFFSETS_PER_REPORT_MAX } from '../partition-io.ts';
 import type { PartitionTable } from '../partition-table.ts';

@@ -13,19 +13,19 @@
  * For a tiered log with records in the object store, `archive/remote-retention.ts` applies the
  * retention. This file only deletes such a log's local segments, once they are uploaded.
  */
-import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
-import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
-import type { MinCommittedOffset } from '@relevo/broker/min-committed-offsets';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import type { FreeSpace } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
+import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { BackgroundWork } from '../quiescence.ts';
 import type { MinOffsetReports } from './min-offset-reports.ts';

@@ -1,7 +1,7 @@
 /** The log lines that tell an operator what has happened to a replica, and what to do. */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { Failure, Need, Situation, WaitNews } from '@relevo/broker/replica-state';
+import type { Failure, Need, Situation, WaitNews } from '@relevo/replication/replica-state';
 
 /** The most partitions that one log line names. */
 const NAMES_MAX = 10;

@@ -15,15 +15,15 @@
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
-import type { IsrOutcome, IsrProposal, LeaderReplica } from '@relevo/broker/leader-replica';
 import type { ClusterImage } from '@relevo/controller/image';
+import { storedPartition } from '@relevo/controller/partition-image';
+import type { IsrOutcome, IsrProposal, LeaderReplica } from '@relevo/replication/leader-replica';
 import type {
   AlterPartitionsRequest,
   AlterPartitionsResponse,
   PartitionOutcome,
   PartitionProposal,
 } from '@relevo/rpc/gen/cluster/controller';
-import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 

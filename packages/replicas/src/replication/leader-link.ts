@@ -12,6 +12,8 @@ import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { RpcError } from '@relevo/base/ports';
 import type {
   Channel,
@@ -24,11 +26,11 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import type { ClientLatency } from '@relevo/broker/client-latency';
-import type { EpochEnd } from '@relevo/broker/divergence';
-import type { FollowerEffect } from '@relevo/broker/follower-replica';
 import type { Fullness } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
+import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { EpochEnd } from '@relevo/replication/divergence';
+import type { FollowerEffect } from '@relevo/replication/follower-replica';
 import {
   ReplicationService as methods,
   followerMessage,
@@ -42,8 +44,6 @@ import type {
   LeaderPart,
   PartitionKey,
 } from '@relevo/rpc/gen/cluster/replication';
-import { stretched } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
 import {
   appendFromLeader,
   bytesOf,

@@ -4,11 +4,11 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { Budget } from '@relevo/broker/copy-pace';
 import type { Obstacle } from '@relevo/controller/cluster-load';
 import { copiesLedBy } from '@relevo/controller/copy-limits';
 import type { LedCopies, ThrottleOf } from '@relevo/controller/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
+import { Budget } from '@relevo/replication/copy-pace';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
 import { bytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';

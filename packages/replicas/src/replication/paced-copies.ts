@@ -7,9 +7,9 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ClientLatency } from '@relevo/broker/client-latency';
-import { CopyPace, GRANT_INTERVAL_MS, PIECE_BYTES_MIN } from '@relevo/broker/copy-pace';
-import type { Budget, Grant } from '@relevo/broker/copy-pace';
+import type { ClientLatency } from '@relevo/replication/client-latency';
+import { CopyPace, GRANT_INTERVAL_MS, PIECE_BYTES_MIN } from '@relevo/replication/copy-pace';
+import type { Budget, Grant } from '@relevo/replication/copy-pace';
 import type { LeaderRole } from '../leader-role.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 import type { Partition } from '../partition.ts';

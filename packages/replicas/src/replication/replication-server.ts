@@ -9,12 +9,14 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
+import { checkSpeaksFor } from '@relevo/base/node-caller';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
-import { judgeFollower } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Fullness } from '@relevo/log/files/free-space';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { Fullness } from '@relevo/log/files/free-space';
+import { judgeFollower } from '@relevo/replication/divergence';
 import { ReplicationService as methods, leaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,
@@ -23,8 +25,6 @@ import type {
   FollowerPosition,
   LeaderMessage,
 } from '@relevo/rpc/gen/cluster/replication';
-import { checkSpeaksFor } from '@relevo/base/node-caller';
-import { storedPartition } from '@relevo/controller/partition-image';
 import type { DamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';

@@ -1,7 +1,7 @@
 /** Retention waits for groups, if the topic says so. */
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
-import { MIN_OFFSET_EXPIRY_MS } from '@relevo/broker/min-committed-offsets';
 import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
+import { MIN_OFFSET_EXPIRY_MS } from '@relevo/replication/min-committed-offsets';
 import {
   GroupFloorsService,
   coordinatorEpoch,

@@ -8,7 +8,7 @@ import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { describe, expect, test } from 'vitest';
 import { sentBatch } from './sent-batches.ts';
 import type { SentBatch } from './sent-batches.ts';
-import { RecordsClient, codeOf } from '../../../server/test/kafka/records-client.ts';
+import { RecordsClient, codeOf } from '../../../kafka-server/test/records-client.ts';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
 import { ALL, replicated } from '../../../server/test/partitions/replicated-world.ts';

@@ -2,7 +2,7 @@
 import { FetchService, Isolation, listOffsetsPartition } from '@relevo/rpc/gen/client/fetch';
 import { describe, expect, test } from 'vitest';
 import { withOrders } from '../../../server/test/gateway/plain-world.ts';
-import { RecordsClient } from '../../../server/test/kafka/records-client.ts';
+import { RecordsClient } from '../../../kafka-server/test/records-client.ts';
 import type {
   PartitionWorld,
   TestClient,

@@ -11,7 +11,7 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Listener, Socket, SocketEvents, Sockets } from '@relevo/base/ports';
-import type { Component } from '#compiled/component';
+import type { Component } from '@relevo/node/component';
 import type { BrokerParts } from '#compiled/node-types';
 
 type Services = Pick<BrokerParts, 'relay' | 'groupConsumers'>;

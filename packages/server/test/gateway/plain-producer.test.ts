@@ -1,11 +1,11 @@
-import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
-import { SEND_TIMEOUT_DEFAULT_MS } from '#compiled/services/relay/plain-producer';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
 import {
   HELD_BYTES_MAX,
   PARTITION_BYTES_MAX,
   PARTITION_JOBS_MAX,
-} from '#compiled/services/relay/plain-queue';
+} from '@relevo/services/relay/plain-queue';
+import fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
 import { PlainSender, withOrders } from './plain-world.ts';
 import type { PartitionWorld } from '../partitions/partition-world.ts';
 

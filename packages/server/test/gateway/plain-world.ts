@@ -1,20 +1,20 @@
 /** A relay with simulated brokers, on a host of its own. */
+import { utf8Encode } from '@relevo/base/bytes';
 import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
-import { BrokerCalls } from '#compiled/peers/broker-calls';
-import { oldLeaders } from '#compiled/peers/old-leaders';
-import { Access, CLUSTER } from '#compiled/services/core/access';
-import { createFetchBudget } from '#compiled/services/core/fetch-budget';
-import type { Receipt, SendRequest } from '#compiled/services/relay/records';
-import { Relay } from '#compiled/services/relay/relay';
-import type { RelayDeps } from '#compiled/services/relay/relay';
+import { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { oldLeaders } from '@relevo/node/peers/old-leaders';
+import { Access, CLUSTER } from '@relevo/services/core/access';
+import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Receipt, SendRequest } from '@relevo/services/relay/records';
+import { Relay } from '@relevo/services/relay/relay';
+import type { RelayDeps } from '@relevo/services/relay/relay';
+import { createSchemas } from '@relevo/services/schemas/create-schemas';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { utf8Encode } from '@relevo/base/bytes';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
-import { createSchemas } from '#compiled/services/schemas/create-schemas';
 
 export const plainDeps = (
   world: PartitionWorld,

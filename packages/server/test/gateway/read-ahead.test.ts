@@ -1,11 +1,11 @@
 /** The relay of a simulated broker, with the smallest budget. */
 import { defined } from '@relevo/base/assert';
-import type { BrokerParts } from '#compiled/node-types';
-import type { ConsumedRecord } from '#compiled/peers/calls/records';
-import { CLUSTER } from '#compiled/services/core/access';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import { CLUSTER } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
+import type { BrokerParts } from '#compiled/node-types';
 import { expect, test } from 'vitest';
 
 const RECORDS = 5_000;

@@ -3,11 +3,11 @@ import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
 import { METADATA_VERSION, PEERS_LEVEL } from '@relevo/controller/features';
-import type { BrokerParts } from '#compiled/node-types';
-import type { Caller } from '#compiled/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
+import type { BrokerParts } from '#compiled/node-types';
 import { expect, test } from 'vitest';
 import { outcomeOf } from './plain-world.ts';
 

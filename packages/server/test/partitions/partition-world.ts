@@ -3,17 +3,8 @@
  * Only the controller is a stand-in: it makes the production decisions in one place, and each
  * broker gets them after its own delay. Tests fence and unfence brokers themselves.
  */
-import type {
-  PartitionManagerDeps,
-  PartitionManagerOptions,
-} from '@relevo/replicas/partition-manager';
-import { Access } from '#compiled/services/core/access';
-import type { Authorizer } from '#compiled/services/core/access';
-import { createFetchBudget } from '#compiled/services/core/fetch-budget';
-import { Offsets } from '#compiled/services/core/offsets';
-import type { Topics } from '#compiled/services/core/topics';
-import { knownTopics } from '../known-topics.ts';
 import { gzipSync } from 'node:zlib';
+import { Objects } from '@relevo/archive/objects';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ERRORS, ApiError } from '@relevo/base/errors';
 import {
@@ -28,7 +19,7 @@ import {
 import type { BrokerEpoch, BrokerId, Offset, Uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Listener, MessageStream, Ports } from '@relevo/base/ports';
-import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
+import { StateBudgets } from '@relevo/base/state-budgets';
 import type {
   AnswerOf,
   ClusterDefaults,
@@ -37,22 +28,30 @@ import type {
 } from '@relevo/controller/commands';
 import type { ThrottleOf } from '@relevo/controller/copy-limits';
 import { decide } from '@relevo/controller/decide';
+import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
 import { violationsOf } from '@relevo/controller/invariants';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { ImageDelta, difference } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
-import { StateBudgets } from '@relevo/base/state-budgets';
-import { ProducerBudget } from '@relevo/log/producers/producer-budget';
+import { BacklogServer } from '@relevo/groups/backlog-server';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
+import { ProducerBudget } from '@relevo/log/producers/producer-budget';
+import { backlogRoute } from '@relevo/node/peers/backlog-calls';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { BatchOptions } from '@relevo/record/batch-builder';
-import type { CompressionCodecs } from '@relevo/record/compression';
-import { batchesOf } from '@relevo/record/validate';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
+import type { CompressionCodecs } from '@relevo/record/compression';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { decompressRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import type { Partition } from '@relevo/replicas/partition';
+import type {
+  PartitionManagerDeps,
+  PartitionManagerOptions,
+} from '@relevo/replicas/partition-manager';
+import { PartitionManager } from '@relevo/replicas/partition-manager';
 import { FetchService, fetchPartition, fetchRequest } from '@relevo/rpc/gen/client/fetch';
 import type { FetchPartition, FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import {
@@ -63,20 +62,21 @@ import {
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { alterPartitionsResponse } from '@relevo/rpc/gen/cluster/controller';
 import type { AlterPartitionsRequest } from '@relevo/rpc/gen/cluster/controller';
-import type { Partition } from '@relevo/replicas/partition';
-import { Objects } from '@relevo/archive/objects';
-import { PartitionManager } from '@relevo/replicas/partition-manager';
-import { FetchDoor } from '#compiled/doors/grpc/fetch-door';
-import { ProduceDoor } from '#compiled/doors/grpc/produce-door';
-import { Fetches } from '#compiled/services/core/fetches';
-import { backlogRoute } from '#compiled/peers/backlog-calls';
-import { BacklogServer } from '#compiled/services/groups/backlog-server';
-import { ProducerIds } from '#compiled/services/core/producer-ids';
-import { Produces } from '#compiled/services/core/produces';
+import { Access } from '@relevo/services/core/access';
+import type { Authorizer } from '@relevo/services/core/access';
+import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { Fetches } from '@relevo/services/core/fetches';
+import { Offsets } from '@relevo/services/core/offsets';
+import { ProducerIds } from '@relevo/services/core/producer-ids';
+import { Produces } from '@relevo/services/core/produces';
+import type { Topics } from '@relevo/services/core/topics';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { World } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
+import { FetchDoor } from '#compiled/grpc/fetch-door';
+import { ProduceDoor } from '#compiled/grpc/produce-door';
+import { knownTopics } from '../../../services/test/known-topics.ts';
 
 export const LAG_MS = 500;
 /** Delay of a late proposal. */

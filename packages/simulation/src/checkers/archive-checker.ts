@@ -5,12 +5,12 @@
 import { Buffer } from 'node:buffer';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
 import { listsRewound, rewindsOf } from '@relevo/controller/rewinds';
 import { labelOf } from '@relevo/controller/topic-image';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { baseOffsetAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';

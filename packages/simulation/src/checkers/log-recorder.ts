@@ -1,9 +1,13 @@
 /** Records each batch when a broker writes it to its disk. So the checkers know when it was written, and what compaction has removed. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
-import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
-import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import {
+  decodeRecordKey,
+  decodeRecordValue,
+  recordType,
+} from '@relevo/kafka-protocol/coordinator-record';
+import { transactionLogRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { parentOf } from '@relevo/log/files/checkpoint-file';
 import { scanEntries } from '@relevo/log/journal/entries';
 import { readBatchHeader } from '@relevo/record/batch-header';

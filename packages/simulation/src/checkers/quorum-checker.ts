@@ -1,10 +1,10 @@
 /** Compares what a voter believes with the disks of all voters (K1, K2, K5). */
 import { bytesEqual } from '@relevo/base/bytes';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import type { QuorumView } from '@relevo/node/metadata/cluster-description';
+import { STATE_FILE, decodeCheckpointFile, isReadable } from '@relevo/quorum/quorum-files';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
-import type { QuorumView } from '@relevo/server/metadata/cluster-description';
-import { STATE_FILE, decodeCheckpointFile, isReadable } from '@relevo/quorum/quorum-files';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 import type { Damage } from './damage.ts';
 import { durableDirectory, durableText, numberedFiles, offsetBefore } from './durable-files.ts';

@@ -1,12 +1,12 @@
 /** Production nodes on simulated hosts. `checked-cluster.ts` adds the checkers. */
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
-import { DiskError } from '@relevo/base/ports';
 import type { Cipher } from '@relevo/base/object-store';
+import { DiskError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
-import type { Component } from '@relevo/server/component';
-import { resolveConfig } from '@relevo/server/config/node-config';
-import type { NodeConfig } from '@relevo/server/config/node-config';
+import type { Component } from '@relevo/node/component';
+import { resolveConfig } from '@relevo/node/config/node-config';
+import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node, StartOptions } from '@relevo/server/node-types';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';

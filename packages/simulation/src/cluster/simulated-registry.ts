@@ -3,7 +3,7 @@
  * over the simulated network, so the registry's URL is `http://` and the gRPC address of a broker. Settings are left out.
  */
 import type { Channel, Ports } from '@relevo/base/ports';
-import type { RegistryGet } from '@relevo/base/registry-get';
+import type { RegistryGet } from '@relevo/domain/registry-get';
 import {
   SchemasService,
   getSchemaRequest,

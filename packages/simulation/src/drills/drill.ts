@@ -5,8 +5,8 @@
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { Producer, Relevo } from '@relevo/client';
+import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import type { QuorumView } from '@relevo/server/metadata/cluster-description';
 import type { BrokerParts } from '@relevo/server/node-types';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { durableEnd } from '../checkers/durable.ts';

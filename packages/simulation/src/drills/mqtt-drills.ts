@@ -1,6 +1,6 @@
 /** Drills of MQTT's coordinators. */
 import { defined } from '@relevo/base/assert';
-import { groupPartition } from '@relevo/base/groups-topic';
+import { groupPartition } from '@relevo/domain/groups-topic';
 import { storedLog } from '../checkers/log-recorder.ts';
 import { check } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';

@@ -12,7 +12,7 @@ import { StateBudgets } from '@relevo/base/state-budgets';
 import { RelevoError } from '@relevo/client';
 import { NOTHING } from '@relevo/coordination/shard';
 import type { CallId, CoordinatorRecord, Decision, Shard } from '@relevo/coordination/shard';
-import { ShardHost } from '@relevo/server/coordinators/shard-host';
+import { ShardHost } from '@relevo/node/coordinators/shard-host';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';

@@ -5,9 +5,9 @@
 import { assert, defined } from '@relevo/base/assert';
 import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { isLastingId, markedId } from '@relevo/base/lasting-ids';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { StateBudgets } from '@relevo/base/state-budgets';
+import { isLastingId, markedId } from '@relevo/domain/lasting-ids';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';

@@ -2,7 +2,7 @@
  * Workers of both protocols share one queue, while brokers and workers fail. After the faults all jobs must finish.
  * `../workloads/queues/README.md` lists what is checked.
  */
-import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { Triggers } from '../faults/aimed-faults.ts';
 import { proxySettings } from '../workloads/kafka/kafka-clients.ts';

@@ -3,8 +3,8 @@
  * Node 3 is the only controller. `--profile` chooses the script; without it, the seed does.
  */
 import { defined } from '@relevo/base/assert';
-import { HeartbeatApi } from '@relevo/kafka/gen/apis';
-import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
+import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
+import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';

@@ -8,13 +8,13 @@ import { messageOf } from '@relevo/base/errors';
 import type { Channel, Ports, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { RelevoError } from '@relevo/client';
+import { REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
 import {
   GroupsService,
   commitOffsetsRequest,
   committedOffset,
   fetchOffsetsRequest,
 } from '@relevo/rpc/gen/client/groups';
-import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/min-offset-sender';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';

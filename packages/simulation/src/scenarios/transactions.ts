@@ -2,7 +2,7 @@
  * Writers, processors and read_committed readers of both protocols, while brokers and clients fail. After the faults each
  * writer must commit again, and nothing may stay open. `../workloads/transactions/README.md` lists what is checked.
  */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { Triggers } from '../faults/aimed-faults.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';

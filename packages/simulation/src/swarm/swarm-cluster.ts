@@ -1,7 +1,7 @@
 /** The nodes of a plan, and a supervisor that restarts them. */
 import { messageOf } from '@relevo/base/errors';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
-import { StartError } from '@relevo/server/start-error';
+import { StartError } from '@relevo/node/start-error';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { RackChecker } from '../checkers/rack-checker.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';

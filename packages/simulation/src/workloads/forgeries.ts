@@ -3,6 +3,8 @@
  * them.
  */
 import type { Method, MethodKind } from '@relevo/base/ports';
+import { rawMethod } from '@relevo/node/security/member-routes';
+import { DeleteTopicRequestCodec, deleteTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
   AlterPartitionsRequestCodec,
   BrokerHeartbeatCodec,
@@ -13,7 +15,6 @@ import {
   registerBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
-import { DeleteTopicRequestCodec, deleteTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { RaftMessageCodec, RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
 import {
@@ -22,7 +23,6 @@ import {
   followerMessage,
   followerPosition,
 } from '@relevo/rpc/gen/cluster/replication';
-import { rawMethod } from '@relevo/server/security/member-routes';
 import type { Prng } from '../world/prng.ts';
 import { TOPIC } from './workload.ts';
 

@@ -7,9 +7,9 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
 import type { Method, MethodKind, Ports, Transport } from '@relevo/base/ports';
+import { memberPath, rawMethod } from '@relevo/node/security/member-routes';
+import { Members } from '@relevo/node/security/members';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
-import { memberPath, rawMethod } from '@relevo/server/security/member-routes';
-import { Members } from '@relevo/server/security/members';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { Forgeries } from './forgeries.ts';

@@ -3,15 +3,15 @@
  * names, one group and one queue. Each change is repeated until its outcome is known.
  */
 import { utf8Encode } from '@relevo/base/bytes';
+import { ERRORS } from '@relevo/base/errors';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
-import { ERRORS } from '@relevo/base/errors';
-import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { METADATA_VERSION, UNDO_LEVEL, levelOf } from '@relevo/controller/features';
 import { partitionImage } from '@relevo/controller/partition-image';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import {

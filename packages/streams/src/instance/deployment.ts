@@ -1,8 +1,8 @@
 /** The start of an application: checks its topology against the cluster and the stored one, and creates its topics. */
-import { topologyEpochOf } from '@relevo/base/stream-topology';
-import type { StoredTopology } from '@relevo/base/stream-topology';
 import type { ListedTopic, Relevo } from '@relevo/client';
 import { portsOf, readTopology } from '@relevo/client/internal';
+import { topologyEpochOf } from '@relevo/domain/stream-topology';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { decodeMessage } from '../task/repartition-format.ts';
 import { conflicts } from '../topology/compatibility.ts';
 import { inputTopicsOf, mistake } from '../topology/graph.ts';

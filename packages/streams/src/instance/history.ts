@@ -2,10 +2,10 @@
  * Decides whether an application can go on after its topics were mirrored or restored. Its offsets, changelogs and results
  * are committed together, so they still fit each other if all of them have left their timelines at one moment.
  */
-import type { StoredTopology } from '@relevo/base/stream-topology';
-import { forksSince, idsOf } from '@relevo/base/timeline';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedTopic } from '@relevo/client';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
+import { forksSince, idsOf } from '@relevo/domain/timeline';
 import { inputTopicsOf } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
 import type { Plan } from '../topology/plan.ts';

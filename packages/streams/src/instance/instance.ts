@@ -5,10 +5,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
-import { addressOf, memberName } from '@relevo/base/stream-topology';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
 import { callError, deferred, memberFactoryOf, untilAvailable } from '@relevo/client/internal';
 import type { Registry, TransactionalMember } from '@relevo/client/internal';
+import { addressOf, memberName } from '@relevo/domain/stream-topology';
 import type { KeyLocation } from '../api.ts';
 import { Counters, addCounters } from '../metrics.ts';
 import type { StreamsMetrics } from '../metrics.ts';

@@ -1,7 +1,7 @@
 /** Notices when commits or event time stand still, which nothing else would show. */
 import { partitionName } from '@relevo/base/ids';
-import { partitionTimes } from '@relevo/base/stream-times';
-import type { StoredStore } from '@relevo/base/stream-topology';
+import { partitionTimes } from '@relevo/domain/stream-times';
+import type { StoredStore } from '@relevo/domain/stream-topology';
 import type { StreamsMetrics } from '../metrics.ts';
 import type { TaskHost } from '../task/task-state.ts';
 import type { AssignedTask } from './assigned-task.ts';

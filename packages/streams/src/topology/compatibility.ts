@@ -1,5 +1,5 @@
 /** Whether a new topology can continue with the state and the offsets of the stored one. */
-import type { StoredStore, StoredTopology } from '@relevo/base/stream-topology';
+import type { StoredStore, StoredTopology } from '@relevo/domain/stream-topology';
 
 /** Each says what has changed, and what to do. */
 export function conflicts(

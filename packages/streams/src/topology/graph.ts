@@ -1,10 +1,10 @@
 /** The steps of an application, and the names of its topics. */
-import { TOPOLOGY_SUFFIX } from '@relevo/base/stream-topology';
-import type { StoredStep } from '@relevo/base/stream-topology';
 import { isTopicName } from '@relevo/base/topic-name';
 import { RelevoError } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import { invalid } from '@relevo/client/internal';
+import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
+import type { StoredStep } from '@relevo/domain/stream-topology';
 import type { StreamOptions } from '../api.ts';
 import type { Codec } from '../codec.ts';
 import type { CreateOperator, StoreLayout } from '../operators/operator.ts';

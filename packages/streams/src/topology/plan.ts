@@ -3,8 +3,8 @@
  * count. A task is one partition of a stage.
  */
 import { assert } from '@relevo/base/assert';
-import type { StoredTopology } from '@relevo/base/stream-topology';
 import { RelevoError } from '@relevo/client';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { inputTopicsOf, mistake, parentsOf, upstreamOf } from './graph.ts';
 import type { Graph, Source, Step } from './graph.ts';
 

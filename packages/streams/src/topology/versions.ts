@@ -2,8 +2,8 @@
  * Topologies are the same version if the same topics feed the same stores and outputs, so that their instances can share
  * the work. Each new version gets a higher epoch. The last ones are remembered, so that going back is not taken for a mistake.
  */
-import type { StoredStep, StoredTopology, TopologyVersion } from '@relevo/base/stream-topology';
 import { createHash } from 'node:crypto';
+import type { StoredStep, StoredTopology, TopologyVersion } from '@relevo/domain/stream-topology';
 
 const VERSIONS_MAX = 20;
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { Agent } from 'node:http';
 import { connect, type ClientHttp2Session } from 'node:http2';
-import { MetadataApi } from '@relevo/kafka/gen/apis';
-import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { pause } from '../../../lib/wait.ts';
 import { eachClient, type Load } from './load.ts';
 import {

@@ -4,8 +4,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import { producerEpoch, producerId } from '@relevo/base/ids';
-import { InitProducerIdApi } from '@relevo/kafka/gen/apis';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { InitProducerIdApi } from '@relevo/kafka-protocol/gen/apis';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/runtime/crc32c';
 import type { Protocol } from '../rows.ts';

@@ -10,9 +10,9 @@ import { text } from 'node:stream/consumers';
 import { finished } from 'node:stream/promises';
 import { connect as connectTls, type SecureContext } from 'node:tls';
 import { errorCodeOf } from '@relevo/base/errors';
-import { requestFrame } from '@relevo/kafka/frames';
-import { ProduceApi } from '@relevo/kafka/gen/apis';
-import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
+import { requestFrame } from '@relevo/kafka-protocol/frames';
+import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import { generate, parser, type IConnectPacket, type Packet } from 'mqtt-packet';
 import type { KafkaMessages } from '../../../lib/kafka-connection.ts';
 

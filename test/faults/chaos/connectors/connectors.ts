@@ -4,8 +4,8 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TaskStatus } from '@relevo/base/pipeline-status';
 import { serializers } from '@relevo/client';
+import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import type { Figures } from '../../../lib/figures.ts';
 import { CLI } from '../../../lib/paths.ts';
 import { pause, until } from '../../../lib/wait.ts';

@@ -1,6 +1,6 @@
 /** A trigger lists each change after the start of the first copy, and the topic must have it exactly once. */
-import { STATUS_SUFFIX } from '@relevo/base/pipeline-status';
 import { readTopic } from '@relevo/connect/verify';
+import { STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { startPostgres } from '../../../lib/servers/postgres.ts';
 import { until } from '../../../lib/wait.ts';
 import type { StartSubject } from './subject.ts';

@@ -1,6 +1,6 @@
 /** Groups of both consumer protocols, and their offsets. */
-import { encodeAssignment } from '@relevo/kafka/consumer-protocol';
-import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka/gen/consumer-protocol-subscription';
+import { encodeAssignment } from '@relevo/kafka-protocol/consumer-protocol';
+import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
 import { valuesOf } from '../messages.ts';
 import type { Message } from '../messages.ts';
 import type { Scene } from '../scene.ts';

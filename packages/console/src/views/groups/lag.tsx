@@ -1,4 +1,10 @@
-import { blockers, lagText, lagTimeText, totalLag, type ReportedLag } from '@relevo/base/group-lag';
+import {
+  blockers,
+  lagText,
+  lagTimeText,
+  totalLag,
+  type ReportedLag,
+} from '@relevo/domain/group-lag';
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { Chart } from '../../components/chart.tsx';

@@ -1,4 +1,4 @@
-import { originText, totalLag, type MqttClientDetails } from '@relevo/base/mqtt-clients';
+import { originText, totalLag, type MqttClientDetails } from '@relevo/domain/mqtt-clients';
 import type { VNode } from 'preact';
 import { isMissing, useQuery } from '../../api/use-query.ts';
 import { Card, Page, State, Stats } from '../../components/layout.tsx';

@@ -1,4 +1,4 @@
-import { GROUP_SUFFIX, type PipelineStatus } from '@relevo/base/pipeline-status';
+import { GROUP_SUFFIX, type PipelineStatus } from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
 import { isMissing } from '../../api/use-query.ts';
 import { Page, State, Stats } from '../../components/layout.tsx';

@@ -1,4 +1,4 @@
-import { pipelineIds, type PipelineStatus } from '@relevo/base/pipeline-status';
+import { pipelineIds, type PipelineStatus } from '@relevo/domain/pipeline-status';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';

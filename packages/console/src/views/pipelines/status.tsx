@@ -4,7 +4,7 @@ import {
   STATUS_SUFFIX,
   pipelineStatus,
   type PipelineStatus,
-} from '@relevo/base/pipeline-status';
+} from '@relevo/domain/pipeline-status';
 import { RECORDS_MAX } from '@relevo/http-api/limits';
 import type { VNode } from 'preact';
 import { onGroup, onTopic, useMay } from '../../api/rights.ts';

@@ -1,4 +1,4 @@
-import { AUDIT_TOPIC, type AuditEvent } from '@relevo/base/audit-event';
+import { AUDIT_TOPIC, type AuditEvent } from '@relevo/domain/audit-event';
 import type { ApiRecord } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { describeRight } from '../../api/rights.ts';

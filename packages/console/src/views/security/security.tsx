@@ -1,4 +1,4 @@
-import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { onCluster, onTopic, SessionContext } from '../../api/rights.ts';

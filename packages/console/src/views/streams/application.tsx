@@ -1,4 +1,4 @@
-import { partitionTimes, type PartitionTime } from '@relevo/base/stream-times';
+import { partitionTimes, type PartitionTime } from '@relevo/domain/stream-times';
 import {
   TOPOLOGY_SUFFIX,
   addressOf,
@@ -6,7 +6,7 @@ import {
   parseTopology,
   topologyEpochOf,
   type StoredTopology,
-} from '@relevo/base/stream-topology';
+} from '@relevo/domain/stream-topology';
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { onTopic } from '../../api/rights.ts';

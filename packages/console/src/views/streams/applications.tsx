@@ -1,4 +1,4 @@
-import { applicationIds, applicationState } from '@relevo/base/stream-topology';
+import { applicationIds, applicationState } from '@relevo/domain/stream-topology';
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';

@@ -2,7 +2,7 @@
  * Places a topology in rows, from top to bottom. A box is in the row below its lowest input, and as near to the middle of its
  * inputs as there is room. An edge gets a place of its own in each row that it passes, so it never runs behind a box.
  */
-import type { StoredTopology } from '@relevo/base/stream-topology';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { sum } from '../../lib/format.ts';
 
 export const BOX = { width: 216, height: 44 } as const;

@@ -1,4 +1,4 @@
-import type { StoredTopology } from '@relevo/base/stream-topology';
+import type { StoredTopology } from '@relevo/domain/stream-topology';
 import type { VNode } from 'preact';
 import { pathTo } from '../../lib/router.ts';
 import { lagIn, unread, type GroupLag } from '../groups/lag.tsx';

@@ -3,7 +3,7 @@
  * would consume records without feeding the new steps. They stay in the group, and take over if the newer ones leave.
  * In every other group, all members have the epoch 0.
  */
-import { topologyEpochOf } from '@relevo/base/stream-topology';
+import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { AssignorInput } from './assignor.ts';
 
 export function withNewestTopology({ members, topics }: AssignorInput): AssignorInput {

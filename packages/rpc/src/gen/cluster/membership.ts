@@ -13,7 +13,7 @@
  *     then the method's own messages, unchanged
  *
  * A proof is an HMAC-SHA-256 with the secret as key, over the role, the path, the cluster id, both node ids and the
- * nonces of both sides; see packages/server/src/security/handshake.ts. The secret is never sent, and a proof is only
+ * nonces of both sides; see packages/node/src/security/handshake.ts. The secret is never sent, and a proof is only
  * valid for one stream.
  */
 import {

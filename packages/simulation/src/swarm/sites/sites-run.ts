@@ -1,5 +1,5 @@
 /** A run of the swarm with two sites: starts them, and hands them to the operator. */
-import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import { simulate } from '../../cluster/run.ts';
 import type { RunFigures } from '../../cluster/run.ts';
 import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';

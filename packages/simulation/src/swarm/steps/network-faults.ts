@@ -1,6 +1,6 @@
 /** Cuts, delays and broken connections. */
+import { memberPath } from '@relevo/node/security/member-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
-import { memberPath } from '@relevo/server/security/member-routes';
 import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';

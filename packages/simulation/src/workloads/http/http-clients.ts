@@ -1,7 +1,7 @@
 /** Clients without an SDK. Each request goes to any broker, and some are sent twice at once. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Taken } from '@relevo/server/peers/calls/stateless';
+import type { Taken } from '@relevo/node/peers/calls/stateless';
 import { JOBS, QUEUE, jobName } from '../queues/queue-stage.ts';
 import type { QueueActor } from '../queues/queue-stage.ts';
 import { outcomeOf, workOn } from '../queues/work.ts';

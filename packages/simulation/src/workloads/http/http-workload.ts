@@ -1,6 +1,6 @@
 /** Sends with idempotency keys, and groups that take records under leases, with their checks. */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName } from '@relevo/base/ids';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { committedRecords } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { report } from '../../cluster/run.ts';

@@ -1,5 +1,5 @@
-import { FindCoordinatorApi } from '@relevo/kafka/gen/apis';
-import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { FindCoordinatorApi } from '@relevo/kafka-protocol/gen/apis';
+import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
 import type { KafkaClient } from './kafka-client.ts';
 
 const KEY_TYPES = { group: 0, transaction: 1 } as const;

@@ -1,15 +1,15 @@
 /** Fetches records of one topic over the Kafka protocol, with fetch sessions (KIP-227) or without. */
 import { Buffer } from 'node:buffer';
 import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
-import { FetchApi } from '@relevo/kafka/gen/apis';
+import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   fetchPartition,
   fetchRequest,
   fetchTopic,
   forgottenTopic,
-} from '@relevo/kafka/gen/fetch-request';
-import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
-import type { FetchResponse, PartitionData } from '@relevo/kafka/gen/fetch-response';
+} from '@relevo/kafka-protocol/gen/fetch-request';
+import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
+import type { FetchResponse, PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { RecordCursor, recordsSection } from '@relevo/record/records';

@@ -2,6 +2,7 @@
  * A member of a group in the classic protocol: it joins, the leader shares out the partitions, and heartbeats tell
  * when to join again.
  */
+import { decodeAssignment, encodeAssignment } from '@relevo/kafka-protocol/consumer-protocol';
 import {
   HeartbeatApi,
   JoinGroupApi,
@@ -9,28 +10,33 @@ import {
   OffsetCommitApi,
   OffsetFetchApi,
   SyncGroupApi,
-} from '@relevo/kafka/gen/apis';
-import { decodeAssignment, encodeAssignment } from '@relevo/kafka/consumer-protocol';
+} from '@relevo/kafka-protocol/gen/apis';
 import {
   ConsumerProtocolSubscriptionCodec,
   consumerProtocolSubscription,
-} from '@relevo/kafka/gen/consumer-protocol-subscription';
-import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
-import { joinGroupRequest, joinGroupRequestProtocol } from '@relevo/kafka/gen/join-group-request';
-import type { JoinGroupResponse } from '@relevo/kafka/gen/join-group-response';
-import { leaveGroupRequest, memberIdentity } from '@relevo/kafka/gen/leave-group-request';
+} from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
+import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
+import {
+  joinGroupRequest,
+  joinGroupRequestProtocol,
+} from '@relevo/kafka-protocol/gen/join-group-request';
+import type { JoinGroupResponse } from '@relevo/kafka-protocol/gen/join-group-response';
+import { leaveGroupRequest, memberIdentity } from '@relevo/kafka-protocol/gen/leave-group-request';
 import {
   offsetCommitRequest,
   offsetCommitRequestPartition,
   offsetCommitRequestTopic,
-} from '@relevo/kafka/gen/offset-commit-request';
+} from '@relevo/kafka-protocol/gen/offset-commit-request';
 import {
   offsetFetchRequest,
   offsetFetchRequestGroup,
   offsetFetchRequestTopic,
   offsetFetchRequestTopics,
-} from '@relevo/kafka/gen/offset-fetch-request';
-import { syncGroupRequest, syncGroupRequestAssignment } from '@relevo/kafka/gen/sync-group-request';
+} from '@relevo/kafka-protocol/gen/offset-fetch-request';
+import {
+  syncGroupRequest,
+  syncGroupRequestAssignment,
+} from '@relevo/kafka-protocol/gen/sync-group-request';
 import { findCoordinator } from './find-coordinator.ts';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-link.ts';

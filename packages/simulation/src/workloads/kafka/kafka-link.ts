@@ -1,10 +1,14 @@
 /** One connection of a client of the Kafka protocol. Responses come in the order of the requests. */
 import type { Ports, Socket, SocketEvents, TimerHandle } from '@relevo/base/ports';
-import { ApiVersionsApi, SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
-import { FrameReader, requestFrame } from '@relevo/kafka/frames';
-import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
-import { Decoder } from '@relevo/kafka/wire';
-import type { MessageCodec } from '@relevo/kafka/wire';
+import { FrameReader, requestFrame } from '@relevo/kafka-protocol/frames';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import {
+  ApiVersionsApi,
+  SaslAuthenticateApi,
+  SaslHandshakeApi,
+} from '@relevo/kafka-protocol/gen/apis';
+import { Decoder } from '@relevo/kafka-protocol/wire';
+import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import type { Account } from '../../checkers/revocations.ts';
 import { observer } from '../../world/observer.ts';
 

@@ -1,9 +1,9 @@
-import { ListOffsetsApi } from '@relevo/kafka/gen/apis';
+import { ListOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   listOffsetsPartition,
   listOffsetsRequest,
   listOffsetsTopic,
-} from '@relevo/kafka/gen/list-offsets-request';
+} from '@relevo/kafka-protocol/gen/list-offsets-request';
 import type { KafkaClient } from './kafka-client.ts';
 
 const EARLIEST = -2;

@@ -16,14 +16,14 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
-import { InitProducerIdApi, ProduceApi } from '@relevo/kafka/gen/apis';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { InitProducerIdApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
 import {
   partitionProduceData,
   produceRequest,
   topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
-import type { PartitionProduceResponse } from '@relevo/kafka/gen/produce-response';
+} from '@relevo/kafka-protocol/gen/produce-request';
+import type { PartitionProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-link.ts';

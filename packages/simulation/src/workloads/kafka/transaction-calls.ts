@@ -2,6 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { addPartitionsToTxnRequest } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-request';
 import {
   AddOffsetsToTxnApi,
   AddPartitionsToTxnApi,
@@ -9,14 +10,13 @@ import {
   InitProducerIdApi,
   ProduceApi,
   TxnOffsetCommitApi,
-} from '@relevo/kafka/gen/apis';
-import { addPartitionsToTxnRequest } from '@relevo/kafka/gen/add-partitions-to-txn-request';
-import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { produceRequest } from '@relevo/kafka/gen/produce-request';
+} from '@relevo/kafka-protocol/gen/apis';
+import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
+import { produceRequest } from '@relevo/kafka-protocol/gen/produce-request';
 import {
   txnOffsetCommitRequest,
   txnOffsetCommitRequestPartition,
-} from '@relevo/kafka/gen/txn-offset-commit-request';
+} from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { findCoordinator } from './find-coordinator.ts';
 import type { KafkaClient, VersionLimits } from './kafka-client.ts';
 import type { MemberIdentity } from './kafka-group.ts';

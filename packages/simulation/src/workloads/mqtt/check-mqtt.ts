@@ -1,5 +1,5 @@
 /** Compares what the devices sent and got with the log. */
-import { covers, parseSubscription } from '@relevo/base/mqtt-names';
+import { covers, parseSubscription } from '@relevo/domain/mqtt-names';
 import { splitOrigin } from './mqtt-history.ts';
 import type { Message, MqttHistory, Sent, Session, Subscription, Will } from './mqtt-history.ts';
 

@@ -3,11 +3,15 @@
  * repeated acknowledgements reach the broker.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
-import { ShareAcknowledgeApi, ShareFetchApi, ShareGroupHeartbeatApi } from '@relevo/kafka/gen/apis';
-import type { ShareAcknowledgeRequest } from '@relevo/kafka/gen/share-acknowledge-request';
-import { shareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
-import type { PartitionData } from '@relevo/kafka/gen/share-fetch-response';
-import { shareGroupHeartbeatRequest } from '@relevo/kafka/gen/share-group-heartbeat-request';
+import {
+  ShareAcknowledgeApi,
+  ShareFetchApi,
+  ShareGroupHeartbeatApi,
+} from '@relevo/kafka-protocol/gen/apis';
+import type { ShareAcknowledgeRequest } from '@relevo/kafka-protocol/gen/share-acknowledge-request';
+import { shareFetchRequest } from '@relevo/kafka-protocol/gen/share-fetch-request';
+import type { PartitionData } from '@relevo/kafka-protocol/gen/share-fetch-response';
+import { shareGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/share-group-heartbeat-request';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';

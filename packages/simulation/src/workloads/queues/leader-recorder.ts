@@ -3,10 +3,10 @@
  * lock began or ended: messages are late, and the SDK fetches ahead. The queues of other workloads have other rules.
  */
 import { partitionName } from '@relevo/base/ids';
-import type { BrokerParts } from '@relevo/server/node-types';
+import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
+import { topicAt } from '@relevo/queues/shares/partition-leaders';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
-import type { AcknowledgeRequest } from '@relevo/server/peers/calls/queues';
-import { topicAt } from '@relevo/server/shares/partition-leaders';
+import type { BrokerParts } from '@relevo/server/node-types';
 import type { Acknowledgement, Decision, LeaderEvent } from './queue-history.ts';
 import { QUEUE, jobName, offsetsIn } from './queue-stage.ts';
 import type { QueueStage } from './queue-stage.ts';

@@ -1,10 +1,14 @@
 /** Reads jobs, dead letters and the coordinator's records from the recorded logs. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName } from '@relevo/base/ids';
-import { DEAD_LETTER_HEADERS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
-import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
-import { shareSnapshotRecord, shareUpdateRecord } from '@relevo/kafka/gen/record-kinds';
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { DEAD_LETTER_HEADERS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import {
+  decodeRecordKey,
+  decodeRecordValue,
+  recordType,
+} from '@relevo/kafka-protocol/coordinator-record';
+import { shareSnapshotRecord, shareUpdateRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';

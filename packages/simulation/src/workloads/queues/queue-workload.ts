@@ -1,7 +1,7 @@
 /** A producer and workers of both protocols on one queue, with their checks. */
-import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Relevo } from '@relevo/client';
-import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/min-offset-sender';
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
 import { storedLog } from '../../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { report } from '../../cluster/run.ts';

@@ -1,12 +1,12 @@
 /** The clients of one user. Each keeps its streams and connections for as long as the brokers let it, and then tries again. */
 import { ApiError } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { ProduceApi } from '@relevo/kafka/gen/apis';
+import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   partitionProduceData,
   produceRequest,
   topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
+} from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { Account, Task } from '../../checkers/revocations.ts';
 import { KafkaClient } from '../kafka/kafka-client.ts';

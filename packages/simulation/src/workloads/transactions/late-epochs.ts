@@ -1,9 +1,9 @@
 /** No run is long enough to use up the epochs of a producer id. So some runs start near their end. */
 import { defined } from '@relevo/base/assert';
 import type { Relevo } from '@relevo/client';
-import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka/coordinator-record';
-import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
-import { transactionLogValue } from '@relevo/kafka/gen/transaction-log-value';
+import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import { transactionLogRecord } from '@relevo/kafka-protocol/gen/record-kinds';
+import { transactionLogValue } from '@relevo/kafka-protocol/gen/transaction-log-value';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';

@@ -1,0 +1,62 @@
+/** What operators see of MQTT clients. Times are in ms since 1970. */
+
+export interface MqttClient {
+  readonly clientId: string;
+  readonly user: string;
+  /** `offline`: its session waits for it. `ended`: it has no session any more. */
+  readonly state: 'connected' | 'offline' | 'ended';
+  /** These four are about its latest connection. */
+  readonly broker: number;
+  readonly address: string;
+  readonly version: string;
+  readonly connectedMs: number;
+  readonly expirySeconds: number;
+  readonly lastLeft?: { readonly atMs: number; readonly reason: string } | undefined;
+}
+
+export interface MqttClientList {
+  /** By client id. */
+  readonly clients: readonly MqttClient[];
+  /** All that match the search, also those on other pages. */
+  readonly total: number;
+  readonly connected: number;
+}
+
+export interface MqttClientQuery {
+  /** A part of the client id or user. */
+  readonly search: string;
+  /** Only greater client ids. */
+  readonly after: string;
+  readonly limit: number;
+}
+
+export interface MqttClientDetails extends MqttClient {
+  readonly subscriptions: readonly { readonly filter: string; readonly qos: number }[];
+  /** The MQTT topic name of its will. */
+  readonly will?: string | undefined;
+  /** Deliveries that it has not acknowledged. */
+  readonly inFlight: number;
+  readonly positions: readonly {
+    readonly topic: string;
+    readonly partition: number;
+    readonly offset: number;
+    /** Records from there on, whether they match its filters or not. Undefined: the leader did not answer. */
+    readonly lag?: number | undefined;
+  }[];
+  /** Records that retention deleted before the session had read them, whether they matched or not. */
+  readonly missedRecords: number;
+}
+
+/** Clients in one page of a list. */
+export const MQTT_PAGE_DEFAULT = 100;
+export const MQTT_PAGE_MAX = 1_000;
+
+/** A shared subscription is listed as a client without a user or an address. */
+export const originText = ({ address, version }: MqttClient): string =>
+  address === '' ? 'as a shared subscription' : `from ${address}, with MQTT ${version}`;
+
+/** Undefined: that of a partition is unknown. */
+export const totalLag = ({ positions }: Pick<MqttClientDetails, 'positions'>): number | undefined =>
+  positions.some(({ lag }) => lag === undefined)
+    ? undefined
+    : positions.reduce((sum, { lag = 0 }) => sum + lag, 0);

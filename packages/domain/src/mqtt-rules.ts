@@ -1,0 +1,55 @@
+/** The names of rules for `mqttTopic`: `*` for all, or an MQTT filter whose levels may be placeholders. */
+import type { Acl } from '@relevo/base/rights';
+import { isMqttFilter } from './mqtt-names.ts';
+
+const USER_PLACEHOLDER = '{user}';
+export const CLIENT_ID_PLACEHOLDER = '{clientId}';
+
+export const isPlaceholder = (level: string): boolean =>
+  level === USER_PLACEHOLDER || level === CLIENT_ID_PLACEHOLDER;
+
+/** Also those of other brokers. Taken literally, they would make a rule that silently denies nothing. */
+const resemblesPlaceholder = (level: string): boolean =>
+  /\{(user|client)[\w-]*\}|^%[uc]$/i.test(level);
+
+/** Undefined: the rule is valid. */
+export function validateMqttRule({
+  action,
+  name,
+  prefixed,
+}: Pick<Acl, 'action' | 'name' | 'prefixed'>): string | undefined {
+  if (!['read', 'write', 'all'].includes(action))
+    return 'the action of an MQTT rule must be write (publish), read (subscribe) or all';
+  if (prefixed || (name !== '*' && name.endsWith('*')))
+    return 'an MQTT rule is a filter, not a prefix: end it with /#';
+  if (!isMqttFilter(name))
+    return `${JSON.stringify(name)} is not an MQTT filter: + must be a whole level, and # the whole last one`;
+  if (name.startsWith('$share/'))
+    return 'an MQTT rule names the filter without $share/GROUP/: give the right on the group separately';
+  if (name.split('/').some((level) => resemblesPlaceholder(level) && !isPlaceholder(level)))
+    return `a placeholder must be a whole level, and either ${USER_PLACEHOLDER} or ${CLIENT_ID_PLACEHOLDER}`;
+  return undefined;
+}
+
+/**
+ * What a rule names for this client. A user or client id that is not one plain level gains nothing by that:
+ * a rule that allows then names nothing (undefined), and one that denies names all from that level on.
+ */
+export function filterFor(
+  { name, deny }: Pick<Acl, 'name' | 'deny'>,
+  user: string,
+  clientId: string,
+): string | undefined {
+  if (!name.includes('{')) return name;
+  const levels = name.split('/');
+  for (const [at, level] of levels.entries()) {
+    if (!isPlaceholder(level)) continue;
+    const value = level === USER_PLACEHOLDER ? user : clientId;
+    if (/^\*?$|^\$|[/+#]/.test(value)) {
+      if (!deny) return undefined;
+      return at === 0 ? '*' : [...levels.slice(0, at), '#'].join('/');
+    }
+    levels[at] = value;
+  }
+  return levels.join('/');
+}

@@ -1,0 +1,50 @@
+/**
+ * A passing state ends by itself, as the change of a leader or coordinator does. A mirror's errors,
+ * blockers and problems travel as text, through two clusters. So the text is what marks such a
+ * state, with the advice that brokers give for it everywhere.
+ */
+import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import { backoffMs } from '@relevo/base/retry';
+import type { RetryPolicy } from '@relevo/base/retry';
+
+const ADVICE = 'try again shortly';
+/** Each attempt may examine a whole cluster. */
+const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1_000 };
+
+export const isPassing = (text: string): boolean => text.includes(ADVICE);
+
+/** Marks a text as that of a passing state. */
+export const passing = (text: string): string => (isPassing(text) ? text : `${text}; ${ADVICE}`);
+
+/** Marks the text of a refusal if its code is that of a passing state. Damage does not pass. */
+export const refusalText = (code: ErrorCode, text: string): string =>
+  ERRORS[code].retriable && code !== 'CORRUPT_MESSAGE' ? passing(text) : text;
+
+/** Returns an error's message, which is marked if the error is a passing state. */
+export const problemOf = (error: unknown): string =>
+  error instanceof ApiError ? refusalText(error.code, error.message) : messageOf(error);
+
+interface Patience<Result> {
+  /** No attempt begins later than this after the first. */
+  readonly waitMs: number;
+  readonly sleep: (delayMs: number) => Promise<void>;
+  readonly problemsOf?: (result: Result) => readonly string[];
+}
+
+/** Repeats `attempt` while its error or one of its problems is passing, and gives its last outcome. */
+export async function waitOut<Result>(
+  { clock, random }: Pick<Ports, 'clock' | 'random'>,
+  { waitMs, sleep, problemsOf = () => [] }: Patience<Result>,
+  attempt: () => Promise<Result>,
+): Promise<Result> {
+  const endMs = clock.monotonicMs() + waitMs;
+  for (let round = 0; ; round++) {
+    const outcome = attempt();
+    const problems = await outcome.then(problemsOf, (error: unknown) => [problemOf(error)]);
+    const leftMs = endMs - clock.monotonicMs();
+    if (leftMs <= 0 || !problems.some(isPassing)) return outcome;
+    await sleep(Math.min(backoffMs(RETRY, round, random), leftMs));
+  }
+}

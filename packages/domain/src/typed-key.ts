@@ -1,0 +1,25 @@
+/** Keys that are a big-endian integer, as Kafka's serializers write it, or the 16 bytes of a UUID. */
+import { utf8Decode } from '@relevo/base/bytes';
+
+export interface TypedKey {
+  readonly type: 'int32' | 'int64' | 'uuid';
+  readonly text: string;
+}
+
+/** A key does not say what it is, so its length decides. */
+export function typedKeyOf(bytes: Uint8Array): TypedKey | undefined {
+  const view = (): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  if (bytes.length === 4) return { type: 'int32', text: String(view().getInt32(0)) };
+  if (bytes.length === 8) return { type: 'int64', text: String(view().getBigInt64(0)) };
+  if (bytes.length !== 16) return undefined;
+  const hex = Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return { type: 'uuid', text: hex.replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
+}
+
+/** Like `typedKeyOf`, but bytes that read as text are taken for text. */
+export const guessTypedKey = (bytes: Uint8Array): TypedKey | undefined =>
+  bytes.length <= 16 &&
+  bytes.some((byte) => byte < 0x20 || byte > 0x7e) &&
+  /(?![\t\n\r])[\p{Cc}\ufffd]/u.test(utf8Decode(bytes))
+    ? typedKeyOf(bytes)
+    : undefined;

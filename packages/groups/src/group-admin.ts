@@ -1,0 +1,225 @@
+/**
+ * Admin operations on consumer groups, such as resetting or deleting offsets. Any broker serves
+ * them, by calling the group coordinators and partition leaders.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  CommittedOffset,
+  GroupDescription,
+  OffsetRefusal,
+} from '@relevo/coordination/groups/group-calls';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Operation } from '@relevo/services/core/operations';
+import { checkCount } from '@relevo/services/core/request-limits';
+import type { GroupService } from './group-service.ts';
+import type { GroupStatus, GroupStatuses } from './group-status.ts';
+import type { LogOffsets } from './log-offsets.ts';
+import { ResetPlanner, checkPlans, exactOffsets } from './reset-planner.ts';
+import type { Named, OffsetReset, ResetPartition } from './reset-planner.ts';
+
+/** Limit for the offsets in one call to the coordinator, which writes them as one batch. */
+const OFFSETS_PER_COMMIT = 2_000;
+
+export interface GroupAdminDeps {
+  readonly image: () => ClusterImage;
+  readonly access: Access;
+  readonly groups: Pick<GroupHost, 'call' | 'callHere' | 'locate'>;
+  readonly groupService: GroupService;
+  /**
+   * Deletes a share group. It is needed here because Kafka's DeleteGroups covers all group types.
+   */
+  readonly deleteShareGroup: (caller: Caller, group: string) => Promise<void>;
+  readonly statuses: GroupStatuses;
+  readonly offsets: Pick<LogOffsets, 'find'>;
+}
+
+export class GroupAdmin {
+  readonly #deps: GroupAdminDeps;
+  readonly #planner: ResetPlanner;
+
+  constructor(deps: GroupAdminDeps) {
+    this.#deps = deps;
+    this.#planner = new ResetPlanner(deps);
+  }
+
+  async describe(
+    caller: Caller,
+    group: string,
+  ): Promise<GroupStatus & { readonly coordinator: BrokerId }> {
+    const { access, groups, groupService, statuses } = this.#deps;
+    const description = await groupService.call(caller, 'describeGroup', { group });
+    const { brokerId: coordinator } = await groups.locate(group);
+    const [status = { ...description, partitions: [] }] = await statuses.of([description]);
+    const partitions = status.partitions.map((at) => {
+      const { topic, stall, blockedBy } = at;
+      if (stall !== undefined && !access.allows(caller, 'fetch', 'topic', topic))
+        return { ...at, stall: { ...stall, key: undefined } };
+      if (blockedBy?.transactionalId === undefined) return at;
+      return access.allows(
+        caller,
+        'describeTransaction',
+        'transactionalId',
+        blockedBy.transactionalId,
+      )
+        ? at
+        : { ...at, blockedBy: { ...blockedBy, transactionalId: undefined } };
+    });
+    return { ...status, partitions, coordinator };
+  }
+
+  /** Deletes a group of any type that this broker coordinates. A share group keeps its settings, as in Kafka. */
+  async deleteHere(caller: Caller, group: string): Promise<void> {
+    const { access, groups, deleteShareGroup } = this.#deps;
+    access.check(caller, 'deleteGroup', 'group', group);
+    if (group === '') return groups.callHere('deleteGroup', { group });
+    try {
+      await groups.callHere('describeShareGroup', { group });
+    } catch (error) {
+      const code = error instanceof ApiError ? error.code : undefined;
+      // These codes mean that the group is no share group, or that the cluster does not support
+      // share groups yet.
+      if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
+      return access.audited(
+        caller,
+        'deleteGroup',
+        { group },
+        groups.callHere('deleteGroup', { group }),
+      );
+    }
+    return deleteShareGroup(caller, group);
+  }
+
+  /**
+   * Deletes committed offsets of a group. A topic with an empty partition list stands for all its
+   * partitions. Named partitions need not exist any more.
+   */
+  async deleteOffsets(
+    caller: Caller,
+    group: string,
+    topics: readonly Named[],
+  ): Promise<readonly OffsetRefusal[]> {
+    this.#check(caller, 'deleteOffsets', group, topics);
+    checkCount('topics', topics.length);
+    if (topics.length === 0) {
+      throw new ApiError('INVALID_REQUEST', 'name the topics whose offsets should be deleted');
+    }
+    const partitions = topics.map(({ topic, partitions: given }) => ({
+      topic,
+      partitions: given.length > 0 ? given : this.#planner.allOf(topic),
+    }));
+    return this.#deps.access.audited(
+      caller,
+      'deleteOffsets',
+      { group, topics },
+      this.#deps.groups.call('deleteOffsets', { group, topics: partitions }),
+    );
+  }
+
+  /**
+   * Resets a group's offsets, or only previews the reset if `execute` is false. A real reset fails
+   * as a whole if one offset cannot be moved. A preview reports errors per partition, and also
+   * works while the group has members.
+   */
+  async reset(
+    caller: Caller,
+    { group, topics, to, execute }: OffsetReset,
+  ): Promise<readonly ResetPartition[]> {
+    const operation = execute ? 'commitOffsets' : 'describeGroup';
+    this.#check(
+      caller,
+      operation,
+      group,
+      to.kind === 'exact' ? [...topics, ...to.offsets] : topics,
+    );
+    const isNewAllowed = topics.length > 0 || to.kind === 'exact';
+    const description = await this.#describe(caller, group, isNewAllowed);
+    const members = description?.members.length ?? 0;
+    const hasMembers = `group "${group}" has ${members === 1 ? '1 member' : `${members} members`}`;
+    if (execute && members > 0) {
+      const message = `${hasMembers}, which would continue from their own offsets: stop them first, then move the offsets`;
+      throw new ApiError('NON_EMPTY_GROUP', message);
+    }
+    const committed = (description?.partitions ?? []).flatMap(
+      ({ topic, partition, committed: at }) =>
+        at === undefined ? [] : [{ topic, partition, offset: at.offset }],
+    );
+    const plans = await this.#planner.plan({ topics, to }, committed);
+    if (!execute) {
+      const note = members > 0 ? `${hasMembers} to stop first` : '';
+      return plans.map((plan) => ({ ...plan, message: plan.message || note }));
+    }
+    this.#check(caller, operation, group, plans);
+    checkPlans(plans);
+    const exact = exactOffsets(to);
+    const commit = this.#commit(
+      group,
+      plans.map(({ topic, partition, after: offset }): CommittedOffset => {
+        const given = exact.get(partitionName(topic, partition));
+        const isSame = given?.offset === offset;
+        const leaderEpoch = isSame ? given.leaderEpoch : -1;
+        return { topic, partition, offset, leaderEpoch, metadata: given?.metadata ?? '' };
+      }),
+    );
+    const refusals = await this.#deps.access.audited(
+      caller,
+      'resetOffsets',
+      { group, topics, to },
+      commit,
+    );
+    return plans.map((plan) => {
+      const refusal = refusals.get(partitionName(plan.topic, plan.partition));
+      if (refusal === undefined) return plan;
+      return { ...plan, after: -1, error: refusal.code, message: refusal.message };
+    });
+  }
+
+  #check(
+    caller: Caller,
+    operation: Operation,
+    group: string,
+    topics: readonly Pick<Named, 'topic'>[],
+  ): void {
+    const { access } = this.#deps;
+    access.check(caller, operation, 'group', group);
+    for (const { topic } of topics) access.check(caller, operation, 'topic', topic);
+  }
+
+  /**
+   * Describes the group. For an unknown group it returns undefined if `isNewAllowed`, and rejects
+   * otherwise.
+   */
+  async #describe(
+    caller: Caller,
+    group: string,
+    isNewAllowed: boolean,
+  ): Promise<GroupDescription | undefined> {
+    try {
+      return await this.#deps.groupService.call(caller, 'describeGroup', { group });
+    } catch (error) {
+      const isNew = error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND';
+      if (isNew && isNewAllowed) return undefined;
+      throw error;
+    }
+  }
+
+  async #commit(
+    group: string,
+    offsets: readonly CommittedOffset[],
+  ): Promise<ReadonlyMap<string, OffsetRefusal>> {
+    const refused = new Map<string, OffsetRefusal>();
+    for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
+      const some = offsets.slice(at, at + OFFSETS_PER_COMMIT);
+      const nobody = { memberId: '', memberEpoch: -1, instanceId: undefined };
+      const request = { group, ...nobody, offsets: some };
+      for (const refusal of await this.#deps.groups.call('commitOffsets', request)) {
+        refused.set(partitionName(refusal.topic, refusal.partition), refusal);
+      }
+    }
+    return refused;
+  }
+}

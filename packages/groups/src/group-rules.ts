@@ -1,0 +1,218 @@
+/**
+ * The calls that clients can make to the coordinator of a group: the operation of each, its limits,
+ * and what happens if the caller lacks the right on a topic. Those are Kafka's rules:
+ *
+ *     a subscription names the topic       the heartbeat fails
+ *     a pattern matches it                 the coordinator leaves it out
+ *     a commit or a deletion names it      its partitions are refused, the others are changed
+ *     all offsets are fetched              it is left out
+ *     a member is assigned it              the group is not described
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Actor } from '@relevo/base/rights';
+import type {
+  CommitOffsets,
+  FetchOffsets,
+  FetchedOffset,
+  GroupCalls,
+  OffsetRefusal,
+  TopicPartitions,
+} from '@relevo/coordination/groups/group-calls';
+import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
+import type { CallOfGroup } from '@relevo/node/coordinators/group-host';
+import type { Access } from '@relevo/services/core/access';
+import { actorOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Operation } from '@relevo/services/core/operations';
+import { checkCount } from '@relevo/services/core/request-limits';
+
+/**
+ * The group coordinator calls that clients may make. The excluded calls are internal to brokers.
+ */
+export type ClientCall = Exclude<
+  CallOfGroup,
+  | 'copyOffsets'
+  | 'commitInTransaction'
+  | 'memberDisconnected'
+  | 'describeShareGroup'
+  | 'lockShareGroup'
+  | 'unlockShareGroup'
+>;
+
+export type Send<Kind extends ClientCall> = (
+  request: GroupCalls[Kind][0],
+) => Promise<GroupCalls[Kind][1]>;
+
+interface Rule<Kind extends ClientCall> {
+  readonly operation: Operation;
+  /** Whether the audit log records the call. Default: no. */
+  readonly isAdministrative?: true;
+  /**
+   * Applies the call's limits and topic rights, and sends it to the coordinator. Without this
+   * function, the request is sent as it is.
+   */
+  readonly run?: (
+    request: GroupCalls[Kind][0],
+    rights: TopicRights,
+    send: Send<Kind>,
+    catalog: TopicCatalog,
+  ) => Promise<GroupCalls[Kind][1]>;
+}
+
+export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
+  joinGroup: { operation: 'joinGroup' },
+  syncGroup: { operation: 'joinGroup' },
+  classicHeartbeat: { operation: 'joinGroup' },
+  leaveGroup: { operation: 'removeMember' },
+  deleteGroup: { operation: 'deleteGroup', isAdministrative: true },
+  commitOffsets: { operation: 'commitOffsets', run: commitAllowed },
+  consumerHeartbeat: {
+    operation: 'joinGroup',
+    run: async (request, rights, send) => {
+      const { subscription, owned } = request;
+      checkCount('topics', subscription?.topics?.length ?? 0);
+      checkCount('partitions', entriesIn(owned));
+      rights.check(subscription?.topics);
+      return send({ actor: rights.actor, ...request });
+    },
+  },
+  shareHeartbeat: {
+    operation: 'joinGroup',
+    run: (request, rights, send) => {
+      rights.check(request.topics);
+      return send(request);
+    },
+  },
+  removeMember: {
+    operation: 'removeMember',
+    isAdministrative: true,
+    run: (request, _, send) => {
+      const { memberId, instanceId } = request;
+      if ((memberId === undefined) !== (instanceId === undefined)) return send(request);
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'name the member by its member id or by its instance id',
+      );
+    },
+  },
+  fetchOffsets: {
+    operation: 'fetchOffsets',
+    run: async (request, rights, send) => {
+      rights.check(request.topics?.map(({ topic }) => topic));
+      return (await fetchAllowed(request, rights, send)).offsets;
+    },
+  },
+  deleteOffsets: {
+    operation: 'deleteOffsets',
+    isAdministrative: true,
+    run: async ({ group, topics: named }, rights, send, catalog) => {
+      checkCount('partitions', entriesIn(named));
+      const refusals: OffsetRefusal[] = [];
+      const topics = named.flatMap(({ topic, partitions }) => {
+        const refusal = rights.refusal(topic);
+        const count = refusal === undefined ? (catalog.find(topic)?.partitionCount ?? 0) : 0;
+        const { code, message } = refusal ?? UNKNOWN_PARTITION;
+        const known: number[] = [];
+        for (const partition of partitions) {
+          if (partition >= 0 && partition < count) known.push(partition);
+          else refusals.push({ topic, partition, code, message });
+        }
+        // Drop a topic whose partitions were all refused, because an empty list means "all
+        // partitions".
+        return known.length === 0 ? [] : [{ topic, partitions: known }];
+      });
+      return refusals.concat(await send({ group, topics }));
+    },
+  },
+  describeGroup: {
+    operation: 'describeGroup',
+    run: async (request, rights, send) => {
+      const description = await send(request);
+      const { group, type, members, partitions } = description;
+      // Assignments in classic groups are not checked: they are bytes that only the members need to
+      // understand.
+      const assigned = type === 'consumer' ? members.flatMap((m) => m.owned.concat(m.target)) : [];
+      if (assigned.every(rights.allows)) {
+        return { ...description, partitions: partitions.filter(rights.allows) };
+      }
+      const message = `describeGroup needs the right "describe" on all topics that group "${group}" reads: ask an operator for it`;
+      throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
+    },
+  },
+};
+
+const UNKNOWN_PARTITION = {
+  code: 'UNKNOWN_TOPIC_OR_PARTITION',
+  message: 'the partition does not exist',
+} as const;
+
+/** The caller's rights on the topics of one request. */
+export class TopicRights {
+  readonly actor: Actor;
+  readonly allows: (named: Pick<TopicPartitions, 'topic'>) => boolean;
+  /** Returns the authorization error for a topic, or undefined if the operation is allowed. */
+  readonly refusal: (topic: string) => ApiError | undefined;
+
+  constructor(access: Access, caller: Caller, operation: Operation) {
+    this.actor = actorOf(caller);
+    this.allows = ({ topic }) => access.allows(caller, operation, 'topic', topic);
+    this.refusal = (topic) => access.refusal(caller, operation, 'topic', topic);
+  }
+
+  /** Throws the authorization error of the first topic on which the caller lacks the right. */
+  check(topics: readonly string[] = []): void {
+    for (const topic of topics) {
+      const refusal = this.refusal(topic);
+      if (refusal !== undefined) throw refusal;
+    }
+  }
+
+  /** Returns the authorization errors of the refused topics, by topic name. */
+  refusals(named: readonly Pick<TopicPartitions, 'topic'>[]): ReadonlyMap<string, ApiError> {
+    const refusals = new Map<string, ApiError>();
+    for (const { topic } of named) {
+      const refusal = refusals.get(topic) ?? this.refusal(topic);
+      if (refusal !== undefined) refusals.set(topic, refusal);
+    }
+    return refusals;
+  }
+}
+
+/**
+ * Commits the offsets of the topics on which the caller has the right. Returns the offsets that
+ * were refused, here or by the coordinator.
+ */
+export async function commitAllowed<Commit extends CommitOffsets>(
+  request: Commit,
+  rights: TopicRights,
+  send: (allowed: Commit) => Promise<readonly OffsetRefusal[]>,
+): Promise<readonly OffsetRefusal[]> {
+  checkCount('offsets', request.offsets.length);
+  const refused = rights.refusals(request.offsets);
+  if (refused.size === 0) return send(request);
+  const refusals = request.offsets.flatMap(({ topic, partition }): OffsetRefusal[] => {
+    const refusal = refused.get(topic);
+    return refusal ? [{ topic, partition, code: refusal.code, message: refusal.message }] : [];
+  });
+  const offsets = request.offsets.filter(({ topic }) => !refused.has(topic));
+  return offsets.length === 0 ? refusals : refusals.concat(await send({ ...request, offsets }));
+}
+
+export interface AllowedOffsets {
+  readonly offsets: readonly FetchedOffset[];
+  /** The named topics that the caller may not describe. */
+  readonly refusals: ReadonlyMap<string, ApiError>;
+}
+
+export async function fetchAllowed(
+  request: FetchOffsets,
+  rights: TopicRights,
+  send: Send<'fetchOffsets'>,
+): Promise<AllowedOffsets> {
+  checkCount('partitions', entriesIn(request.topics));
+  const refusals = rights.refusals(request.topics ?? []);
+  return { offsets: (await send(request)).filter(rights.allows), refusals };
+}
+
+const entriesIn = (topics: readonly Pick<TopicPartitions, 'partitions'>[] = []): number =>
+  topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);

@@ -1,0 +1,157 @@
+/**
+ * The calls of clients to the coordinators of groups. Each needs a right on its group, and
+ * `group-rules.ts` says what it needs on topics. All reject with an ApiError.
+ */
+import type {
+  Caller as Client,
+  FetchOffsets,
+  GroupCalls,
+  GroupSummary,
+} from '@relevo/coordination/groups/group-calls';
+import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
+import type { LocalCallOptions, LocatedCoordinator } from '@relevo/node/coordinators/coordinators';
+import type { GroupHost, ListedGroups } from '@relevo/node/coordinators/group-host';
+import { isPassedOn } from '@relevo/node/peers/calls/groups';
+import type { PassedOnCall } from '@relevo/node/peers/calls/groups';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { RULES, TopicRights, fetchAllowed } from './group-rules.ts';
+import type { AllowedOffsets, ClientCall, Send } from './group-rules.ts';
+
+export interface GroupServiceDeps {
+  readonly access: Access;
+  readonly groups: GroupHost;
+  readonly catalog: TopicCatalog;
+}
+
+export class GroupService {
+  /**
+   * Looks up topics, for protocols that name them by id. It ignores rights, so tell a client only
+   * about topics that an authorized call has returned.
+   */
+  readonly catalog: TopicCatalog;
+  /**
+   * A variant of this service whose `callHere` and `fetchOffsetsHere` forward to the group's
+   * coordinator on another broker, for the kinds of calls that can be forwarded.
+   */
+  readonly passingOn: GroupService;
+  readonly #deps: GroupServiceDeps;
+
+  constructor(deps: GroupServiceDeps, passesOn = false) {
+    this.catalog = deps.catalog;
+    this.#deps = deps;
+    this.passingOn = passesOn ? this : new GroupService(deps, true);
+  }
+
+  /** Finds the coordinator of a group. Creates `__consumer_offsets` on first use. */
+  async locate(caller: Caller, group: string): Promise<LocatedCoordinator> {
+    this.#deps.access.check(caller, 'findCoordinator', 'group', group);
+    return this.#deps.groups.locate(group);
+  }
+
+  /** Authorizes a call, and runs it on whichever broker coordinates the group. */
+  call<Kind extends ClientCall & PassedOnCall>(
+    caller: Caller,
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+  ): Promise<GroupCalls[Kind][1]> {
+    return this.callWith(caller, kind, request, (allowed) => this.#deps.groups.call(kind, allowed));
+  }
+
+  /**
+   * Authorizes a call, and runs it on this broker. Rejects with NOT_COORDINATOR if another broker
+   * coordinates the group.
+   */
+  callHere<Kind extends ClientCall>(
+    caller: Caller,
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<GroupCalls[Kind][1]> {
+    return this.callWith(caller, kind, request, (allowed) => this.#here(kind, allowed, options));
+  }
+
+  /**
+   * Fetches committed offsets from this broker's coordinator. Unlike with `callHere`, a topic for
+   * which the caller is not authorized does not fail the other topics.
+   */
+  async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
+    const rights = this.#rights(caller, 'fetchOffsets', request.group);
+    return fetchAllowed(request, rights, (allowed) => this.#here('fetchOffsets', allowed));
+  }
+
+  /**
+   * Lists the groups of all coordinators, sorted by name. If `states` is not empty, only groups in
+   * these states are listed.
+   */
+  async list(caller: Caller, states: readonly string[] = []): Promise<ListedGroups> {
+    const { groups, missingBrokers } = await this.#deps.groups.list();
+    const wanted = new Set(states.map((state) => state.toLowerCase()));
+    const chosen = this.#visible(caller, groups).filter(
+      ({ state }) => wanted.size === 0 || wanted.has(state.toLowerCase()),
+    );
+    return { groups: chosen.toSorted((a, b) => (a.group < b.group ? -1 : 1)), missingBrokers };
+  }
+
+  /** The groups that this broker coordinates. Rejects while it loads the state of some of them. */
+  async listHere(caller: Caller): Promise<readonly GroupSummary[]> {
+    return this.#visible(caller, await this.#deps.groups.listHere());
+  }
+
+  /**
+   * Authorizes a call, and passes the allowed part of the request to `send`, which must deliver it
+   * to the coordinator.
+   */
+  async callWith<Kind extends ClientCall>(
+    caller: Caller,
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    send: Send<Kind>,
+  ): Promise<GroupCalls[Kind][1]> {
+    const rights = this.#rights(caller, kind, request.group);
+    const { run, isAdministrative } = RULES[kind];
+    const outcome = run?.(request, rights, send, this.catalog) ?? send(request);
+    return isAdministrative ? this.#deps.access.audited(caller, kind, request, outcome) : outcome;
+  }
+
+  #here<Kind extends ClientCall>(
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<GroupCalls[Kind][1]> {
+    const { groups } = this.#deps;
+    if (this.passingOn !== this || !isPassedOn(kind))
+      return groups.callHere(kind, request, options);
+    // The casts are needed because narrowing `kind` does not narrow the request and response types.
+    return groups.call<PassedOnCall>(kind, request as never) as Promise<GroupCalls[Kind][1]>;
+  }
+
+  /**
+   * Returns the caller's rights on topics for a call. Throws if the caller may not make this call
+   * for the group.
+   */
+  #rights(caller: Caller, kind: ClientCall, group: string): TopicRights {
+    const { access } = this.#deps;
+    const { operation } = RULES[kind];
+    access.check(caller, operation, 'group', group);
+    return new TopicRights(access, caller, operation);
+  }
+
+  #visible<Group extends GroupSummary>(caller: Caller, groups: readonly Group[]): readonly Group[] {
+    const { access } = this.#deps;
+    if (access.allows(caller, 'listGroups', 'cluster')) return groups;
+    return groups.filter(({ group }) => access.allows(caller, 'listGroups', 'group', group));
+  }
+}
+
+/** What the description of a group shows about a member. */
+export const clientOf = ({ clientId, address }: Caller): Client => ({
+  clientId,
+  host: address.replace(/:\d+$/, ''),
+});
+
+export const NO_MEMBER: {
+  readonly memberId: string;
+  readonly memberEpoch: number;
+  readonly instanceId: undefined;
+} = { memberId: '', memberEpoch: -1, instanceId: undefined };

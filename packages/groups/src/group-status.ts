@@ -1,0 +1,396 @@
+/**
+ * Adds to the descriptions of groups what only the leaders of the partitions know: how far each group is behind, in
+ * records and in time, and where it is stalled.
+ *
+ * A partition is stalled if all of this has been so for `group.stall.ms`: there is a record that the group has not read, a
+ * member owns the partition and sends heartbeats, and the committed offset has not moved. It is blocked instead if an open
+ * transaction hides that record.
+ *
+ * The lag is a difference of offsets. Unless the leader knows that every offset in between holds a
+ * record, the lag is only an upper bound (`maxLag`). Before the first commit, only the member knows
+ * where it reads. Then the bound is the whole log, no record is blamed for a stall, and the time
+ * lag is the age of the first record that arrived after the member got the partition
+ * (`first-arrivals.ts`).
+ */
+import { partitionName } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  GroupDescription,
+  MemberDescription,
+  PartitionDescription,
+} from '@relevo/coordination/groups/group-calls';
+import type {
+  TransactionDescription,
+  TransactionFilter,
+} from '@relevo/coordination/transactions/transaction-calls';
+import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
+import { CLUSTER } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { positionName } from './backlogs.ts';
+import type { Backlogs, LogEnds, ReadPosition, UnreadRecord } from './backlogs.ts';
+import { FirstArrivals } from './first-arrivals.ts';
+import type { LogOffsets } from './log-offsets.ts';
+
+/**
+ * The most partitions whose time lag is looked up in one round. Each look-up reads a batch, to get
+ * the timestamp of the first record that the group has not read.
+ */
+const TIMES_MAX = 3_000;
+/**
+ * Limit for two kinds of look-ups: the keys of the records at which groups are stalled, and the ids
+ * of the transactions that block groups.
+ */
+const KEYS_MAX = 100;
+/**
+ * The time that a consumer without a committed offset is assumed to need to seek to the end of a
+ * newly assigned partition. Records that arrive after this time count as unread.
+ */
+const START_MS = 2_000;
+/**
+ * How long a transaction must be open before it is reported as blocking a group. Readers wait for
+ * shorter ones all the time.
+ */
+const BLOCKED_MS = 5_000;
+const UNASSIGNED = { memberId: undefined, assignedMs: 0, reason: '', committed: undefined };
+
+export interface PartitionStatus extends PartitionDescription {
+  /** The start and end of the partition's log, or undefined if the leader did not answer. */
+  readonly log: LogEnds | undefined;
+  /** Records that the group has not read; undefined: nothing was committed, or the leader did not answer. */
+  readonly lag: number | undefined;
+  /** The age of the first record that the group has not read. */
+  readonly lagMs: number | undefined;
+  /** An upper bound of the unread records. It is set only if their exact number is not known. */
+  readonly maxLag: number | undefined;
+  readonly stall: Stall | undefined;
+  readonly blockedBy: BlockingTransaction | undefined;
+}
+
+interface BlockingTransaction extends BacklogTransaction {
+  /** The id of the blocking transaction, or undefined if no coordinator lists its producer. */
+  readonly transactionalId: string | undefined;
+}
+
+export interface Stall {
+  /** When the stall began, in ms since 1970. */
+  readonly sinceMs: number;
+  /** The record that the group does not get past. */
+  readonly offset: number;
+  readonly key: Uint8Array | undefined;
+}
+
+export interface GroupStatus extends Omit<GroupDescription, 'partitions'> {
+  readonly partitions: readonly PartitionStatus[];
+}
+
+export interface GroupStatusesDeps {
+  readonly clock: Pick<Clock, 'wallMs'>;
+  readonly backlogs: Pick<Backlogs, 'ends' | 'firstUnread'>;
+  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly image: () => ClusterImage;
+  readonly transactionAdmin: {
+    list(
+      caller: Caller,
+      filter: TransactionFilter,
+    ): Promise<{ readonly transactions: readonly TransactionDescription[] }>;
+  };
+}
+
+/** A partition of a group, with what is known about it so far. */
+interface Behind extends PartitionStatus {
+  lag: number | undefined;
+  lagMs: number | undefined;
+  stall: Stall | undefined;
+  maxLag: number | undefined;
+  blockedBy: BlockingTransaction | undefined;
+}
+
+interface Unread extends UnreadRecord {
+  /**
+   * The last time at which the group had nothing to read in this partition. A stall cannot have
+   * begun earlier, even if the first unread record is older: a transaction's records become
+   * readable only when the transaction ends.
+   */
+  readonly emptyAtMs: number;
+}
+
+/**
+ * For each partition, an upper bound of the offset that the group will read next. Partitions that
+ * are known to have no unread records have no entry.
+ */
+type Positions = Map<Behind, ReadPosition>;
+/**
+ * The start and end offsets of logs, by topic and partition; undefined if the leader did not
+ * answer.
+ */
+type Ends = Map<string, Map<number, LogEnds | undefined>>;
+
+export class GroupStatuses {
+  readonly #deps: GroupStatusesDeps;
+  readonly #stallMs: number;
+  readonly #arrivals: FirstArrivals;
+  /** The start and end offsets of logs that were fetched in this round of computing statuses. */
+  #ends: Ends = new Map();
+  /**
+   * Caches the first unread record, by partition and by the offset that a group reads next. Each
+   * round of computing lag starts a new map, and keeps the previous map as `#earlierUnread`.
+   */
+  #unread = new Map<string, Unread>();
+  #earlierUnread: ReadonlyMap<string, Unread> = new Map();
+  /**
+   * To compute a partition's time lag, its first unread record must be read. This counts such reads
+   * in the current round, so that those beyond `TIMES_MAX` can be skipped.
+   */
+  #lookUps = 0;
+
+  /**
+   * `stallMs` is the time without progress after which a partition is stalled (`group.stall.ms`).
+   */
+  constructor(deps: GroupStatusesDeps, stallMs: number) {
+    this.#deps = deps;
+    this.#stallMs = stallMs;
+    this.#arrivals = new FirstArrivals(deps.offsets);
+  }
+
+  /**
+   * Computes the lag and stalls of the described groups, in order. Many groups can be split over
+   * several calls: with `continued`, a call shares the caches and look-up limits of the one before.
+   */
+  async of(
+    descriptions: readonly GroupDescription[],
+    round: 'new' | 'continued' = 'new',
+  ): Promise<GroupStatus[]> {
+    if (round === 'new') {
+      this.#ends = new Map();
+      this.#earlierUnread = this.#unread;
+      this.#unread = new Map();
+      this.#lookUps = 0;
+      this.#arrivals.startRound();
+    }
+    const whole = descriptions.map((description) => this.#withAllPartitions(description));
+    const ends = await this.#endsOf(whole);
+    const statuses = whole.map((description) => ({
+      ...description,
+      partitions: description.partitions
+        .map((at) => compare(at, ends.get(at.topic)?.get(at.partition)))
+        .filter((at) => at.maxLag !== 0 || at.memberId !== undefined || at.reason !== ''),
+    }));
+    const positions = await this.#positionsOf(statuses.map(({ partitions }) => partitions));
+    const unread = await this.#unreadOf(positions);
+    const nowMs = this.#deps.clock.wallMs();
+    for (const status of statuses) {
+      const members = new Map(status.members.map((member) => [member.memberId, member]));
+      for (const at of status.partitions) {
+        const next = positions.get(at);
+        const first = next && unread.get(positionName(next));
+        if (first !== undefined) refine(at, first, nowMs);
+        at.blockedBy = this.#blockerOf(at, first, nowMs);
+        if (next === undefined || first?.emptyTo !== undefined || at.blockedBy) continue;
+        const sinceMs = this.#stalledSince(at, members.get(at.memberId ?? ''), first, nowMs);
+        if (sinceMs !== undefined) at.stall = { sinceMs, offset: next.offset, key: undefined };
+      }
+    }
+    await this.#nameTransactions(statuses.flatMap(({ partitions }) => partitions));
+    return this.#withKeys(statuses);
+  }
+
+  /**
+   * Adds the missing partitions of the group's topics. A coordinator knows only those with an owner
+   * or a commit, but the group has yet to read the rest too.
+   */
+  #withAllPartitions(description: GroupDescription): GroupDescription {
+    const { topicsByName } = this.#deps.image();
+    const topics = new Map<string, Map<number, PartitionDescription>>();
+    for (const at of description.partitions)
+      topics.set(at.topic, (topics.get(at.topic) ?? new Map()).set(at.partition, at));
+    const partitions = [...topics].flatMap(([topic, known]) => {
+      for (const partition of topicsByName.get(topic)?.partitions.keys() ?? [])
+        if (!known.has(partition)) known.set(partition, { topic, partition, ...UNASSIGNED });
+      return [...known.values()].sort((a, b) => a.partition - b.partition);
+    });
+    return { ...description, partitions };
+  }
+
+  /**
+   * Fetches the start and end offsets of the groups' partitions. Many groups read the same topics,
+   * so each partition is asked for only once in a round.
+   */
+  async #endsOf(descriptions: readonly GroupDescription[]): Promise<Ends> {
+    const ends = this.#ends;
+    const unknown = descriptions.flatMap(({ partitions }) =>
+      partitions.filter(({ topic, partition }) => ends.get(topic)?.has(partition) !== true),
+    );
+    if (unknown.length === 0) return ends;
+    const found = await this.#deps.backlogs.ends(unknown);
+    for (const { topic, partition } of unknown) {
+      const known = ends.get(topic) ?? new Map<number, LogEnds | undefined>();
+      ends.set(topic, known.set(partition, found.get(partitionName(topic, partition))));
+    }
+    return ends;
+  }
+
+  /**
+   * Finds where the groups continue to read. A partition without a committed offset gets a position
+   * only if a member has owned it for `group.stall.ms`.
+   */
+  async #positionsOf(groups: readonly (readonly Behind[])[]): Promise<Positions> {
+    const longAgoMs = this.#deps.clock.wallMs() - this.#stallMs;
+    const positions: Positions = new Map();
+    const searches: Promise<unknown>[] = [];
+    for (const partitions of groups) {
+      for (const at of partitions) {
+        const { topic, partition, log, lag, memberId, assignedMs } = at;
+        if (log === undefined || lag === 0) continue;
+        // `assignedMs` is 0 if an older coordinator does not know when the member got the
+        // partition.
+        const isLongOwned = memberId !== undefined && assignedMs > 0 && assignedMs <= longAgoMs;
+        if (lag !== undefined) {
+          positions.set(at, { topic, partition, offset: log.highWatermark - lag });
+        } else if (isLongOwned) {
+          const search = this.#arrivals.find(at, log, Math.ceil(assignedMs) + START_MS);
+          searches.push(search.then((next) => next && positions.set(at, next)));
+        }
+      }
+    }
+    await Promise.all(searches);
+    return positions;
+  }
+
+  async #unreadOf(positions: Positions): Promise<ReadonlyMap<string, Unread>> {
+    const unread = this.#unread;
+    const earlier = this.#earlierUnread;
+    const unknown: ReadPosition[] = [];
+    for (const [{ log }, next] of positions) {
+      const name = positionName(next);
+      const known = unread.get(name) ?? earlier.get(name);
+      // A cached first unread record stays valid. A cached "nothing to read" is valid only if it
+      // reaches up to the present high watermark.
+      const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
+      if (known !== undefined && isCurrent) unread.set(name, known);
+      else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);
+    }
+    const found = await this.#deps.backlogs.firstUnread(unknown, { withKeys: false });
+    for (const [name, first] of found) {
+      const isEmpty = first.emptyTo !== undefined;
+      const emptyAtMs = isEmpty
+        ? Math.floor(this.#deps.clock.wallMs())
+        : (earlier.get(name)?.emptyAtMs ?? 0);
+      if ((first.timestampMs ?? -1) > 0 || isEmpty) unread.set(name, { ...first, emptyAtMs });
+    }
+    return unread;
+  }
+
+  #blockerOf(
+    { log, lag, lagMs = 0, committed }: Behind,
+    first: Unread | undefined,
+    nowMs: number,
+  ): BlockingTransaction | undefined {
+    const open = log?.transaction;
+    if (open === undefined || lag === 0) return undefined;
+    if (nowMs - open.sinceMs < Math.min(BLOCKED_MS, this.#stallMs)) return undefined;
+    if (committed !== undefined) {
+      if ((first?.emptyTo ?? committed.offset) < open.firstOffset) return undefined;
+      // A group whose committed offset is past the start of the open transaction, and still
+      // advances, must be using read_uncommitted. The transaction does not block such a group.
+      const waitedMs = Math.min(lagMs, nowMs - committed.movedMs);
+      if (committed.offset > open.firstOffset && waitedMs < this.#stallMs) return undefined;
+    }
+    return { ...open, transactionalId: undefined };
+  }
+
+  async #nameTransactions(partitions: readonly Behind[]): Promise<void> {
+    const blocking = new Set(partitions.flatMap(({ blockedBy }) => blockedBy?.producerId ?? []));
+    if (blocking.size === 0) return;
+    const filter = { producerIds: [...blocking].slice(0, KEYS_MAX), minOpenMs: 0 };
+    const { transactions } = await this.#deps.transactionAdmin.list(CLUSTER, filter);
+    const ids = new Map(transactions.map((found) => [found.producerId, found.transactionalId]));
+    for (const at of partitions)
+      at.blockedBy &&= { ...at.blockedBy, transactionalId: ids.get(at.blockedBy.producerId) };
+  }
+
+  /** Returns the time since which the partition is stalled, or undefined if it is not stalled. */
+  #stalledSince(
+    { committed, assignedMs }: Behind,
+    owner: MemberDescription | undefined,
+    first: Unread | undefined,
+    nowMs: number,
+  ): number | undefined {
+    if (committed === undefined || owner === undefined || owner.isDisconnected) return undefined;
+    const { timestampMs = 0, emptyAtMs = 0 } = first ?? {};
+    const sinceMs = Math.max(committed.movedMs, assignedMs, timestampMs, emptyAtMs);
+    return nowMs - sinceMs >= this.#stallMs ? sinceMs : undefined;
+  }
+
+  /** Adds the keys of the records at which groups are stalled. */
+  async #withKeys(statuses: GroupStatus[]): Promise<GroupStatus[]> {
+    const stalled = statuses
+      .flatMap(({ partitions }) => partitions)
+      .flatMap(({ topic, partition, stall }) =>
+        stall === undefined ? [] : [{ topic, partition, offset: stall.offset }],
+      );
+    if (stalled.length === 0) return statuses;
+    const some = stalled.slice(0, KEYS_MAX);
+    const found: ReadonlyMap<string, UnreadRecord> = await this.#deps.backlogs.firstUnread(some, {
+      withKeys: true,
+    });
+    return statuses.map((status) => ({
+      ...status,
+      partitions: status.partitions.map((at) => {
+        if (at.stall === undefined) return at;
+        const first = found.get(positionName({ ...at, offset: at.stall.offset }));
+        // Report the record's own offset: the committed offset may be a marker, or compacted away.
+        const offset = first?.recordOffset ?? at.stall.offset;
+        return { ...at, stall: { ...at.stall, offset, key: first?.key } };
+      }),
+    }));
+  }
+}
+
+/**
+ * Sets a partition's time lag (`lagMs`) to the age of the group's first unread record. If only
+ * transaction markers and aborted records are left to read, up to `emptyTo`, they are subtracted
+ * from the offset lag.
+ */
+function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number): void {
+  if (emptyTo !== undefined && at.lag !== undefined) {
+    at.lag = Math.max(0, (at.log?.highWatermark ?? 0) - emptyTo);
+    at.maxLag = at.lag === 0 ? undefined : at.lag;
+  }
+  if (at.lag === 0) at.lagMs = 0;
+  else if (timestampMs > 0) at.lagMs = Math.max(0, nowMs - timestampMs);
+}
+
+/**
+ * Computes a partition's lag from its committed offset and its log. Fields are copied one by one:
+ * this runs for each partition of each group, and a spread takes many times as long.
+ */
+function compare(
+  { topic, partition, memberId, assignedMs, reason, committed }: PartitionDescription,
+  log: LogEnds | undefined,
+): Behind {
+  // Records that retention has deleted cannot be read any more, so they are not part of the lag.
+  const offsets =
+    log && Math.max(0, log.highWatermark - Math.max(committed?.offset ?? 0, log.logStartOffset));
+  const lag = committed && offsets;
+  // The lag is exact only if the committed offset is at least `exactFrom`. Before that, some
+  // offsets may hold no record. Or the offset is below the log start, and the client may reset to
+  // the end.
+  const exactFrom = Math.max(log?.contiguousFrom ?? Infinity, log?.logStartOffset ?? 0);
+  const isExact = lag === 0 || (committed?.offset ?? -1) >= exactFrom;
+  const lagMs = lag === 0 ? 0 : undefined;
+  return {
+    topic,
+    partition,
+    memberId,
+    assignedMs,
+    reason,
+    committed,
+    log,
+    lag,
+    lagMs,
+    maxLag: isExact ? undefined : offsets,
+    stall: undefined,
+    blockedBy: undefined,
+  };
+}

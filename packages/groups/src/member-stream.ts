@@ -1,0 +1,266 @@
+/**
+ * The stream between one group member and its coordinator. If the member closes it without leaving
+ * the group, its partitions are reassigned after a short grace period. If the member only falls
+ * silent, or this broker closes the stream, the full session timeout applies.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
+import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
+import type {
+  ConsumerHeartbeat,
+  MemberInEpoch,
+  RenewalAnswers,
+} from '@relevo/coordination/groups/group-calls';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
+import type { Access } from '@relevo/services/core/access';
+import { actorOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import { clientOf } from './group-service.ts';
+import type { GroupService } from './group-service.ts';
+
+/** Requests without an answer, per stream. At this limit the stream is paused. */
+const REQUESTS_MAX = 16;
+/**
+ * If a stream ends after this much silence, the member may still be alive: the cause may be a
+ * timeout of the transport or of a proxy, rather than a disconnect by the member.
+ */
+export const SILENCE_MS = 4_000;
+/**
+ * The interval at which a member's disconnect is reported to the coordinator again, because a
+ * coordinator forgets disconnects when it reloads its state.
+ */
+const TELL_EVERY_MS = 250;
+
+export type { MemberAnswer, MemberCall };
+export type MemberLink = Omit<MessageStream<MemberAnswer>, 'queuedBytes'>;
+
+export interface MemberStreamDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly access: Access;
+  readonly groups: Pick<GroupHost, 'callHere'>;
+  readonly groupService: GroupService;
+}
+
+/** The group member that a stream belongs to. It is known from the first heartbeat on. */
+export interface StreamMember {
+  readonly group: string;
+  readonly memberId: string;
+}
+
+export interface MemberRegistry {
+  /** Registers the stream as the member's current one, when its first heartbeat has arrived. */
+  joined(stream: MemberStream, member: StreamMember): void;
+  /** Renews the sessions of these members. That counts as a heartbeat on each member's stream. */
+  renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers>;
+  /**
+   * Called when a member's stream has ended. `isAway` is true if the member itself has
+   * disconnected, which must be reported to the coordinator.
+   */
+  ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
+  /**
+   * Whether the member that ended this stream is still disconnected. False if the member has
+   * reconnected, or if this broker has stopped being the group's coordinator at any time since.
+   */
+  isAway(stream: MemberStream, member: StreamMember): boolean;
+  /**
+   * Stops tracking a disconnected member: the coordinator has removed it, or a new coordinator has
+   * to notice its absence by itself.
+   */
+  told(stream: MemberStream, member: StreamMember): void;
+}
+
+export class MemberStream implements StreamEvents<MemberCall> {
+  readonly #deps: MemberStreamDeps;
+  readonly #registry: MemberRegistry;
+  readonly #stream: MemberLink;
+  readonly #caller: Caller;
+  readonly #client: Pick<ConsumerHeartbeat, 'caller' | 'actor'>;
+  #member: StreamMember | undefined;
+  /**
+   * The member epoch from the last heartbeat answer, or undefined if the member is not in the
+   * group.
+   */
+  #epoch: number | undefined;
+  #heardMs = 0;
+  #inFlight = 0;
+  #hasNotice = false;
+  #isBlocked = false;
+  #isPaused = false;
+  #isHalfClosed = false;
+  #isEnded = false;
+  #isGone = false;
+
+  constructor(
+    caller: Caller,
+    client: Caller,
+    stream: MemberLink,
+    deps: MemberStreamDeps,
+    registry: MemberRegistry,
+  ) {
+    this.#stream = stream;
+    this.#caller = caller;
+    this.#client = { caller: clientOf(client), actor: actorOf(client) };
+    this.#deps = deps;
+    this.#registry = registry;
+  }
+
+  /**
+   * Tells the member that the coordinator has a new assignment, once its pending requests are
+   * answered.
+   */
+  notify(): void {
+    this.#hasNotice = true;
+    this.#tellNotice();
+  }
+
+  #tellNotice(): void {
+    if (!this.#hasNotice || this.#inFlight > 0) return;
+    this.#hasNotice = false;
+    this.#send({ correlationId: 0 });
+  }
+
+  /** Ends the stream from this side. The member keeps its partitions for the session timeout. */
+  close(message: string): void {
+    this.#isEnded = true;
+    this.#stream.cancel(new RpcError('FAILED_PRECONDITION', message, { code: 'NOT_COORDINATOR' }));
+  }
+
+  /**
+   * Notes that the group member has renewed its session, as a sign that this stream is alive.
+   * Returns false if the renewal came over another connection, and so says nothing about this
+   * stream.
+   */
+  hear({ address }: Caller, nowMs: number): boolean {
+    if (address !== this.#caller.address) return false;
+    this.#heardMs = nowMs;
+    return true;
+  }
+
+  onMessage(call: MemberCall): void {
+    this.#heardMs = this.#deps.clock.monotonicMs();
+    this.#inFlight += 1;
+    this.#review();
+    this.#ask(call).then(
+      (answer) => this.#answer(answer),
+      (thrown: unknown) => this.#answer(this.#refusal(call.correlationId, thrown)),
+    );
+  }
+
+  onDrain(): void {
+    this.#isBlocked = false;
+    this.#review();
+  }
+
+  onHalfClose(): void {
+    this.#isHalfClosed = true;
+    if (this.#inFlight === 0) this.#stream.end();
+  }
+
+  onEnd(): void {
+    if (this.#member === undefined) return;
+    const silentMs = this.#deps.clock.monotonicMs() - this.#heardMs;
+    this.#isGone = !this.#isEnded && silentMs < SILENCE_MS;
+    this.#registry.ended(this, this.#member, this.#isGone);
+    if (this.#isGone) this.#tellGone();
+  }
+
+  /**
+   * Tells the coordinator that the member has disconnected. Does nothing until every request is
+   * answered, because only then is the member's epoch known.
+   */
+  #tellGone(): void {
+    const member = this.#member;
+    if (this.#inFlight > 0 || member === undefined) return;
+    if (this.#epoch === undefined || !this.#registry.isAway(this, member)) {
+      this.#registry.told(this, member);
+      return;
+    }
+    const request = { ...member, memberEpoch: this.#epoch };
+    this.#deps.groups.callHere('memberDisconnected', request).then(
+      (isStillThere) => this.#tellAgain(member, isStillThere),
+      (error: unknown) => {
+        // Report the disconnect again, unless another broker coordinates the group now. That broker
+        // waits for the full session timeout, as the member does.
+        const isLoading = error instanceof ApiError && error.code !== 'NOT_COORDINATOR';
+        this.#tellAgain(member, isLoading);
+      },
+    );
+  }
+
+  #tellAgain(member: StreamMember, isNeeded: boolean): void {
+    if (isNeeded) this.#deps.timers.after(TELL_EVERY_MS, () => this.#tellGone());
+    else this.#registry.told(this, member);
+  }
+
+  #answer(response: MemberAnswer): void {
+    this.#inFlight -= 1;
+    this.#send(response);
+    this.#tellNotice();
+    this.#review();
+    if (this.#isGone) this.#tellGone();
+    else if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
+  }
+
+  async #ask({ correlationId, heartbeat, commit, renewal }: MemberCall): Promise<MemberAnswer> {
+    const { groupService } = this.#deps;
+    const caller = this.#caller;
+    if (heartbeat !== undefined) {
+      const request = { ...heartbeat, ...this.#memberOf(heartbeat), ...this.#client };
+      const answer = await groupService.callHere(caller, 'consumerHeartbeat', request);
+      this.#epoch = heartbeat.memberEpoch < 0 ? undefined : answer.memberEpoch;
+      caller.allowSilence?.(answer.sessionTimeoutMs);
+      return { correlationId, heartbeat: answer };
+    }
+    if (renewal !== undefined) {
+      return { correlationId, renewal: await this.#registry.renew(caller, renewal) };
+    }
+    if (commit === undefined) {
+      throw new ApiError('INVALID_REQUEST', 'the request has neither a heartbeat nor a commit');
+    }
+    const request = { ...commit, ...this.#memberOf(commit) };
+    checkGroupId(request.group);
+    return { correlationId, commit: await groupService.callHere(caller, 'commitOffsets', request) };
+  }
+
+  #refusal(correlationId: number, thrown: unknown): MemberAnswer {
+    if (!(thrown instanceof ApiError)) {
+      const { group } = this.#member ?? {};
+      this.#deps.logger.error('a call of a member failed', { group, error: messageOf(thrown) });
+    }
+    const code = thrown instanceof ApiError ? thrown.code : 'UNKNOWN_SERVER_ERROR';
+    return { correlationId, error: { code, message: messageOf(thrown) } };
+  }
+
+  #memberOf({ group, memberId }: StreamMember): StreamMember {
+    const member = this.#member;
+    if (member === undefined) {
+      // Authorize before this stream takes the place of the member's previous one.
+      this.#deps.access.check(this.#caller, 'joinGroup', 'group', group);
+      this.#member = { group, memberId };
+      this.#registry.joined(this, this.#member);
+      return this.#member;
+    }
+    const isSame =
+      (group === '' || group === member.group) && (memberId === '' || memberId === member.memberId);
+    if (isSame) return member;
+    const message = `this stream belongs to member "${member.memberId}" of group "${member.group}": open another one for "${memberId}" of "${group}"`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+
+  #send(response: MemberAnswer): void {
+    if (!this.#stream.send(response)) this.#isBlocked = true;
+  }
+
+  /** The stream is paused while too many requests wait, or the member does not read its answers. */
+  #review(): void {
+    const isPaused = this.#isBlocked || this.#inFlight >= REQUESTS_MAX;
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    if (isPaused) this.#stream.pause();
+    else this.#stream.resume();
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * Runs group consumers on this broker on behalf of clients that receive decoded records instead of
+ * batches. Callers are authorized here.
+ */
+import type { Component } from '@relevo/node/component';
+import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { MEMBER } from '@relevo/node/peers/calls/groups';
+import { oldMemberStream } from '@relevo/node/peers/member-calls';
+import { CLUSTER } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { GroupMembers } from '../group-members.ts';
+import { GroupConsumer } from './group-consumer.ts';
+import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
+
+/**
+ * On shutdown, how long this broker waits for the consumers that it runs on behalf of clients to
+ * leave their groups.
+ */
+const LEAVE_MS = 500;
+
+export interface GroupConsumersDeps extends Omit<GroupConsumerDeps, 'openMember' | 'onClosed'> {
+  readonly brokerCalls: BrokerCalls;
+  readonly groupMembers: Pick<GroupMembers, 'open'>;
+}
+
+export class GroupConsumers implements Component {
+  readonly name = 'consumers in groups';
+  readonly #deps: GroupConsumerDeps;
+  readonly #consumers = new Set<GroupConsumer>();
+
+  constructor(deps: GroupConsumersDeps) {
+    const { brokerCalls, groupMembers } = deps;
+    this.#deps = {
+      ...deps,
+      openMember: brokerCalls.defineStream(
+        MEMBER,
+        (caller: Caller, stream) => groupMembers.open(CLUSTER, stream, caller),
+        oldMemberStream(brokerCalls),
+      ),
+      onClosed: (consumer) => this.#consumers.delete(consumer),
+    };
+  }
+
+  /**
+   * Starts a consumer in a group. Throws an ApiError if the request is invalid. The sink gets all
+   * other errors, and refusals.
+   */
+  consume(caller: Caller, request: GroupConsumeRequest, sink: GroupSink): GroupConsumer {
+    const consumer = new GroupConsumer(this.#deps, caller, request, sink);
+    this.#consumers.add(consumer);
+    consumer.start();
+    return consumer;
+  }
+
+  stop(): Promise<void> {
+    const left = Promise.all([...this.#consumers].map((consumer) => consumer.moveAway()));
+    return new Promise((resolve) => {
+      const timer = this.#deps.timers.after(LEAVE_MS, resolve);
+      void left.then(() => resolve(timer.cancel()));
+    });
+  }
+}

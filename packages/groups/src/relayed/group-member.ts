@@ -1,0 +1,299 @@
+/**
+ * A member of a group on behalf of a caller without an SDK. It has a stream to the coordinator, as
+ * an SDK does: if this broker dies, the coordinator notices at once. `MemberState` decides the
+ * content of the heartbeats.
+ *
+ *     join ──> heartbeat ──> assignment ──> the owner takes and gives up partitions ──> heartbeat …
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import { partitionName, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
+import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { MemberState, assignmentOf } from '@relevo/client-core/group/member-state';
+import type {
+  GroupPartition,
+  Heartbeat,
+  HeartbeatAnswer,
+  MemberFacts,
+  Step,
+} from '@relevo/client-core/group/member-state';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import type {
+  CommittedOffset,
+  MemberClaim,
+  OffsetRefusal,
+  OffsetToCommit,
+} from '@relevo/coordination/groups/group-calls';
+import type { BrokerStream } from '@relevo/node/peers/broker-calls';
+import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
+import { Link } from '@relevo/node/peers/link';
+import type { Known } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { asApiError } from '@relevo/services/relay/plain-consumer';
+import { clientOf } from '../group-service.ts';
+import type { GroupService } from '../group-service.ts';
+
+/**
+ * How long a consumer may take to finish the records that it has received, before its partition
+ * goes to another member: Kafka's `max.poll.interval.ms`.
+ */
+const REBALANCE_TIMEOUT_MS = 300_000;
+/** Timeout for an answer of the coordinator. After it, the member opens a new stream. */
+const ANSWER_MS = 5_000;
+
+export interface GroupMemberDeps extends Known {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly groupService: Pick<GroupService, 'locate' | 'call' | 'callWith'>;
+  readonly openMember: BrokerStream<Caller, MemberCall, MemberAnswer>;
+}
+
+export interface GroupMemberEvents {
+  /**
+   * A heartbeat was answered: the lease is renewed, and there may be partitions to take or give up.
+   */
+  renewed(): void;
+  /**
+   * The coordinator does not accept this member any more. No records may be delivered from now on.
+   */
+  lost(error: ApiError): void;
+}
+
+export class GroupMember {
+  readonly #deps: GroupMemberDeps;
+  readonly #caller: Caller;
+  readonly #events: GroupMemberEvents;
+  readonly #state: MemberState;
+  readonly #link: Link<MemberCall, MemberAnswer>;
+  /** The coordinator that the member's stream goes to, or undefined if there is no stream. */
+  #coordinator: BrokerId | undefined;
+  #attempt = 0;
+  #timer: TimerHandle | undefined;
+  /** A heartbeat is in flight. Another one follows if something has changed since. */
+  #isBeating = false;
+  #isDue = false;
+  #isOver = false;
+
+  constructor(
+    deps: GroupMemberDeps,
+    caller: Caller,
+    facts: Pick<MemberFacts, 'group' | 'subscription' | 'instanceId'>,
+    events: GroupMemberEvents,
+  ) {
+    this.#deps = deps;
+    this.#caller = caller;
+    this.#events = events;
+    const memberId = `${caller.address}-${uuidFromBytes(deps.random.bytes(16))}`;
+    const defaults = { rack: '', assignor: '', rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS };
+    this.#state = new MemberState({ ...facts, ...defaults, memberId });
+    this.#link = new Link(deps.timers, (broker, on) => deps.openMember(broker, caller, on), {
+      idOf: ({ correlationId }) => correlationId,
+      onNotice: () => void this.#beat(),
+      onEnd: () => {
+        // The stream to the coordinator has ended, so shorten the member's lease: the time for
+        // which it may go on reading. The cause may be a harmless change of coordinator. But the
+        // coordinator may also have lost the stream long ago, and be about to reassign the
+        // partitions.
+        this.#state.lease.cut();
+        this.#coordinator = undefined;
+        if (!this.#isBeating) this.#beatLater();
+      },
+    });
+  }
+
+  start(): void {
+    void this.#beat();
+  }
+
+  /**
+   * Whether this member may deliver records now: the coordinator has confirmed a heartbeat so
+   * recently that it cannot have reassigned the member's partitions.
+   */
+  get hasLease(): boolean {
+    return !this.#isOver && this.#state.lease.at(this.#deps.clock.monotonicMs()) === 'held';
+  }
+
+  nextStep(): Step | undefined {
+    return this.#state.nextStep();
+  }
+
+  did(step: Step): void {
+    this.#state.did(step);
+    if (this.#state.hasNews) void this.#beat();
+  }
+
+  /**
+   * Fetches the group's committed offsets. Partitions without one are left out. Rejects with an
+   * ApiError.
+   */
+  async committed(partitions: readonly GroupPartition[]): Promise<readonly CommittedOffset[]> {
+    const request = { ...this.#claim, ...assignmentOf(partitions), requireStable: true };
+    const offsets = await this.#deps.groupService.call(this.#caller, 'fetchOffsets', request);
+    const unstable = offsets.find(({ isUnstable }) => isUnstable);
+    if (unstable === undefined) return offsets.filter(({ offset }) => offset >= 0);
+    const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}`;
+    throw new ApiError('UNSTABLE_OFFSET_COMMIT', message);
+  }
+
+  /**
+   * Resolves to the partitions that were refused. Rejects with an ApiError if it is not known whether the offsets were
+   * committed, or the epoch of the member has changed meanwhile: commit again after `renewed`.
+   */
+  commit(offsets: readonly OffsetToCommit[]): Promise<readonly OffsetRefusal[]> {
+    return this.#deps.groupService.callWith(
+      this.#caller,
+      'commitOffsets',
+      { ...this.#claim, offsets },
+      async (commit) => (await this.#ask({ commit })).commit ?? [],
+    );
+  }
+
+  /** Leaves the group, so that the other members get the partitions at once. */
+  async leave(): Promise<void> {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    // Errors of the heartbeat that leaves the group are ignored: the coordinator also removes the
+    // member shortly after its stream closes.
+    if (this.#state.isMember) await this.#heartbeat(this.#state.leave()).catch(() => undefined);
+    this.abandon();
+  }
+
+  /**
+   * Ends the stream without leaving the group. The other members get the partitions after a short
+   * grace period, in which the caller can finish its records.
+   */
+  abandon(): void {
+    this.#isOver = true;
+    this.#timer?.cancel();
+    this.#disconnect();
+  }
+
+  get #claim(): MemberClaim {
+    const { facts, epoch: memberEpoch } = this.#state;
+    return { group: facts.group, memberId: facts.memberId, memberEpoch, instanceId: undefined };
+  }
+
+  async #beat(): Promise<void> {
+    this.#isDue = this.#isBeating;
+    if (this.#isOver || this.#isBeating) return;
+    this.#isBeating = true;
+    this.#after(ANSWER_MS, () => undefined);
+    try {
+      await this.#renew();
+    } catch (thrown) {
+      this.#failed(asApiError(thrown));
+      return;
+    }
+    if (!this.#isOver) this.#events.renewed();
+    if (!this.#isBeating && (this.#isDue || this.#state.hasNews)) void this.#beat();
+  }
+
+  async #renew(): Promise<void> {
+    const { clock, groupService } = this.#deps;
+    const isFirst = this.#coordinator === undefined;
+    if (isFirst) {
+      const { brokerId } = await groupService.locate(this.#caller, this.#state.facts.group);
+      if (!this.#isOver) this.#coordinator = brokerId;
+    }
+    const sentMs = clock.monotonicMs();
+    const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
+    // The stream to the coordinator may have closed right after this heartbeat response. That
+    // shortened the member's lease (how long it may keep reading its partitions), and the response
+    // must not extend the lease again.
+    if (this.#coordinator === undefined) throw this.#unreachable();
+    this.#state.answered(answer, sentMs);
+    this.#caller.allowSilence?.(answer.sessionTimeoutMs);
+    this.#attempt = 0;
+    this.#isBeating = false;
+    const waitMs = Math.max(0, sentMs + answer.heartbeatIntervalMs - clock.monotonicMs());
+    this.#after(waitMs, () => void this.#beat());
+  }
+
+  async #heartbeat(told: Heartbeat): Promise<HeartbeatAnswer> {
+    const { group, memberId, memberEpoch, rebalanceTimeoutMs, subscription } = told;
+    const request = {
+      group,
+      memberId,
+      memberEpoch,
+      rebalanceTimeoutMs,
+      subscription,
+      instanceId: this.#state.facts.instanceId,
+      rack: undefined,
+      assignor: undefined,
+      owned: told.owned?.topics,
+      caller: clientOf(this.#caller),
+    };
+    const answer = await this.#deps.groupService.callWith(
+      this.#caller,
+      'consumerHeartbeat',
+      request,
+      async (heartbeat) =>
+        defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
+    );
+    const { access, image } = this.#deps;
+    // A coordinator of an older version assigns all topics that match a subscription pattern,
+    // without checking ACLs. So drop the topics that the caller may not read here.
+    const mayBeOlder = levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL;
+    const topics = answer.assignment?.filter(
+      ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
+    );
+    return { ...answer, assignment: topics && { topics } };
+  }
+
+  async #ask(call: Omit<MemberCall, 'correlationId'>): Promise<MemberAnswer> {
+    if (this.#coordinator === undefined) throw this.#unreachable();
+    const request = (correlationId: number): MemberCall => ({ ...call, correlationId });
+    const answer = await this.#link.call(this.#coordinator, request, ANSWER_MS);
+    if (answer.error !== undefined) throw new ApiError(answer.error.code, answer.error.message);
+    return answer;
+  }
+
+  /**
+   * Handles a failed heartbeat: reconnects to the coordinator after a short delay, unless the error
+   * means that no coordinator would accept this member.
+   */
+  #failed(error: ApiError): void {
+    if (this.#isOver) return;
+    this.#disconnect();
+    this.#isBeating = false;
+    // Retry retriable errors. DISK_FULL is retried only for a consumer that has already joined: a
+    // consumer that cannot even join must get the error, so that it learns why.
+    if (error.retriable && (error.code !== 'DISK_FULL' || this.#state.isMember)) {
+      this.#beatLater();
+      return;
+    }
+    this.abandon();
+    this.#events.lost(error);
+  }
+
+  #disconnect(): void {
+    this.#coordinator = undefined;
+    this.#link.close('the member has left');
+  }
+
+  #beatLater(): void {
+    const waitMs = backoffMs(FAILOVER_RETRY, this.#attempt++, this.#deps.random);
+    this.#after(waitMs, () => void this.#beat());
+  }
+
+  /**
+   * Schedules `run` on the member's only timer. The due time is also recorded in the member's lease
+   * on its partitions, so that a timer that fires late reveals that this process was frozen.
+   */
+  #after(waitMs: number, run: () => void): void {
+    if (this.#isOver) return;
+    const { clock, timers } = this.#deps;
+    const nowMs = clock.monotonicMs();
+    this.#state.lease.awake(nowMs, nowMs + waitMs);
+    this.#timer?.cancel();
+    this.#timer = timers.after(waitMs, run);
+  }
+
+  #unreachable(): ApiError {
+    const message = `the coordinator of group "${this.#state.facts.group}" does not answer`;
+    return new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+  }
+}

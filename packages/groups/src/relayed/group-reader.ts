@@ -1,0 +1,223 @@
+/**
+ * Reads one partition for a group consumer, and buffers at most one response of records. It
+ * recovers by itself from a missing leader, from records that retention has deleted, and from log
+ * truncation.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
+import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import type { ReadEnd } from '@relevo/replicas/partition-io';
+import type { Caller } from '@relevo/services/core/caller';
+import { LogTruncated } from '@relevo/services/relay/records';
+import type { Consumer, NextOffset } from '@relevo/services/relay/records';
+import type { Relay } from '@relevo/services/relay/relay';
+import { EARLIEST } from '../log-offsets.ts';
+import type { LogOffsets } from '../log-offsets.ts';
+
+export interface GroupReaderDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly relay: Pick<Relay, 'consume'>;
+}
+
+export interface GroupReaderOptions extends NextOffset {
+  readonly group: string;
+  readonly topic: string;
+  readonly partition: number;
+  readonly caller: Caller;
+  readonly upTo: ReadEnd;
+}
+
+export interface GroupReaderEvents {
+  /** Called when the reader has new records for `take`, or new offsets for `skip`. */
+  ready(): void;
+  /** The caller may not read the topic. */
+  refused(error: ApiError): void;
+}
+
+/** Consecutive records of one partition, and any gap that retention has left before them. */
+export interface Portion {
+  readonly records: readonly ConsumedRecord[];
+  /** If set, retention has deleted the records from this offset up to the first of `records`. */
+  readonly missingFrom: number | undefined;
+}
+
+export class GroupReader {
+  readonly topic: string;
+  readonly partition: number;
+  readonly #deps: GroupReaderDeps;
+  readonly #group: string;
+  readonly #caller: Caller;
+  readonly #upTo: ReadEnd;
+  readonly #events: GroupReaderEvents;
+  #consumer: Consumer | undefined;
+  #records: readonly ConsumedRecord[] = [];
+  #next: NextOffset;
+  /** The offset that the underlying consumer has reached, counting markers and aborted records. */
+  #readTo: NextOffset | undefined;
+  #missingFrom: number | undefined;
+  #failures = 0;
+  #retry: TimerHandle | undefined;
+  #isStopped = false;
+  /** The buffered records were dropped for lack of memory, and nothing is read until `resume`. */
+  #isSuspended = false;
+
+  constructor(deps: GroupReaderDeps, options: GroupReaderOptions, events: GroupReaderEvents) {
+    this.#deps = deps;
+    this.#group = options.group;
+    this.#caller = options.caller;
+    this.#upTo = options.upTo;
+    this.topic = options.topic;
+    this.partition = options.partition;
+    this.#next = options;
+    this.#events = events;
+  }
+
+  start(): void {
+    const request = {
+      topic: this.topic,
+      partitions: [this.partition],
+      from: this.#next,
+      upTo: this.#upTo,
+    };
+    this.#consumer = this.#deps.relay.consume(this.#caller, request, {
+      records: (records) => {
+        this.#failures = 0;
+        this.#records = this.#records.length === 0 ? records : [...this.#records, ...records];
+        this.#events.ready();
+        return this.#records.length === 0;
+      },
+      advanced: (next) => {
+        this.#readTo = next;
+        if (next.offset > this.#next.offset) this.#events.ready();
+      },
+      reclaim: () => {
+        if (this.#records.length === 0) return;
+        this.#consumer?.stop();
+        this.#readTo = undefined;
+        this.#records = [];
+        this.#isSuspended = true;
+      },
+      end: (error) => void this.#failed(error),
+    });
+  }
+
+  get hasRecords(): boolean {
+    return this.#records.length > 0;
+  }
+
+  /**
+   * Restarts a reader that was suspended for lack of memory. Returns false if it was not suspended.
+   */
+  resume(): boolean {
+    if (!this.#isSuspended || this.#isStopped) return false;
+    this.#isSuspended = false;
+    this.start();
+    return true;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#records = [];
+    this.#retry?.cancel();
+    this.#consumer?.stop();
+  }
+
+  /**
+   * Removes and returns up to `recordsMax` buffered records, or undefined if there are none yet.
+   */
+  take(recordsMax: number): Portion | undefined {
+    const records = this.#records.slice(0, recordsMax);
+    const last = records.at(-1);
+    if (last === undefined) return undefined;
+    this.#records = this.#records.slice(recordsMax);
+    this.#next = { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
+    const missingFrom = this.#missingFrom;
+    this.#missingFrom = undefined;
+    // Tell the consumer that the buffer is empty only after `take` has returned, because the
+    // consumer may deliver more records synchronously.
+    if (this.#records.length === 0) this.#deps.timers.soon(() => this.#consumer?.drained());
+    return { records, missingFrom };
+  }
+
+  /**
+   * Advances past the transaction markers and aborted records that follow the last record from
+   * `take`. Returns the new position, or undefined if there is nothing to skip.
+   */
+  skip(): NextOffset | undefined {
+    const to = this.#readTo;
+    if (this.#isStopped || this.#records.length > 0) return undefined;
+    if (to === undefined || to.offset <= this.#next.offset) return undefined;
+    this.#next = to;
+    return to;
+  }
+
+  /**
+   * Handles the end of the underlying consumer, usually by starting a new one. Buffered records are
+   * dropped, and read again.
+   */
+  async #failed(error: unknown): Promise<void> {
+    if (this.#isStopped) return;
+    this.#consumer = undefined;
+    this.#readTo = undefined;
+    this.#records = [];
+    const name = partitionName(this.topic, this.partition);
+    const group = this.#group;
+    try {
+      if (error instanceof LogTruncated) {
+        const { offset } = error;
+        const event = 'records that a group had read were replaced: it reads the new ones';
+        this.#deps.logger.warn(event, { group, partition: name, offset });
+        this.#next = { offset, leaderEpoch: -1 };
+        this.start();
+        return;
+      }
+      if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE') {
+        await this.#skipMissing(name);
+        return;
+      }
+    } catch (thrown) {
+      this.#again(name, thrown);
+      return;
+    }
+    this.#again(name, error);
+  }
+
+  /**
+   * Continues at the start of the log after OFFSET_OUT_OF_RANGE: retention was faster than the
+   * group, or the log was lost.
+   */
+  async #skipMissing(name: string): Promise<void> {
+    const start = await this.#deps.offsets.find(this.topic, this.partition, EARLIEST);
+    if (this.#isStopped) return;
+    const { offset } = this.#next;
+    const fields = { group: this.#group, partition: name, from: offset, to: start };
+    if (start > offset) {
+      const event = 'records were deleted before a group has read them';
+      this.#deps.logger.warn(event, { ...fields, do: 'raise retention.ms, or add consumers' });
+      this.#missingFrom ??= offset;
+    } else {
+      this.#deps.logger.warn('the log has become shorter: a group starts at its beginning', fields);
+    }
+    this.#next = { offset: start, leaderEpoch: -1 };
+    this.start();
+  }
+
+  #again(partition: string, error: unknown): void {
+    if (this.#isStopped) return;
+    if (error instanceof ApiError && error.code === 'TOPIC_AUTHORIZATION_FAILED') {
+      this.#events.refused(error);
+      return;
+    }
+    const reason = error instanceof Error ? error.message : String(error);
+    const event = 'a group cannot read a partition, still trying';
+    this.#deps.logger.warn(event, { group: this.#group, partition, reason });
+    const waitMs = backoffMs(DEFAULT_RETRY, this.#failures++, this.#deps.random);
+    this.#retry = this.#deps.timers.after(waitMs, () => this.start());
+  }
+}

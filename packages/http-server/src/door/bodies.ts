@@ -1,0 +1,153 @@
+/** Reads HTTP request bodies, with a size limit per body and a memory limit for all of them. */
+import { Buffer } from 'node:buffer';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { Semaphore } from '@relevo/base/semaphore';
+import type { ThreadClient } from '@relevo/base/thread-usage';
+import { excessIn } from '@relevo/http-api/json-text';
+import { BODIES_BYTES_MAX } from '@relevo/http-api/limits';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { LIGHT_BYTES_MAX, limitFor } from '@relevo/services/core/producer-gate';
+import { apparentCoding, codingsIn, decompress } from './content-codings.ts';
+import { invalid } from './problems.ts';
+import { tooManyLargeRequests } from './uploads.ts';
+import type { Uploads } from './uploads.ts';
+import { whenClosed } from './when-closed.ts';
+
+export class Bodies {
+  readonly #codecs: CompressionCodecs;
+  readonly #uploads: Uploads;
+  /**
+   * Lets only one body be decompressed at a time: the resulting size is not known in advance, and
+   * fsyncs need the same thread pool.
+   */
+  readonly #decompressing = new Semaphore(1);
+  #heldBytes = 0;
+
+  constructor(codecs: CompressionCodecs, uploads: Uploads) {
+    this.#uploads = uploads;
+    this.#codecs = codecs;
+  }
+
+  /**
+   * Reads and decompresses a request's body. Its bytes count towards the memory limit for all
+   * bodies until the response has ended. A body with records has a `writer`, and is paced by `Uploads`.
+   */
+  async read(
+    request: IncomingMessage,
+    response: ServerResponse,
+    bytesMax: number,
+    writer?: ThreadClient,
+  ): Promise<Uint8Array> {
+    const codings = codingsIn(request.headers['content-encoding']);
+    let body = await this.#receive(request, response, bytesMax, writer);
+    if (codings.length === 0 || body.length === 0) return body;
+    const { socket } = request;
+    await this.#decompressing.acquire();
+    try {
+      if (socket.destroyed) throw gone();
+      for (const coding of codings) body = await decompress(coding, body, bytesMax, this.#codecs);
+    } finally {
+      this.#decompressing.release();
+    }
+    const { length } = body;
+    if (socket.destroyed) throw gone();
+    if (this.#heldBytes + length > limitFor(length, BODIES_BYTES_MAX)) throw tooManyLargeRequests();
+    this.#heldBytes += length;
+    whenClosed(response, socket, () => (this.#heldBytes -= length));
+    return body;
+  }
+
+  #receive(
+    request: IncomingMessage,
+    response: ServerResponse,
+    bytesMax: number,
+    writer: ThreadClient | undefined,
+  ): Promise<Uint8Array> {
+    const length = request.headers['content-length'];
+    const tooLarge = (): ApiError =>
+      new ApiError(
+        'MESSAGE_TOO_LARGE',
+        `the body has more than ${bytesMax} bytes: send less at a time`,
+      );
+    return new Promise((resolve, reject: (error: unknown) => void) => {
+      if (Number(length) > bytesMax) throw tooLarge();
+      if (request.destroyed) throw gone();
+      const chunks: Uint8Array[] = [];
+      let bytes = 0;
+      let turn: Promise<() => void> | undefined;
+      const refuse = (error: unknown): void => {
+        request.off('data', take).off('end', end).resume();
+        chunks.length = 0;
+        reject(error);
+      };
+      const take = (chunk: Uint8Array): void => {
+        chunks.push(chunk);
+        bytes += chunk.length;
+        this.#heldBytes += chunk.length;
+        const heldMax = limitFor(Number(length ?? bytes), BODIES_BYTES_MAX);
+        if (bytes > bytesMax) return refuse(tooLarge());
+        if (this.#heldBytes > heldMax) return refuse(tooManyLargeRequests());
+        if (!writer || turn || Number(length ?? bytes) <= LIGHT_BYTES_MAX) return;
+        request.pause();
+        turn = this.#uploads.turn(writer);
+        turn.then(() => request.resume(), refuse);
+      };
+      const end = (): void => {
+        const body = Buffer.concat(chunks.splice(0));
+        if (turn === undefined) return resolve(body);
+        turn.then((endTurn) => {
+          whenClosed(response, request.socket, this.#uploads.count(bytes));
+          endTurn();
+          resolve(body);
+        }, reject);
+      };
+      request.on('data', take).once('end', end);
+      response.once('close', () => {
+        this.#heldBytes -= bytes;
+        request.off('data', take);
+        if (!request.readableEnded) reject(gone());
+      });
+    });
+  }
+}
+
+const gone = (): ApiError => invalid('the connection has ended before the body');
+
+/** The text of JSON or JSON lines: UTF-8, or UTF-16 with a byte order mark, as PowerShell saves it. */
+export function jsonText(body: Uint8Array): string {
+  let text: string;
+  try {
+    text = new TextDecoder(charsetOf(body), { fatal: true }).decode(body);
+  } catch {
+    const coding = apparentCoding(body);
+    if (coding !== undefined)
+      throw invalid(`the body is compressed: send the header "Content-Encoding: ${coding}"`);
+    throw invalid('the body is not JSON, because it is not UTF-8 text: convert it');
+  }
+  const excess = excessIn(text);
+  if (excess !== undefined)
+    throw invalid(
+      `the JSON is too large, because ${excess}: send less at a time, or send values as strings`,
+    );
+  return text;
+}
+
+export const charsetOf = (body: Uint8Array): string =>
+  body[0] === 0xff ? 'utf-16le' : body[0] === 0xfe ? 'utf-16be' : 'utf-8';
+
+/** Parses a body as a JSON object. On failure, `advice` tells the client what to send instead. */
+export function jsonObject(
+  text: string,
+  advice = 'send a JSON object',
+): Readonly<Record<string, unknown>> {
+  let parsed: unknown;
+  try {
+    parsed = text.trim() === '' ? {} : JSON.parse(text);
+  } catch (error) {
+    throw invalid(`the body is not JSON (${messageOf(error)}): ${advice}`);
+  }
+  if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed))
+    return parsed as Record<string, unknown>;
+  throw invalid(`the body is not an object: ${advice}`);
+}

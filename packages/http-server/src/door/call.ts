@@ -1,0 +1,88 @@
+/** What the handler of a route gets, and what it must return. */
+import type { IncomingHttpHeaders } from 'node:http';
+import type { Ports } from '@relevo/base/ports';
+import type { GroupServices } from '@relevo/groups/create-group-services';
+import type { CheckedInput, Output, RouteName, Routes } from '@relevo/http-api/api';
+import type { Mirrors } from '@relevo/mirrors/create-mirrors';
+import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import type { Caller } from '@relevo/services/core/caller';
+import type { ClusterServices } from '@relevo/services/core/cluster-services';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { Produces } from '@relevo/services/core/produces';
+import type { Relay } from '@relevo/services/relay/relay';
+import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
+import type { SecurityServices } from '@relevo/services/security/create-security';
+import type { Applicant } from '@relevo/services/security/logins';
+import type { Login } from '@relevo/services/security/sessions';
+import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
+import type { InspectionServices } from '../inspection/create-inspection.ts';
+import type { StatelessServices } from '../stateless/create-stateless.ts';
+
+export interface HttpDoorDeps
+  extends
+    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'threadBudget'>,
+    Omit<ClusterServices, 'component' | 'watches'>,
+    GroupServices,
+    InspectionServices,
+    Pick<MqttServices, 'mqttClients'>,
+    SchemaServices,
+    SecurityServices,
+    StatelessServices {
+  readonly config: NodeConfig;
+  readonly codecs: CompressionCodecs;
+  readonly relay: Relay;
+  readonly produces: Pick<Produces, 'pool'>;
+  readonly mirrors: Mirrors;
+  readonly fetchBudget: FetchBudget;
+  readonly queues: QueueAdmin;
+  readonly transactionAdmin: TransactionAdmin;
+}
+
+export interface Call {
+  readonly caller: Caller;
+  readonly applicant: Applicant;
+  /** The client's authentication. Undefined only on a route that needs none (`isOpen`). */
+  readonly login: Login | undefined;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: Uint8Array;
+  /** Aborted when the client disconnects, loses its login or a right, or the broker stops. */
+  readonly signal: AbortSignal;
+  /** Reserves fetch memory for the records of the response, until it is sent. */
+  readonly reservation: Reservation;
+}
+
+export interface StreamEvent<Data> {
+  /** The type of the server-sent event. Default: `message`. */
+  readonly event?: string;
+  readonly id?: string;
+  /** The event's payload. Without it, the event only keeps the stream alive. */
+  readonly data?: Data | Record<string, never>;
+}
+
+/** The handlers of a table of routes. */
+export type Handlers<Table> = {
+  readonly [Name in keyof Table & RouteName]: (
+    input: CheckedInput<Name>,
+    call: Call,
+  ) => Routes[Name] extends { isStream: true }
+    ? AsyncIterable<StreamEvent<Output<Name>>>
+    : Promise<Answer<Output<Name>>>;
+};
+
+/**
+ * A handler's return type. If the route's output has no fields, the handler may return anything.
+ */
+type Answer<Value> = string extends keyof Value ? unknown : Value;
+
+/** The `warnings` field to spread into a response. It is left out if there are no warnings. */
+export const warningsField = (warnings: readonly string[]): { warnings?: readonly string[] } =>
+  warnings.length > 0 ? { warnings } : {};
+
+export const settingsIn = (
+  values: Readonly<Record<string, string | number | boolean>>,
+): Map<string, string> =>
+  new Map(Object.entries(values).map(([name, value]) => [name, String(value)]));

@@ -1,0 +1,89 @@
+import { totalLag } from '@relevo/domain/group-lag';
+import type { ResetTarget } from '@relevo/groups/reset-plan';
+import type { CheckedInput } from '@relevo/http-api/api';
+import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
+import type { Handlers, HttpDoorDeps } from '../call.ts';
+import { invalid } from '../problems.ts';
+import { shown } from '../record-bodies.ts';
+import { TAKE_TOKEN } from '../tokens.ts';
+
+export const groupHandlers = ({
+  admin,
+  groupTakes,
+  groupService,
+  groupAdmin,
+  overview,
+  topicConsumers,
+}: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
+  takeRecords: async (input, { caller, signal, reservation }) => {
+    const { records = [], taken } =
+      (await groupTakes.take(caller, { ...input, signal, reservation })) ?? {};
+    return {
+      records: records.map((record) => shown(record, input)),
+      token: taken && TAKE_TOKEN.write(taken),
+    };
+  },
+  commitRecords: async ({ group, token }, { caller }) => {
+    const taken = TAKE_TOKEN.read(token);
+    if (taken.group !== group)
+      throw invalid(`the token belongs to the group "${taken.group}": commit it there`);
+    await groupTakes.commit(caller, taken);
+  },
+  listGroups: async (_, { caller }) => {
+    const [{ groups, missingBrokers }, lags] = await Promise.all([
+      groupService.list(caller),
+      overview.lags(caller),
+    ]);
+    const listed = groups.filter(({ type }) => type !== 'share');
+    return {
+      groups: listed.map((one) => ({
+        members: one.memberCount,
+        topics: [],
+        stalls: 0,
+        ...one,
+        ...lags.get(one.group),
+      })),
+      missingBrokers,
+    };
+  },
+  listConsumers: async ({ topic }, { caller }) => {
+    // Look the topic up first, so that a misspelt name gets an error instead of an empty list.
+    await admin.describeTopics(caller, [topic]);
+    return topicConsumers.list(caller, topic);
+  },
+  describeGroup: async ({ group }, { caller }) => {
+    const status = await groupAdmin.describe(caller, group);
+    return {
+      history: [],
+      ...(await overview.lags(caller, group)).get(group),
+      ...status,
+      ...totalLag(status.partitions),
+      members: status.members.map((member) => ({ ...member, ...member.caller })),
+      partitions: status.partitions.map((at) => ({
+        committedOffset: at.committed?.offset,
+        metadata: at.committed?.metadata || undefined,
+        endOffset: at.log?.highWatermark,
+        ...at,
+      })),
+    };
+  },
+  resetGroup: async (input, { caller }) => {
+    const offsets = await groupAdmin.reset(caller, { ...input, to: targetOf(input.to) });
+    return {
+      offsets: offsets.map((at) => ({
+        ...at,
+        error: at.error === 'NONE' ? undefined : at.message,
+        note: at.error === 'NONE' && at.message !== '' ? at.message : undefined,
+      })),
+    };
+  },
+  deleteGroup: (input, { caller }) => groupService.call(caller, 'deleteGroup', input),
+});
+
+function targetOf(to: CheckedInput<'resetGroup'>['to']): ResetTarget {
+  if (typeof to === 'string') return { kind: to };
+  if ('offset' in to) return { kind: 'offset', offset: to.offset };
+  return 'shiftBy' in to
+    ? { kind: 'shift', by: to.shiftBy }
+    : { kind: 'time', timestampMs: to.timestamp };
+}

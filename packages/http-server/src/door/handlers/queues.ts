@@ -1,0 +1,124 @@
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import type { JobAction } from '@relevo/client-core/work/leader-messages';
+import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import type { ApiRecord, Output } from '@relevo/http-api/api';
+import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
+import { jobRecords } from '../../inspection/job-records.ts';
+import { settingsIn } from '../call.ts';
+import type { Call, Handlers, HttpDoorDeps } from '../call.ts';
+import { shown } from '../record-bodies.ts';
+import { JOB_TOKEN } from '../tokens.ts';
+
+/**
+ * Characters of a job's key or value that a preview shows. This is a multiple of 4, so that base64
+ * stays valid when it is cut.
+ */
+const PREVIEW_LENGTH = 256;
+
+type Preview = Output<'peekJobs'>['jobs'][number]['preview'];
+
+export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES> {
+  const { jobTakes, queues, groupService, deadLetterCounts, pages } = deps;
+  const acknowledge = (
+    { queue, token }: Readonly<Record<'queue' | 'token', string>>,
+    { caller }: Call,
+    action: JobAction,
+  ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_TOKEN.read(token), action);
+  return {
+    takeJobs: async (input, { caller, signal, reservation }) => {
+      const jobs = await jobTakes.take(caller, {
+        ...input,
+        group: input.queue,
+        signal,
+        reservation,
+      });
+      return {
+        jobs: jobs.map(({ record, lock, attempt, lockMs }) => ({
+          token: JOB_TOKEN.write(lock),
+          attempt,
+          lockMs,
+          ...shown(record, input),
+        })),
+      };
+    },
+    extendJob: ({ progress, ...job }, call) =>
+      acknowledge(job, call, { case: 'renew', value: { progress: bytesOf(progress) } }),
+    acceptJob: ({ result, ...job }, call) =>
+      acknowledge(job, call, { case: 'accept', value: { result: bytesOf(result) } }),
+    releaseJob: ({ error, delayMs, ...job }, call) =>
+      acknowledge(job, call, { case: 'release', value: { error, delayMs } }),
+    rejectJob: ({ reason, ...job }, call) =>
+      acknowledge(job, call, { case: 'reject', value: { reason } }),
+    listQueues: async (_, { caller }) => {
+      const { groups, missingBrokers } = await groupService.list(caller);
+      const listed = groups.filter(({ type }) => type === 'share');
+      const counts = await deadLetterCounts.of(
+        caller,
+        listed.map(({ group }) => group),
+      );
+      return {
+        queues: listed.map(({ group, state, memberCount }) => ({
+          queue: group,
+          state,
+          workers: memberCount,
+          deadLetters: counts.get(group),
+        })),
+        missingBrokers,
+      };
+    },
+    describeQueue: async ({ queue }, { caller }) => {
+      const { state, settings, members, partitions } = await queues.describe(caller, queue);
+      return {
+        state,
+        settings,
+        deadLetters: (await deadLetterCounts.of(caller, [queue])).get(queue),
+        workers: members.map((member) => ({ ...member, ...member.caller })),
+        partitions: partitions.map((at) => ({
+          ...at,
+          unfinished: at.lag < 0 ? undefined : at.lag,
+        })),
+      };
+    },
+    peekJobs: async (input, { caller }) => {
+      const jobs = await queues.peek(caller, { ...input, group: input.queue });
+      const previews = new Map<number, Preview>();
+      if (input.preview) {
+        const { id: topicId } = await pages.open(caller, input.topic);
+        const offsets = jobs.map(({ offset }) => offset).sort((a, b) => a - b);
+        const records = jobRecords(deps, { ...input, topicId }, offsets, (stored) =>
+          deps.recordCodec.decode(caller, stored, input),
+        );
+        for await (const record of records)
+          previews.set(record.offset, previewOf(shown(record, { ...input, values: 'text' })));
+      }
+      return { jobs: jobs.map((job) => ({ ...jobOf(job), preview: previews.get(job.offset) })) };
+    },
+    alterQueueSettings: async ({ queue, set, unset }, { caller }) => ({
+      settings: await queues.alter(caller, queue, () => ({ set: settingsIn(set), unset })),
+    }),
+    deleteQueue: ({ queue }, { caller }) => queues.delete(caller, queue),
+  };
+}
+
+export const jobOf = (
+  job: JobStatus & { readonly offset: number },
+): Output<'peekJobs'>['jobs'][number] => ({
+  ...job,
+  attempts: job.deliveryCount,
+  holder: job.member,
+  progress: job.progress && utf8Decode(job.progress),
+  result: job.result && utf8Decode(job.result),
+});
+
+function previewOf(record: ApiRecord): Preview {
+  // Encoding and decoding copies the prefix. A mere slice would keep the whole text in memory.
+  const cut = (text: unknown): string | null =>
+    typeof text === 'string' ? utf8Decode(utf8Encode(text.slice(0, PREVIEW_LENGTH))) : null;
+  const { headers: _, ...fields } = record;
+  const [key, value] = [cut(record.key), cut(record.value)];
+  const isCut = key !== record.key || value !== record.value;
+  return { ...fields, key, value, isCut };
+}
+
+const bytesOf = (text: string | undefined): Uint8Array | undefined =>
+  text === undefined ? undefined : utf8Encode(text);

@@ -1,0 +1,260 @@
+import { ApiError } from '@relevo/base/errors';
+import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
+import { CURSOR_PARTITIONS_MAX, RECORDS_MAX } from '@relevo/http-api/limits';
+import type { RECORD_ROUTES } from '@relevo/http-api/routes/records';
+import type { Skipped } from '@relevo/node/peers/calls/search';
+import { deletedBefore } from '../../stateless/pages.ts';
+import type { PageRequest } from '../../stateless/pages.ts';
+import { merged } from '../../stateless/skipped.ts';
+import type { Call, Handlers, HttpDoorDeps, StreamEvent } from '../call.ts';
+import { invalid } from '../problems.ts';
+import { shown } from '../record-bodies.ts';
+import { SEARCH_CURSOR, cursorIn, cursorText, endTimeIn, startIn } from '../tokens.ts';
+import type { Cursor } from '../tokens.ts';
+import { jobOf } from './queues.ts';
+import { writeRecords } from './write-records.ts';
+
+/** How often an idle event stream sends a keep-alive and looks for new partitions. */
+const QUIET_MS = 5_000;
+/** An offset beyond the end of any log. It is the largest that a paging cursor can hold. */
+const BEYOND_ANY_LOG = 10 ** 15 - 1;
+
+type Reading = CheckedInput<'followRecords'>;
+
+export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTES> => ({
+  writeRecords: (input, call) => writeRecords(deps, input, call),
+  readRecords: async (input, call) => {
+    const at = await place(deps, input, call, input.cursor ? cursorIn(input.cursor) : undefined);
+    const { records, positions, atEnd } = await deps.pages.read(call.caller, { ...input, ...at });
+    const skipped = input.cursor
+      ? []
+      : [...at.positions].flatMap(([partition, { offset }]) =>
+          deletedBefore(startIn(input.from), partition, offset),
+        );
+    // Look up offset ranges that cannot be read, to report them as skipped. Do so only at the end
+    // or after a short page, so that clients that are catching up or long-polling are not slowed.
+    if (atEnd || (input.waitMs === 0 && records.length < input.limit))
+      skipped.push(
+        ...(await deps.pages.readable(at.topic, 'latest', positions.keys(), at.upTo)).skipped,
+      );
+    return {
+      records: records.map((record) => shown(record, input)),
+      cursor: cursorText({ ...at, positions }),
+      atEnd,
+      skipped: skipped.length > 0 ? merged(skipped) : undefined,
+    };
+  },
+  followRecords: (input, call) => follow(deps, input, call),
+  readNewestRecords: (input, call) => readNewest(deps, input, call),
+  searchRecords: (input, call) => searchRecords(deps, input, call),
+  emptyTopic: async ({ topic, partitions }, { caller, body }) => {
+    // Refuse a body: it may list partitions, and ignoring it would delete records from others too.
+    if (body.length > 0) throw invalid('this route takes no body: choose with ?partitions=0,1,2');
+    const ranges = await deps.purges.empty(caller, topic, partitions);
+    return { deleted: ranges.map((range) => ({ ...range, to: range.end })) };
+  },
+  traceRecord: async (input, { caller, reservation }) => {
+    const fate = await deps.fates.of(caller, input);
+    const [record = fate.record] = await deps.recordCodec.decode(caller, [fate.record], {
+      ...input,
+      reservation,
+    });
+    const queues = fate.queues.map((job) => ({
+      ...jobOf({ ...job, offset: input.offset }),
+      queue: job.queue,
+    }));
+    return { ...fate, record: shown(record, input), queues };
+  },
+});
+
+async function searchRecords(
+  { pages, search }: HttpDoorDeps,
+  input: CheckedInput<'searchRecords'>,
+  { caller, reservation }: Call,
+): Promise<Output<'searchRecords'>> {
+  const { key, header, text, field, ignoreCase, cel, limit, budgetMs } = input;
+  const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
+  const topic = await pages.open(caller, input.topic, before?.topicId);
+  const from = before?.from ?? String(input.from);
+  const [start, beforeMs] = [startIn(from), endTimeIn(input.until)];
+  const isPeriod = beforeMs !== undefined && typeof start === 'object' && 'timestampMs' in start;
+  if (isPeriod && beforeMs <= start.timestampMs)
+    throw invalid('until: the end time must be after the time in `from`');
+  const sinceMs = isPeriod ? start.timestampMs : undefined;
+  const isPending = ({ reason }: Skipped): boolean => reason === 'unavailable';
+  const pending = before?.skipped.filter(isPending).map(({ partition }) => partition);
+  const added = await pages.readable(topic, start, pending ?? input.partitions);
+  const missing = added.skipped.find(isPending);
+  // Fail if only unavailable partitions are left. Otherwise a client that repeats the search until
+  // it gets no cursor would spin while a partition is down.
+  if (
+    missing &&
+    added.ranges.length === 0 &&
+    (before?.covered ?? []).every(({ to, end }) => to >= end)
+  )
+    throw new ApiError(
+      'LEADER_NOT_AVAILABLE',
+      `partition ${missing.partition} cannot be searched now: ${missing.detail}`,
+    );
+  const found = await search.run(
+    caller,
+    topic,
+    {
+      filter: { key, header, text, field, ignoreCase, cel, sinceMs, beforeMs },
+      covered: [
+        ...(before?.covered ?? []),
+        ...added.ranges.map((range) => ({ ...range, to: range.from })),
+      ],
+      limit,
+      budgetMs,
+      decodeAs: input.decode ? caller : undefined,
+    },
+    reservation,
+  );
+  const earlier = before?.skipped.filter((part) => !isPending(part)) ?? [];
+  const skipped = merged([...earlier, ...added.skipped, ...found.skipped]);
+  // Find the partitions whose search an error has stopped. One that only skipped deleted records
+  // also reports an error, but its search continues.
+  const stuck = found.covered.flatMap(({ partition, to, end, error }): Skipped[] =>
+    error === undefined ||
+    to >= end ||
+    found.skipped.some((part) => part.partition === partition && part.reason === 'deleted')
+      ? []
+      : [{ partition, from: to, to: end, reason: 'unavailable', detail: error }],
+  );
+  const isComplete = !skipped.some(isPending) && found.covered.every(({ to, end }) => to >= end);
+  return {
+    ...found,
+    records: found.records.map((record) => shown(record, input)),
+    skipped: [...stuck, ...skipped],
+    cursor: isComplete
+      ? undefined
+      : SEARCH_CURSOR.write({ topicId: topic.id, covered: found.covered, skipped, from }),
+  };
+}
+
+async function readNewest(
+  { pages, newestRecords, recordCodec }: HttpDoorDeps,
+  input: CheckedInput<'readNewestRecords'>,
+  { caller, reservation }: Call,
+): Promise<Output<'readNewestRecords'>> {
+  const cursor = input.cursor ? cursorIn(input.cursor) : undefined;
+  const topic = await pages.open(caller, input.topic, cursor?.topicId);
+  const wanted = [...(cursor?.positions.keys() ?? input.partitions ?? topic.partitions.keys())];
+  checkCursorSize(wanted);
+  const {
+    records: stored,
+    skipped,
+    ends,
+    hasMore,
+  } = await newestRecords.read(caller, {
+    topic,
+    ends: new Map(wanted.map((at) => [at, cursor?.positions.get(at)?.offset ?? BEYOND_ANY_LOG])),
+    beforeMs: endTimeIn(input.until),
+    limit: input.limit,
+    reservation,
+  });
+  const positions = new Map([...ends].map(([at, offset]) => [at, { offset, leaderEpoch: -1 }]));
+  const records = await recordCodec.decode(caller, stored, { ...input, reservation });
+  const rest = stored.slice(records.length).reverse();
+  for (const { partition, offset } of rest)
+    positions.set(partition, { offset: offset + 1, leaderEpoch: -1 });
+  return {
+    records: records.map((record) => shown(record, input)),
+    skipped,
+    cursor:
+      hasMore || rest.length > 0
+        ? cursorText({ topicId: topic.id, isWhole: false, positions })
+        : undefined,
+  };
+}
+
+function checkCursorSize(partitions: readonly number[]): void {
+  if (partitions.length > CURSOR_PARTITIONS_MAX)
+    throw invalid(
+      `a cursor holds up to ${CURSOR_PARTITIONS_MAX} partitions: choose some with ?partitions=0,1,2`,
+    );
+}
+
+/**
+ * Resolves the offset in each partition at which the next page of records begins. A partition that
+ * was added after the paging cursor was issued is read from its beginning.
+ */
+async function place(
+  { pages }: HttpDoorDeps,
+  input: Reading,
+  { caller, signal, reservation }: Call,
+  cursor: Cursor | undefined,
+): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
+  const topic = await pages.open(
+    caller,
+    input.topic,
+    cursor?.topicId,
+    cursor?.positions.keys() ?? input.partitions,
+  );
+  const upTo = input.isolation === 'read_committed' ? 'stable' : 'committed';
+  const isWhole = cursor?.isWhole ?? input.partitions === undefined;
+  const positions = new Map(cursor?.positions);
+  const wanted = [
+    ...(isWhole ? topic.partitions.keys() : (cursor?.positions.keys() ?? input.partitions ?? [])),
+  ];
+  checkCursorSize(wanted);
+  const missing = wanted.filter((partition) => !positions.has(partition));
+  for (const { partition, from } of await pages.ranges(
+    topic,
+    cursor ? 'earliest' : startIn(input.from),
+    missing,
+    upTo,
+  )) {
+    positions.set(partition, { offset: from, leaderEpoch: -1 });
+  }
+  return {
+    topic,
+    topicId: topic.id,
+    isWhole,
+    positions,
+    upTo,
+    signal,
+    reservation,
+    decode: input.decode,
+  };
+}
+
+async function* follow(
+  deps: HttpDoorDeps,
+  input: Reading,
+  call: Call,
+): AsyncGenerator<StreamEvent<ApiRecord>> {
+  const last = call.headers['last-event-id']?.toString() || input.cursor;
+  let at = await place(deps, input, call, last ? cursorIn(last) : undefined);
+  // Send a cursor at once: a client that reconnects before the first record must resume here, and
+  // not at a later `latest`.
+  yield { event: 'ready', id: cursorText(at), data: {} };
+  while (!call.signal.aborted) {
+    const positions = yield* eventsOfPage(deps, input, call, at);
+    at = await place(deps, input, call, { ...at, positions });
+  }
+}
+
+/**
+ * Yields one page of records as events, and returns the positions after it. The records can then be
+ * garbage-collected, even while the next page is awaited.
+ */
+async function* eventsOfPage(
+  { pages }: HttpDoorDeps,
+  input: Reading,
+  { caller }: Call,
+  at: Awaited<ReturnType<typeof place>>,
+): AsyncGenerator<StreamEvent<ApiRecord>, Cursor['positions']> {
+  const page = await pages.read(caller, { ...at, limit: RECORDS_MAX, waitMs: QUIET_MS });
+  const cursor = { ...at, positions: new Map(at.positions) };
+  for (const record of page.records) {
+    cursor.positions.set(record.partition, {
+      offset: record.offset + 1,
+      leaderEpoch: record.leaderEpoch,
+    });
+    yield { id: cursorText(cursor), data: shown(record, input) };
+  }
+  if (page.records.length === 0) yield {};
+  return page.positions;
+}

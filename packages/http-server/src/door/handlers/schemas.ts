@@ -1,0 +1,56 @@
+import { defined } from '@relevo/base/assert';
+import {
+  CONTEXT_SETTING,
+  contextSetTo,
+  referencesIn,
+  unqualified,
+} from '@relevo/domain/schema-contexts';
+import type { Output } from '@relevo/http-api/api';
+import type { SCHEMA_ROUTES } from '@relevo/http-api/routes/schemas';
+import { rulesOf } from '@relevo/services/schemas/payload-checks';
+import type { SubjectSummary } from '@relevo/services/schemas/schemas';
+import type { Handlers, HttpDoorDeps } from '../call.ts';
+
+export const schemaHandlers = ({
+  admin,
+  schemas,
+  violations,
+}: HttpDoorDeps): Handlers<typeof SCHEMA_ROUTES> => ({
+  listSubjects: async (_, { caller }) => ({
+    subjects: (await schemas.listSubjects(caller, {})).subjects.map(subjectOf),
+  }),
+  describeSubject: async ({ subject, version = 0 }, { caller }) => {
+    const [schema, versions, settings] = await Promise.all([
+      schemas.getText(caller, { subject, version, deleted: version > 0 }),
+      schemas.versions(caller, subject, true),
+      schemas.getSubjectSettings(caller, { subject }),
+    ]);
+    const references = referencesIn(schema.context, schema.references);
+    return { ...settings, subject, type: schema.type, versions, schema: { ...schema, references } };
+  },
+  describeTopicSchemas: async ({ topic }, { caller }) => {
+    const described = defined(
+      (await admin.describeTopics(caller, [topic]))[0],
+      'the described topic',
+    );
+    const context = contextSetTo(described.topic.config.get(CONTEXT_SETTING)) ?? ':*:';
+    const { subjects } = await schemas.listSubjects(caller, { prefix: `${context}${topic}-` });
+    // TopicRecordNameStrategy appends a record's name, which has no hyphen. So "orders-eu-value" belongs to another topic.
+    const own = subjects.filter(
+      ({ subject }) => !unqualified(subject).includes('-', topic.length + 1),
+    );
+    const validation = { key: 'off', value: 'off' };
+    for (const { part, refuses } of rulesOf(described.topic))
+      validation[part] = refuses ? 'refuse' : 'count';
+    return {
+      subjects: own.map(subjectOf),
+      validation: described.config.length > 0 ? validation : undefined,
+    };
+  },
+  listViolations: (input, { caller }) => violations.list(caller, input),
+});
+
+const subjectOf = ({
+  settings,
+  ...summary
+}: SubjectSummary): Output<'listSubjects'>['subjects'][number] => ({ ...settings, ...summary });

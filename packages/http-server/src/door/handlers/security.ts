@@ -1,0 +1,69 @@
+import { defined } from '@relevo/base/assert';
+import { VERSION } from '@relevo/base/version';
+import type { Output } from '@relevo/http-api/api';
+import type { SECURITY_ROUTES } from '@relevo/http-api/routes/security';
+import { userOf } from '@relevo/services/core/caller';
+import type { Applicant } from '@relevo/services/security/logins';
+import { aclRecord, checkCanMatch, memberRecord } from '@relevo/services/security/security-records';
+import type { Handlers, HttpDoorDeps } from '../call.ts';
+import { brokerUrls } from '../sites.ts';
+
+export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_ROUTES> {
+  const { config, logins, securityAdmin, topics } = deps;
+  return {
+    describeSession: async (_, { caller, applicant, login }) => ({
+      logins: loginsFor(deps, applicant),
+      session: login && {
+        user: userOf(caller.principal),
+        aclMode: securityAdmin.mode,
+        clusterId: config['cluster.id'],
+        version: VERSION,
+        broker: config['node.id'],
+        brokers: brokerUrls(deps),
+      },
+    }),
+    createSession: async (_, { login }) =>
+      logins.newTicket(defined(login, 'the login of a route that is not open')),
+    checkRights: async ({ rights }, { caller }) => ({
+      allowed: rights.map(({ action, type, name }) =>
+        topics.hasRight(caller, action, type, type === 'cluster' ? '' : name),
+      ),
+    }),
+    describeSecurity: async (_, { caller }) => ({
+      users: [
+        ...new Set(
+          [...(await securityAdmin.describe(caller, 'credentials')).values()].map(
+            ({ user }) => user,
+          ),
+        ),
+      ].sort(),
+      rules: [...(await securityAdmin.describe(caller, 'acls')).values()],
+      members: [...(await securityAdmin.describe(caller, 'roleMembers')).values()],
+    }),
+    alterRights: ({ addRules, removeRules, addMembers, removeMembers }, { caller }) =>
+      securityAdmin.alter(caller, ['acls'], () => {
+        addRules.forEach(checkCanMatch);
+        return [
+          ...removeRules.map((rule) => aclRecord(rule, true)),
+          ...removeMembers.map((member) => memberRecord(member, true)),
+          ...addRules.map((rule) => aclRecord(rule, false)),
+          ...addMembers.map((member) => memberRecord(member, false)),
+        ];
+      }),
+    setPassword: ({ user, password }, { caller }) =>
+      securityAdmin.setPassword(caller, user, password),
+    deleteUser: ({ user }, { caller }) =>
+      securityAdmin.alter(caller, ['credentials'], (state) =>
+        securityAdmin.deletionOf([user], state),
+      ),
+  };
+}
+
+function loginsFor(
+  { logins }: HttpDoorDeps,
+  applicant: Applicant,
+): Output<'describeSession'>['logins'] {
+  if (applicant.security.login === 'certificate') return ['certificate'];
+  const mechanisms = logins.acceptsSecrets(applicant) ? logins.mechanisms(applicant) : [];
+  return [...new Set(mechanisms.map((name) => (name === 'OAUTHBEARER' ? 'token' : 'password')))];
+}

@@ -1,0 +1,144 @@
+import { defined } from '@relevo/base/assert';
+import { addingOf, removingOf, replicationFactorOf } from '@relevo/controller/moves';
+import { factorOfTopic } from '@relevo/controller/topic-commands';
+import type { Output } from '@relevo/http-api/api';
+import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
+import { TOPIC_SETTING_MEANINGS } from '@relevo/node/config/setting-meanings';
+import { SharedAnswers } from '@relevo/services/core/shared-answers';
+import type { Metadata, Topic, TopicPartition } from '@relevo/services/core/topics';
+import type { Logs } from '../../inspection/overview.ts';
+import { settingsIn, warningsField } from '../call.ts';
+import type { Handlers, HttpDoorDeps } from '../call.ts';
+
+export function topicHandlers({
+  admin,
+  topics,
+  overview,
+  undo,
+}: HttpDoorDeps): Handlers<typeof TOPIC_ROUTES> {
+  const shared = new SharedAnswers<Output<'listPartitions'>>();
+  return {
+    listTopics: async (_, { caller }) => {
+      const logs = await overview.logs(caller);
+      return { topics: topicsIn(topics.known(caller)).map((topic) => summaryOf(topic, logs)) };
+    },
+    listPartitions: async (_, { caller }) => {
+      const metadata = topics.known(caller);
+      const all = topicsIn(metadata);
+      const answerWith = (logs: Logs): Output<'listPartitions'> => ({
+        topics: all.map((topic) => ({
+          name: topic.name,
+          internal: topic.internal,
+          partitions: partitionsOf(topic, logs),
+        })),
+      });
+      return all.some(({ partitions }) => partitions.some(isBehind))
+        ? answerWith(await overview.logs(caller))
+        : shared.get(metadata, () => Object.freeze(answerWith(() => undefined)));
+    },
+    describeTopic: async ({ topic: name }, { caller }) => {
+      const { topic, config } = defined(
+        (await admin.describeTopics(caller, [name]))[0],
+        'the described topic',
+      );
+      const logs = await overview.logs(caller, [name]);
+      const partitions = partitionsOf(topic, logs).map((at) => ({
+        ...at,
+        ...logs(name, at.partition, at.leader),
+      }));
+      // A setting that has no effect (it has a `note`) is listed only if the user has set it.
+      const settings = config
+        .filter(({ note, isDefault }) => note === '' || !isDefault)
+        .map((setting) => ({ ...setting, meaning: TOPIC_SETTING_MEANINGS[setting.name] }));
+      return {
+        name,
+        topicId: topic.id,
+        internal: topic.internal,
+        mirror: overview.mirrorOf(topic),
+        partitions,
+        settings,
+        ...totalsOf(topic, logs),
+      };
+    },
+    createTopic: async (
+      { name, partitions = -1, replicationFactor = -1, settings },
+      { caller },
+    ) => {
+      const { warnings, ...created } = await admin.createTopic(caller, {
+        name,
+        partitions,
+        replicationFactor,
+        config: settingsIn(settings),
+        assignment: [],
+        validateOnly: false,
+      });
+      return { ...created, ...warningsField(warnings) };
+    },
+    alterTopicSettings: async ({ topic, set, unset }, { caller }) =>
+      warningsField(await admin.alterTopicConfig(caller, topic, { set: settingsIn(set), unset })),
+    addPartitions: (input, { caller }) =>
+      admin
+        .createPartitions(caller, { ...input, assignment: [], validateOnly: false })
+        .then(({ partitions, warnings }) => ({ partitions, ...warningsField(warnings) })),
+    deleteTopic: async ({ topic, purge }, { caller }) =>
+      void (await admin.deleteTopic(caller, topic, undefined, purge)),
+    listDeletedTopics: async (_, { caller }) => ({ topics: await undo.list(caller) }),
+    restoreTopic: ({ topic, topicId = '', as = '' }, { caller }) =>
+      undo.restore(caller, { topic, topicId, newName: as }),
+    purgeTopic: async ({ topic, topicId = '' }, { caller }) => {
+      await undo.purge(caller, { topic, topicId });
+    },
+  };
+}
+
+const isBehind = ({ isr, replicas }: TopicPartition): boolean => isr.length < replicas.length;
+
+const topicsIn = ({ topics }: Metadata): Topic[] =>
+  topics.filter((topic) => 'partitions' in topic).sort((a, b) => (a.name < b.name ? -1 : 1));
+
+function summaryOf(topic: Topic, logs: Logs): Output<'listTopics'>['topics'][number] {
+  const { name, internal, partitions } = topic;
+  return {
+    name,
+    internal,
+    partitions: partitions.length,
+    replicationFactor: factorOfTopic(topic),
+    underReplicated: partitions.filter((one) => one.isr.length < replicationFactorOf(one)).length,
+    offline: partitions.filter(({ leader }) => leader < 0).length,
+    ...totalsOf(topic, logs),
+  };
+}
+
+function totalsOf({ name, partitions }: Topic, logs: Logs): TopicTotals {
+  const led = partitions.flatMap(({ leader }, partition) => logs(name, partition, leader) ?? []);
+  return {
+    uncountedPartitions: partitions.length - led.length,
+    isUpperBound: led.some(({ isContiguous }) => !isContiguous),
+    records: led.reduce((sum, log) => sum + log.endOffset - log.startOffset, 0),
+    sizeBytes:
+      led[0]?.sizeBytes === undefined
+        ? undefined
+        : led.reduce((sum, { sizeBytes = 0 }) => sum + sizeBytes, 0),
+  };
+}
+
+const partitionsOf = (
+  { name, partitions }: Topic,
+  logs: Logs,
+): Output<'listPartitions'>['topics'][number]['partitions'] =>
+  partitions.map((known, partition) => {
+    const { leader, replicas, isr, move } = known;
+    const lagOf = (replica: number): number => {
+      const [ofLeader, own] = [logs(name, partition, leader), logs(name, partition, replica)];
+      return ofLeader && own ? Math.max(0, ofLeader.endOffset - own.endOffset) : -1;
+    };
+    return {
+      partition,
+      leader,
+      replicas,
+      isr,
+      adding: move && addingOf(known),
+      removing: move && removingOf(known),
+      lag: isBehind(known) ? replicas.map(lagOf) : undefined,
+    };
+  });

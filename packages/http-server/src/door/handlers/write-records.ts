@@ -1,0 +1,90 @@
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { SCHEMAS_LEVEL } from '@relevo/controller/features';
+import type { CheckedInput, Output } from '@relevo/http-api/api';
+import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
+import { unlessNotFound } from '@relevo/schema/json-records';
+import type { Encoded } from '../../stateless/keyed-sends.ts';
+import type { SchemaIds } from '../../stateless/record-codec.ts';
+import { warningsField } from '../call.ts';
+import type { Call, HttpDoorDeps } from '../call.ts';
+import { invalid } from '../problems.ts';
+import { formatOf, mediaTypeOf, recordsIn } from '../record-bodies.ts';
+import { traceIn } from '../trace-headers.ts';
+import { bodyWarnings, contentWarnings, fieldWarnings } from '../write-warnings.ts';
+
+export async function writeRecords(
+  { topics, relay, keyedSends, recordCodec, schemas, timers, clock }: HttpDoorDeps,
+  input: CheckedInput<'writeRecords'>,
+  { caller, headers, body, reservation }: Call,
+): Promise<Output<'writeRecords'>> {
+  const { topic } = input;
+  const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
+  if (!input.encode && choices.some((choice) => choice !== undefined))
+    throw invalid('a schema or message is chosen only for encoding: add ?encode=true');
+  if (input.encode && topics.metadataVersion < SCHEMAS_LEVEL)
+    throw new ApiError(
+      'UNSUPPORTED_VERSION',
+      `schemas need metadata.version ${SCHEMAS_LEVEL}: finish the upgrade`,
+    );
+  const mediaType = mediaTypeOf(headers['content-type']);
+  const format = input.raw ? 'raw' : formatOf(mediaType, body);
+  const records = await recordsIn(body, format, input, timers);
+  const key = headers['idempotency-key']?.toString();
+  if (key !== undefined && (key === '' || key.length > IDEMPOTENCY_KEY_LENGTH_MAX))
+    throw invalid(
+      `an Idempotency-Key has 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters: use a UUID, for example`,
+    );
+  const warnings =
+    format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records);
+  const trace = traceIn(headers, (warning) => warnings.push(warning));
+  const request = { topic, records, receiptTokens: input.tokens };
+  const encode = async (planned?: SchemaIds): Promise<Encoded> => {
+    const ids = planned ?? (await chooseSchemas(schemas, caller, input));
+    const messages = { key: input.keyMessage, value: input.valueMessage };
+    return {
+      schemaIds: ids,
+      records: await recordCodec.encode(caller, records, { topic, ids, messages, reservation }),
+    };
+  };
+  const options = [format, input.key, input.partition, ...(input.encode ? choices : [])];
+  const receipts = await (key === undefined
+    ? relay.send(caller, input.encode ? { ...request, ...(await encode()) } : request, trace)
+    : keyedSends.send(caller, {
+        key,
+        source: [utf8Encode(JSON.stringify(options)), body],
+        encode: input.encode ? encode : undefined,
+        trace,
+        ...request,
+      }));
+  const settings = relay.producer.settingsOf(topic);
+  warnings.push(...fieldWarnings(records, { topic, settings, nowMs: clock.wallMs() }));
+  return {
+    receipts: receipts.map((receipt) => ({ timestamp: receipt.timestampMs, ...receipt })),
+    ...warningsField(warnings),
+  };
+}
+
+/**
+ * Picks the schema ids for encoding keys and values: those in the request, or else the latest of
+ * the topic's subjects. A key or value whose subject does not exist is stored as it is.
+ */
+async function chooseSchemas(
+  schemas: HttpDoorDeps['schemas'],
+  caller: Call['caller'],
+  { topic, keySchemaId, valueSchemaId }: CheckedInput<'writeRecords'>,
+): Promise<SchemaIds> {
+  const latest = (part: string): Promise<number | undefined> =>
+    schemas
+      .getText(caller, { topic, subject: `${topic}-${part}` })
+      .then(({ id }) => id, unlessNotFound);
+  const [key, value] = await Promise.all([
+    keySchemaId ?? latest('key'),
+    valueSchemaId ?? latest('value'),
+  ]);
+  if (key !== undefined || value !== undefined) return { key, value };
+  throw new ApiError(
+    'RESOURCE_NOT_FOUND',
+    `nothing was written: there is no subject "${topic}-value" or "${topic}-key": register a schema, or choose one with ?valueSchemaId=`,
+  );
+}

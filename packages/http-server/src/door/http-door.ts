@@ -1,0 +1,14 @@
+import { ApiError } from '@relevo/base/errors';
+import type { Component } from '@relevo/node/component';
+import type { HttpDoorDeps } from './call.ts';
+
+/** The HTTP API and the console. Their code is loaded at the first request, so it does not delay the start. */
+export function overHttp(deps: HttpDoorDeps): Component {
+  const stopping = new AbortController();
+  return {
+    name: 'the HTTP API',
+    http: async (files) => (await import('./http-app.ts')).createApp(deps, files, stopping.signal),
+    stop: () =>
+      stopping.abort(new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another one')),
+  };
+}

@@ -1,0 +1,65 @@
+/** Errors as `application/problem+json` (RFC 9457). */
+import { STATUS_CODES } from 'node:http';
+import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import type { Problem } from '@relevo/http-api/api';
+import { BrokersDown } from '@relevo/services/core/admin';
+import { KeyReused } from '../stateless/keyed-sends.ts';
+
+const STATUSES: Partial<Record<GrpcStatus, number>> = {
+  INVALID_ARGUMENT: 400,
+  UNAUTHENTICATED: 401,
+  PERMISSION_DENIED: 403,
+  NOT_FOUND: 404,
+  OUT_OF_RANGE: 410,
+  RESOURCE_EXHAUSTED: 429,
+  INTERNAL: 500,
+  DEADLINE_EXCEEDED: 504,
+};
+const DETAIL_LENGTH_MAX = 2_000;
+
+/** An ApiError with an explicit HTTP status, instead of the one derived from its error code. */
+export class HttpError extends ApiError {
+  readonly status: number;
+
+  constructor(status: number, message: string, code: ErrorCode = 'INVALID_REQUEST') {
+    super(code, message);
+    this.status = status;
+  }
+}
+
+export const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
+
+export function problemOf(thrown: unknown, logger: Logger): Problem {
+  const error = asApiError(thrown, logger);
+  const status = statusOf(error);
+  const detail = error.message.slice(0, DETAIL_LENGTH_MAX);
+  return {
+    title: STATUS_CODES[status] ?? '',
+    status,
+    code: error.code,
+    detail,
+    retriable: status === 503 || (error.retriable && status !== 404),
+  };
+}
+
+function statusOf(error: ApiError): number {
+  if (error instanceof HttpError) return error.status;
+  if (error instanceof KeyReused) return 422;
+  if (error instanceof BrokersDown) return 503;
+  if (error.code === 'MESSAGE_TOO_LARGE') return 413;
+  return STATUSES[ERRORS[error.code].status] ?? (error.retriable ? 503 : 409);
+}
+
+function asApiError(error: unknown, logger: Logger): ApiError {
+  if (error instanceof ApiError) return error;
+  // Client errors raised by fastify itself keep their HTTP status.
+  if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500)
+    return new HttpError(Number(error.statusCode), error.message);
+  logger.error('an HTTP request failed', { error });
+  return new ApiError(
+    'UNKNOWN_SERVER_ERROR',
+    `the broker failed to handle the request (${messageOf(error)}): see its log`,
+  );
+}

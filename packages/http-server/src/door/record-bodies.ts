@@ -1,0 +1,247 @@
+/** Records in the bodies of requests and answers. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import { utf8Encode } from '@relevo/base/bytes';
+import type { Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
+import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
+import { RawJson, excessIn, lazyMembers, losesDigits } from '@relevo/http-api/json-text';
+import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
+import { recordIn } from '@relevo/http-api/record-json';
+import type { JsonRecord } from '@relevo/http-api/record-json';
+import { plainText } from '../stateless/record-codec.ts';
+import type { DecodedRecord, UnencodedRecord } from '../stateless/record-codec.ts';
+import { jsonObject, jsonText } from './bodies.ts';
+import { invalid } from './problems.ts';
+
+/** How many records and headers, in total, are converted before yielding to the event loop. */
+const PARTS_PER_TURN = 2_000;
+const ADVICE =
+  'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
+
+export type BodyFormat = 'json' | 'lines' | 'raw';
+
+export interface SentRecord extends UnencodedRecord {
+  /**
+   * The record's `topic` field, used to warn if it differs from the URL. Undefined if the record
+   * also has an `offset`, which shows that `topic` only says where it was read from.
+   */
+  readonly wantedTopic?: unknown;
+}
+
+export const mediaTypeOf = (contentType = ''): string =>
+  contentType.split(';')[0]?.trim().toLowerCase() ?? '';
+
+export function formatOf(type: string, body: Uint8Array): BodyFormat {
+  if (/^application\/(x-)?(ndjson|jsonl|jsonlines)$/.test(type)) return 'lines';
+  // Form encoding counts as JSON, because it is curl's default content type.
+  if (type === 'application/json' || type === 'application/x-www-form-urlencoded') return 'json';
+  // fetch and many libraries default to text/plain or no type, even when the body is JSON.
+  if (
+    (type === 'text/plain' || type === '') &&
+    /^\s*\{\s*"records"\s*:/.test(view(body).toString('utf8', 0, 100))
+  ) {
+    throw invalid(
+      'the body looks like a list of records: send the header "Content-Type: application/json", or add ?raw=true to store it as one value',
+    );
+  }
+  return 'raw';
+}
+
+/** One record of a body, not converted yet. */
+interface Item {
+  readonly place: () => string;
+  readonly text: () => string;
+  readonly parsed: () => unknown;
+}
+
+/** Parses the records in a request body. For a large body, it yields to the event loop at times. */
+export async function recordsIn(
+  body: Uint8Array,
+  format: BodyFormat,
+  { key, partition, encode }: CheckedInput<'writeRecords'>,
+  timers: Timers,
+): Promise<SentRecord[]> {
+  if (format === 'raw')
+    return [
+      {
+        key: key === undefined ? undefined : utf8Encode(key),
+        value: body,
+        partition,
+        forms: { key: 'string' },
+      },
+    ];
+  if (key !== undefined)
+    throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
+  const records: SentRecord[] = [];
+  let [headers, turnEnd] = [0, PARTS_PER_TURN];
+  for (const item of (format === 'json' ? listed : lines)(jsonText(body))) {
+    const [record, wantedTopic, forms] = converted(item, HEADERS_MAX - headers, encode);
+    headers += record.headers.length;
+    records.push({
+      key: record.key ?? undefined,
+      value: record.value ?? undefined,
+      headers: record.headers.map(([name, value]) => ({ key: name, value: value ?? undefined })),
+      timestampMs: record.timestamp,
+      partition: record.partition ?? partition,
+      wantedTopic,
+      forms,
+    });
+    if (records.length + headers < turnEnd) continue;
+    turnEnd += PARTS_PER_TURN;
+    await nextTurn(timers);
+  }
+  return records;
+}
+
+function listed(text: string): Item[] {
+  // Ignore the other fields of a page, so that the response to a read can be posted back unchanged.
+  const { records, cursor: _, atEnd: __, skipped: ___, ...others } = jsonObject(text, ADVICE);
+  if (!Array.isArray(records) || Object.keys(others).length > 0)
+    throw invalid(`the body must have only a list "records": ${ADVICE}`);
+  checkCount(records.length);
+  const textOf = lazyMembers(() => lazyMembers(() => text)('records'));
+  return records.map((record: unknown, at) => ({
+    place: () => `records.${at}`,
+    text: () => textOf(at),
+    parsed: () => record,
+  }));
+}
+
+function lines(text: string): Item[] {
+  if (/^\s*(\[|\{\s*[\r\n])/.test(text))
+    throw invalid('JSON lines have one whole object per line: jq -c converts the file');
+  const items: Item[] = [];
+  for (const { 0: line, index } of text.matchAll(/\S[^\r\n]*/g)) {
+    const place = (): string => `line ${text.slice(0, index).split(/\r\n?|\n/).length}`;
+    checkCount(items.push({ place, text: () => line, parsed: (): unknown => JSON.parse(line) }));
+  }
+  checkCount(items.length);
+  return items;
+}
+
+function converted(
+  { place, text, parsed }: Item,
+  headersLeft: number,
+  encode: boolean,
+): [record: JsonRecord, wantedTopic: unknown, forms: SentRecord['forms']] {
+  try {
+    const record = parsed();
+    const fields: Record<string, unknown> = Object(record);
+    const { headers, topic, offset } = fields;
+    const forms = encode
+      ? { key: takeForm(fields, 'key'), value: takeForm(fields, 'value') }
+      : undefined;
+    if ('keySchema' in fields || 'valueSchema' in fields)
+      throw new TypeError(
+        'it was decoded: add ?encode=true, or remove "keySchema" and "valueSchema" to store JSON',
+      );
+    if (
+      headers instanceof Object &&
+      Object.keys(headers).length > Math.min(RECORD_HEADERS_MAX, headersLeft)
+    ) {
+      throw new TypeError(
+        `send at most ${RECORD_HEADERS_MAX} headers in a record, and ${HEADERS_MAX} in a request`,
+      );
+    }
+    return [
+      recordIn('a record', record, text),
+      offset === undefined ? (topic ?? undefined) : undefined,
+      forms,
+    ];
+  } catch (error) {
+    if (!(error instanceof TypeError || error instanceof SyntaxError)) throw error;
+    throw invalid(`nothing was written: ${place()}: ${error.message}`);
+  }
+}
+
+/**
+ * Tells whether a record's key or value (`part`) was sent as a string or as bytes. Also removes the
+ * fields that schema decoding has added, so that records that were read can be written back.
+ */
+function takeForm(fields: Record<string, unknown>, part: string): 'string' | 'bytes' | undefined {
+  const isBytes = fields[`${part}Encoding`] === 'base64' || `${part}Error` in fields;
+  for (const added of ['Schema', 'Error']) Reflect.deleteProperty(fields, part + added);
+  return isBytes ? 'bytes' : typeof fields[part] === 'string' ? 'string' : undefined;
+}
+
+function checkCount(count: number): void {
+  if (count === 0 || count > RECORDS_MAX)
+    throw invalid(`nothing was written: send 1 to ${RECORDS_MAX} records at a time`);
+}
+
+export function shown(
+  record: Omit<DecodedRecord, 'leaderEpoch'>,
+  { topic, values }: Pick<CheckedInput<'readRecords'>, 'topic' | 'values'>,
+): ApiRecord {
+  const { partition, offset, timestampMs: timestamp } = record;
+  const { value: key, valueEncoding: keyEncoding } = asText(record.key);
+  const { value: text, valueEncoding } = asText(record.value, values === 'base64');
+  const value =
+    values === 'json' &&
+    valueEncoding === undefined &&
+    text !== null &&
+    isJson(text) &&
+    !losesDigits(text)
+      ? new RawJson(text)
+      : text;
+  const headers = record.headers.map((header) => ({ key: header.key, ...asText(header.value) }));
+  const stored = {
+    topic,
+    partition,
+    offset,
+    timestamp,
+    key,
+    keyEncoding,
+    value,
+    valueEncoding,
+    headers,
+  };
+  return record.decoded ? { ...stored, ...decodedFields(record, values) } : stored;
+}
+
+function decodedFields(
+  { decoded }: Pick<DecodedRecord, 'decoded'>,
+  values: string,
+): Partial<ApiRecord> {
+  const [key, value] = [decoded?.key, values === 'base64' ? undefined : decoded?.value];
+  const valueOf = (json: string): unknown =>
+    values === 'json' && json !== 'null' && !losesDigits(json)
+      ? new RawJson(json)
+      : plainText(json);
+  return {
+    ...(key?.json && { key: plainText(key.json), keyEncoding: undefined }),
+    ...(value?.json && { value: valueOf(value.json), valueEncoding: undefined }),
+    keySchema: key?.schema,
+    keyError: key?.error,
+    valueSchema: value?.schema,
+    valueError: value?.error,
+  };
+}
+
+function asText(
+  bytes: Uint8Array | undefined,
+  isBinary = false,
+): Omit<ApiRecord['headers'][number], 'key'> {
+  if (bytes === undefined) return { value: null };
+  return !isBinary && isUtf8(bytes)
+    ? { value: view(bytes).toString() }
+    : { value: view(bytes).toString('base64'), valueEncoding: 'base64' };
+}
+
+/**
+ * Whether the text is a JSON object, array, number or boolean. A JSON string or null does not
+ * count: embedded in a response, it would look like plain text or a tombstone.
+ */
+export function isJson(text: string): boolean {
+  if (!/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) || excessIn(text) !== undefined)
+    return false;
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+const view = (bytes: Uint8Array): Buffer =>
+  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -1,0 +1,130 @@
+/**
+ * Encodes the cursors and tokens that HTTP clients send back in later requests. They are not
+ * signed, because they hold no secret and grant no permission.
+ *
+ *     cursor   TOPIC_ID.all.P_OFFSET_EPOCH.P_OFFSET_EPOCH…   `some` in place of `all`: new partitions are not read
+ *     others   JSON in base64url
+ */
+import { Buffer } from 'node:buffer';
+import { index, offset, short, skipped } from '@relevo/http-api/route';
+import { parseTime } from '@relevo/http-api/time';
+import type { Covered, Skipped } from '@relevo/node/peers/calls/search';
+import type { Taken } from '@relevo/node/peers/calls/stateless';
+import { z } from 'zod';
+import type { LetterCursor } from '../inspection/dead-letters.ts';
+import type { JobLock } from '../stateless/job-takes.ts';
+import type { Positions, Start } from '../stateless/pages.ts';
+import { invalid } from './problems.ts';
+
+export interface Cursor {
+  readonly topicId: string;
+  readonly isWhole: boolean;
+  readonly positions: Positions;
+}
+
+export const cursorText = ({ topicId, isWhole, positions }: Cursor): string =>
+  [
+    topicId,
+    isWhole ? 'all' : 'some',
+    ...[...positions].map(([partition, at]) => `${partition}_${at.offset}_${at.leaderEpoch}`),
+  ].join('.');
+
+export function cursorIn(text: string): Cursor {
+  const [topicId = '', scope, ...parts] = text.split('.');
+  if (parts.length === 0 || !parts.every((part) => /^\d{1,9}_\d{1,15}_(-1|\d{1,9})$/.test(part)))
+    throw damaged('cursor');
+  const numbers = parts.map((part) => part.split('_').map(Number));
+  const positions = new Map(
+    numbers.map(([partition = 0, next = 0, leaderEpoch = -1]) => [
+      partition,
+      { offset: next, leaderEpoch },
+    ]),
+  );
+  return { topicId, isWhole: scope === 'all', positions };
+}
+
+export function startIn(from: string): Start {
+  if (from === 'earliest' || from === 'latest') return from;
+  if (/^-?\d{1,15}$/.test(from)) return { offset: Number(from) };
+  const timestampMs = timeIn(from);
+  if (timestampMs !== undefined) return { timestampMs };
+  throw invalid(
+    'from: use earliest, latest, an offset, -N for the last N, or a time such as 2026-11-21T08:00:00Z',
+  );
+}
+
+export function endTimeIn(until: string | undefined): number | undefined {
+  const timestampMs = until === undefined ? undefined : timeIn(until);
+  if (until === undefined || timestampMs !== undefined) return timestampMs;
+  throw invalid(
+    'until: use a time with its zone such as 2026-11-21T08:00:00Z, or @ and ms since 1970',
+  );
+}
+
+function timeIn(text: string): number | undefined {
+  // Restore the + of a zone offset, which a query string turns into a space. A time of day must
+  // name its zone, because the broker's zone says nothing about the caller's.
+  const time = text.replace(/(:[\d.]+) (\d\d:?\d\d)$/, '$1+$2');
+  const ms = /^(@\d+|[\d-]+)$|:[\d.]+(Z|[+-][\d:]+)$/i.test(time) ? parseTime(time) : undefined;
+  return ms && Math.max(0, ms);
+}
+
+interface Token<Value> {
+  write(value: Value): string;
+  read(text: string): Value;
+}
+
+const token = <Value>(name: string, schema: z.ZodType<Value>): Token<Value> => ({
+  write: (value) => Buffer.from(JSON.stringify(schema.parse(value))).toString('base64url'),
+  read: (text) => {
+    try {
+      return schema.parse(JSON.parse(Buffer.from(text, 'base64url').toString()));
+    } catch {
+      throw damaged(name);
+    }
+  },
+});
+
+const damaged = (name: string): Error =>
+  invalid(`the ${name} is damaged, or belongs to another route: send it as you got it`);
+
+export const TAKE_TOKEN: Token<Taken> = token(
+  'token',
+  z.object({
+    id: short,
+    group: short,
+    topic: short,
+    topicId: short,
+    spans: z.array(z.object({ partition: index, from: offset, to: offset, committedMs: z.int() })),
+  }),
+);
+
+export const LETTER_CURSOR: Token<LetterCursor> = token(
+  'cursor',
+  z.object({ topicId: short, partition: index, offset }),
+);
+
+export const JOB_TOKEN: Token<JobLock> = token(
+  'token',
+  z.object({ member: short, topicId: short, partition: index, offset }),
+);
+
+export const SEARCH_CURSOR: Token<{
+  readonly topicId: string;
+  readonly covered: readonly Covered[];
+  /**
+   * Offset ranges that the record search has skipped. Partitions skipped as `unavailable` are not
+   * among the searched ranges (`covered`) yet; they will be searched from the original start
+   * position (`from`).
+   */
+  readonly skipped: readonly Skipped[];
+  readonly from: string;
+}> = token(
+  'cursor',
+  z.object({
+    topicId: short,
+    covered: z.array(z.object({ partition: index, from: offset, to: offset, end: offset })),
+    skipped: skipped.default([]),
+    from: z.string().default('earliest'),
+  }),
+);

@@ -1,0 +1,100 @@
+/**
+ * Back-pressure for large writes. An HTTP client opens another connection for each request, so pausing a connection
+ * does not slow it. Instead, a large body stays in its socket until it has its turn, and all such bodies together count
+ * as one heavy producer at the `ProducerGate`.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { FairQueue } from '@relevo/base/fair-queue';
+import type { Timers } from '@relevo/base/ports';
+import { userName } from '@relevo/base/thread-usage';
+import type { ThreadClient } from '@relevo/base/thread-usage';
+import type { ProducerPool } from '@relevo/services/core/producer-gate';
+import type { Produces } from '@relevo/services/core/produces';
+
+/** Limit for concurrent reads of bodies. One that comes over a slow link makes room after `READING_MAX_MS`. */
+const READING_MAX = 4;
+const READING_MAX_MS = 10;
+/** More would only wait in the relay, which sends one batch at a time to each partition. */
+const UNANSWERED_BYTES_MAX = 8 * 1024 * 1024;
+/** A write that takes longer waits for a leader. It must not hold up the writes to other partitions. */
+const COUNTED_MAX_MS = 2_000;
+const WAIT_MAX_MS = 30_000;
+
+export class Uploads {
+  readonly #timers: Timers;
+  readonly #pool: ProducerPool;
+  readonly #waiting = new FairQueue<() => void>();
+  #reading = 0;
+  #unansweredBytes = 0;
+
+  constructor({ timers, produces }: { timers: Timers; produces: Pick<Produces, 'pool'> }) {
+    this.#timers = timers;
+    this.#pool = produces.pool(() => this.#admit());
+  }
+
+  /** Resolves when the client may send the rest of a body. Call the result when that has arrived. */
+  turn(client: ThreadClient): Promise<() => void> {
+    return new Promise((resolve, reject) => {
+      let isRefused = false;
+      const timeout = this.#timers.after(WAIT_MAX_MS, () => {
+        isRefused = true;
+        reject(tooManyLargeRequests());
+      });
+      this.#waiting.push([userName(client), client.clientId, client.host ?? ''], () => {
+        timeout.cancel();
+        if (!isRefused) resolve(this.#startReading());
+      });
+      this.#admit();
+    });
+  }
+
+  /** Counts a large body as unanswered, until the result is called. */
+  count(bytes: number): () => void {
+    this.#add(bytes);
+    return this.#once(COUNTED_MAX_MS, () => this.#add(-bytes));
+  }
+
+  #add(bytes: number): void {
+    this.#unansweredBytes += bytes;
+    this.#pool.add(bytes);
+    this.#admit();
+  }
+
+  get #hasRoom(): boolean {
+    return this.#unansweredBytes < UNANSWERED_BYTES_MAX && !this.#pool.isHeld;
+  }
+
+  #admit(): void {
+    while (this.#waiting.size > 0 && this.#reading < READING_MAX && this.#hasRoom) {
+      this.#waiting.shift()?.();
+      this.#waiting.charge(1);
+    }
+  }
+
+  #startReading(): () => void {
+    this.#reading++;
+    return this.#once(READING_MAX_MS, () => {
+      this.#reading--;
+      this.#admit();
+    });
+  }
+
+  /** Runs `end` once: when the result is called, or after `limitMs`. */
+  #once(limitMs: number, end: () => void): () => void {
+    let hasEnded = false;
+    const endOnce = (): void => {
+      if (hasEnded) return;
+      hasEnded = true;
+      timer.cancel();
+      end();
+    };
+    const timer = this.#timers.after(limitMs, endOnce);
+    return endOnce;
+  }
+}
+
+export const tooManyLargeRequests = (): ApiError =>
+  new ApiError(
+    'THROTTLED',
+    'this broker has too many large requests: nothing was done, try again later',
+  );

@@ -1,0 +1,143 @@
+/** Warnings for writes that were stored as sent, but are probably not what the sender meant. */
+import { isUtf8 } from 'node:buffer';
+import { hasRetention } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import { looksLikeSeconds, secondsWarning } from '@relevo/http-api/time';
+import { NO_TIMESTAMP } from '@relevo/record/batch-header';
+import { readDeliverAt } from '@relevo/record/deliver-at';
+import type { PlainRecord } from '@relevo/services/relay/records';
+import { charsetOf } from './bodies.ts';
+import { apparentCoding } from './content-codings.ts';
+import { isJson } from './record-bodies.ts';
+import type { SentRecord } from './record-bodies.ts';
+
+/** Only the beginning of a value is examined, so that large writes stay fast. */
+const EXAMINED_BYTES = 16 * 1024;
+const DAY_MS = 24 * 3600 * 1000;
+/** A timestamp below this is probably a time in seconds, or a duration, sent by mistake. */
+const EARLY_1970_MS = 1e10;
+/** Matches what JavaScript makes of a value that was not serialized, such as "[object Object]". */
+const UNSERIALIZED = /^(\[object \w+\](,|$)|undefined$)/;
+const RECORD_LIST = /^\s*\{\s*("\w+"\s*:\s*"[^"]*"\s*,\s*)*"records"\s*:\s*\[/;
+const AS_RECORDS = 'send {"records":[…]} with "Content-Type: application/json"';
+
+/**
+ * Warns if storing a whole request body as one record value looks like a mistake. `isMeant` is true
+ * if the client asked for that with `?raw=true`.
+ */
+export function bodyWarnings(body: Uint8Array, mediaType: string, isMeant: boolean): string[] {
+  if (isMeant ? mediaType === 'multipart/form-data' : mediaType.startsWith('multipart/'))
+    return [
+      'the multipart body was stored as one value, with its MIME boundaries and headers: to store only a file, use curl --data-binary @FILE with ?raw=true, instead of -F',
+    ];
+  const doubt = isMeant ? undefined : doubtAboutBody(body, mediaType);
+  return doubt === undefined
+    ? []
+    : [`the body was stored as one value, but it ${doubt}; if you meant that, add ?raw=true`];
+}
+
+function doubtAboutBody(body: Uint8Array, mediaType: string): string | undefined {
+  if (body.length === 0) return 'is empty: for a tombstone, send a record with "value":null';
+  const coding = apparentCoding(body);
+  if (coding !== undefined && !mediaType.includes(coding))
+    return `is compressed: send the header "Content-Encoding: ${coding}"`;
+  const text = beginningOf(body);
+  if (RECORD_LIST.test(text) || mediaType.startsWith('application/vnd.kafka.'))
+    return `looks like a list of records: ${AS_RECORDS}`;
+  if (/^\s*\{.*\}[ \t]*[\r\n]\s*\{/.test(text) || /ndjson|json-?(l$|lines|seq)/.test(mediaType))
+    return 'looks like JSON lines: send one {"value":…} per line with "Content-Type: application/x-ndjson"';
+  if (/^[\s[]*\{\s*("key"\s*:[^,]*,\s*"value"\s*:|"value"\s*:\s*["{])/.test(text))
+    return `has the fields of a record: ${AS_RECORDS}`;
+  if (/csv|tab-separated/.test(mediaType) && /[\r\n]./.test(text))
+    return `has several rows: for one record each, ${AS_RECORDS}`;
+  if (/^@\S*[./]\w+$/.test(text))
+    return 'looks like the name of a file: curl sends its content with --data-binary @FILE';
+  if (/^text\/|json$/.test(mediaType) && !isUtf8(body))
+    return 'is not UTF-8, so it is read back as base64: convert it';
+  return doubtAboutText(text, body.length);
+}
+
+/**
+ * Warns about a key or value that looks wrongly serialized. Checking the first record is enough:
+ * such mistakes come from typing a single record, or from code that makes all of them.
+ */
+export function contentWarnings([first]: readonly PlainRecord[]): string[] {
+  return (['key', 'value'] as const).flatMap((field) => {
+    const bytes = first?.[field];
+    const doubt = bytes && doubtAboutText(beginningOf(bytes), bytes.length);
+    return doubt === undefined ? [] : `records.0: the ${field} ${doubt}`;
+  });
+}
+
+function doubtAboutText(text: string, bytes: number): string | undefined {
+  if (UNSERIALIZED.test(text))
+    return 'looks like a JavaScript value that was not serialized: use JSON.stringify';
+  if (/^"\[?\{\\"/.test(text)) return 'looks like JSON that was serialized twice: do that once';
+  if (bytes <= EXAMINED_BYTES && /^[\s'[]*\{\s*(["'“]|\w+\s*:)/.test(text) && !isJson(text))
+    return 'begins like JSON and is not valid JSON, so it is read back as text: check its quotes, commas and brackets';
+  return undefined;
+}
+
+const beginningOf = (bytes: Uint8Array): string =>
+  new TextDecoder(charsetOf(bytes)).decode(bytes.subarray(0, EXAMINED_BYTES));
+
+/**
+ * Warns about suspicious topics, timestamps and delivery times in records. Each kind of mistake
+ * gets one warning, which names the first affected record and counts the rest.
+ */
+export function fieldWarnings(
+  records: readonly SentRecord[],
+  { topic, settings, nowMs }: { topic: string; settings: TopicSettings; nowMs: number },
+): string[] {
+  const found = new Map<string, { readonly at: number; readonly text: string; others: number }>();
+  const note = (kind: string, at: number, text: () => string): void => {
+    const earlier = found.get(kind);
+    if (earlier === undefined) found.set(kind, { at, text: text(), others: 0 });
+    else earlier.others++;
+  };
+  const expires = hasRetention(settings) && settings.retentionMs >= 0;
+  records.forEach(({ timestampMs: ms, wantedTopic = topic, headers }, at) => {
+    if (wantedTopic !== topic)
+      note(
+        'topic',
+        at,
+        () => `"topic" is ignored: the record was written to "${topic}", as the URL says`,
+      );
+    const delay = headers?.find(({ key }) => key === DELIVER_AT_HEADER)?.value;
+    if (delay && readDeliverAt(delay) > 0 && readDeliverAt(delay) < EARLY_1970_MS)
+      note(
+        'delay',
+        at,
+        () =>
+          `the header ${DELIVER_AT_HEADER} is a time in 1970, so the job is due at once: use milliseconds since 1970`,
+      );
+    if (ms === undefined || ms === NO_TIMESTAMP) return;
+    const isExpired = expires && ms < nowMs - settings.retentionMs;
+    if (settings.messageTimestampType === 'LogAppendTime')
+      note(
+        'replaced',
+        at,
+        () =>
+          `timestamp ${ms} was replaced by the broker's time, because the topic has message.timestamp.type=LogAppendTime`,
+      );
+    else if (looksLikeSeconds(ms)) note('seconds', at, () => secondsWarning(ms, isExpired));
+    else if (isExpired)
+      note(
+        'expired',
+        at,
+        () =>
+          `timestamp ${ms} is older than the topic's retention.ms, so retention may delete the record at once: raise that setting, or leave the timestamp out`,
+      );
+    else if (ms > nowMs + DAY_MS)
+      note(
+        'future',
+        at,
+        () =>
+          `timestamp ${ms} is more than a day in the future: timestamps are in milliseconds, and do not delay a record`,
+      );
+  });
+  return [...found.values()].map(
+    ({ at, others, text }) => `records.${at}${others > 0 ? ` and ${others} more` : ''}: ${text}`,
+  );
+}

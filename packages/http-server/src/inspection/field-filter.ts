@@ -1,0 +1,52 @@
+/**
+ * The search filter that compares one field of a record's JSON value with a given text. The text
+ * `42` matches both the number 42 and the string "42".
+ */
+import { utf8Decode } from '@relevo/base/bytes';
+import type { Filter } from '@relevo/node/peers/calls/search';
+import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '@relevo/schema/exact-json';
+import type { Json } from '@relevo/schema/exact-json';
+import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
+import type { DecodedRecord } from '../stateless/record-codec.ts';
+
+const VALUES_MAX = 250_000;
+const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
+
+/**
+ * Whether a field of the record's JSON value equals the filter's text. If the value cannot be
+ * examined, returns a string that says why.
+ */
+export function hasField(
+  { value, decoded }: DecodedRecord,
+  field: NonNullable<Filter['field']>,
+): boolean | string {
+  const json = decoded?.value?.json ?? (value && utf8Decode(value)) ?? '';
+  if (!/^\s*[[{]/.test(json)) return false;
+  if (json.length > PAYLOAD_BYTES_MAX)
+    return `the filter "field" reads at most ${PAYLOAD_BYTES_MAX} characters of JSON: use "text"`;
+  try {
+    return contains(parseExactJson(json, DEPTH_MAX, VALUES_MAX), `${field.path}.`, field.value);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    return `the filter "field" cannot read the JSON: ${error.message}`;
+  }
+}
+
+/**
+ * Whether the JSON has the value `wanted` at `path`. Each name in `path` ends with a dot, and may
+ * contain dots itself. Any item of an array may match.
+ */
+function contains(node: Json, path: string, wanted: string): boolean {
+  if (Array.isArray(node)) return node.some((item) => contains(item, path, wanted));
+  if (isJsonObject(node))
+    return Object.entries(node).some(
+      ([name, inner]) =>
+        path.startsWith(`${name}.`) && contains(inner, path.slice(name.length + 1), wanted),
+    );
+  if (path !== '') return false;
+  if (typeof node !== 'number' && !(node instanceof ExactNumber)) return String(node) === wanted;
+  if (Number(typeof node === 'number' ? node : node.text) !== Number(wanted)) return false;
+  return (
+    NUMBER.test(wanted) && decimalOf(node).digits === decimalOf(new ExactNumber(wanted)).digits
+  );
+}

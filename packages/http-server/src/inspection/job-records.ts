@@ -1,0 +1,36 @@
+/** Reads the records of listed jobs, so that people can tell the jobs apart. */
+import { ApiError } from '@relevo/base/errors';
+import type { Clock } from '@relevo/base/ports';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import type { PartitionAddress } from '@relevo/services/core/topics';
+import type { DecodedRecord } from '../stateless/record-codec.ts';
+import type { Scanner } from './scanner.ts';
+
+const READ_BYTES = 256 * 1024;
+const READ_MS = 1_500;
+
+/** Yields the records at the sorted `offsets`, except those that are deleted or not reached in time. */
+export async function* jobRecords(
+  { scanner, clock }: { readonly scanner: Scanner; readonly clock: Clock },
+  at: PartitionAddress,
+  offsets: readonly number[],
+  decode: (records: readonly ConsumedRecord[]) => Promise<readonly DecodedRecord[]>,
+): AsyncGenerator<DecodedRecord> {
+  const untilMs = clock.monotonicMs() + READ_MS;
+  const wanted = new Set(offsets);
+  let readTo = 0;
+  for (const offset of offsets) {
+    if (offset < readTo || clock.monotonicMs() >= untilMs) continue;
+    try {
+      const { records, next } = await scanner.inTurn(async () =>
+        scanner.decode(await scanner.read(at, offset, 'committed', READ_BYTES), offset),
+      );
+      const jobs = records.filter((record) => wanted.has(record.offset));
+      const decoded = await decode(jobs);
+      readTo = jobs[decoded.length]?.offset ?? next;
+      yield* decoded;
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+    }
+  }
+}

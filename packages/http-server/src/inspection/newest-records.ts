@@ -1,0 +1,233 @@
+/**
+ * Pages back through a topic. A log can only be read forwards, so each partition is read in windows
+ * that move towards its start. A page merges the partitions by timestamp, newest first.
+ */
+import type { Clock } from '@relevo/base/ports';
+import type { LiveTopic } from '@relevo/controller/image';
+import type { LogOffsets } from '@relevo/groups/log-offsets';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import type { Skipped } from '@relevo/node/peers/calls/search';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import { sizeOf } from '@relevo/services/relay/consumed-messages';
+import { copyOf } from '@relevo/services/relay/decoded-batches';
+import { PAGE_BYTES } from '../stateless/pages.ts';
+import type { Pages } from '../stateless/pages.ts';
+import { merged, skip, unavailable } from '../stateless/skipped.ts';
+import type { Scanner } from './scanner.ts';
+
+/**
+ * How many offsets are read at a time when a partition is read backwards. This window starts at
+ * `first` and doubles up to `max`. While it finds no records, it may grow beyond `max`, as long as
+ * one fetch covers it.
+ */
+const WINDOW_OFFSETS = { first: 8, max: 16_384 };
+const PARALLEL_READS = 16;
+const BUDGET_MS = 5_000;
+/**
+ * A search for records before a time also reads this many offsets past the first record that
+ * reaches that time, because timestamps may be out of order.
+ */
+const LATE_OFFSETS = 2_000;
+
+export interface NewestRequest {
+  readonly topic: LiveTopic;
+  /**
+   * The offset before which records are read, by partition. It may be beyond the end of the log.
+   */
+  readonly ends: ReadonlyMap<number, number>;
+  readonly beforeMs: number | undefined;
+  readonly limit: number;
+  readonly reservation: Reservation;
+}
+
+export interface NewestPage extends Pick<NewestRequest, 'ends'> {
+  readonly records: readonly ConsumedRecord[];
+  readonly skipped: readonly Skipped[];
+  readonly hasMore: boolean;
+}
+
+export interface NewestRecordsDeps {
+  readonly clock: Clock;
+  readonly access: Access;
+  readonly offsets: LogOffsets;
+  readonly pages: Pages;
+  readonly scanner: Scanner;
+}
+
+/**
+ * The state of reading one partition backwards, for a page of a topic's newest records. The offsets
+ * from `from` up to `end` are still unread. `records` were read, but are not on the page yet.
+ */
+interface Tail {
+  readonly partition: number;
+  readonly from: number;
+  end: number;
+  window: number;
+  records: ConsumedRecord[];
+  hasFailed?: true;
+}
+
+interface Reading extends NewestRequest {
+  readonly skipped: Skipped[];
+  readonly deadlineMs: number;
+}
+
+export class NewestRecords {
+  readonly #deps: NewestRecordsDeps;
+
+  constructor(deps: NewestRecordsDeps) {
+    this.#deps = deps;
+  }
+
+  async read(caller: Caller, request: NewestRequest): Promise<NewestPage> {
+    const { access, clock } = this.#deps;
+    access.check(caller, 'fetch', 'topic', request.topic.name);
+    const { tails, skipped } = await this.#locate(request);
+    const reading = { ...request, skipped, deadlineMs: clock.monotonicMs() + BUDGET_MS };
+    let candidates: Tail[] = [];
+    for (let at = 0; at < tails.length; at += PARALLEL_READS) {
+      const some = tails.slice(at, at + PARALLEL_READS);
+      await Promise.all(some.map((tail) => this.#fill(tail, reading)));
+      candidates = thoseThatFit([...candidates, ...some]);
+    }
+    const records: ConsumedRecord[] = [];
+    for (let bytes = 0; records.length < request.limit && bytes < PAGE_BYTES;) {
+      const [tail] = candidates.sort(newestFirst);
+      const record = tail?.records.pop();
+      if (tail === undefined || record === undefined) break;
+      records.push(record);
+      request.reservation.set((bytes += sizeOf(record)));
+      await this.#fill(tail, reading);
+    }
+    for (const tail of tails) putBack(tail);
+    return {
+      records,
+      skipped: merged(skipped),
+      ends: new Map([...request.ends, ...tails.map((tail) => [tail.partition, tail.end] as const)]),
+      hasMore:
+        tails.some(({ from, end }) => from < end) ||
+        skipped.some(({ reason }) => reason === 'unavailable'),
+    };
+  }
+
+  async #locate({
+    topic,
+    ends,
+    beforeMs,
+  }: NewestRequest): Promise<{ tails: Tail[]; skipped: Skipped[] }> {
+    const { pages, offsets } = this.#deps;
+    const { ranges, skipped } = await pages.readable(topic, 'earliest', [...ends.keys()]);
+    const tails = await Promise.all(
+      ranges.map(async ({ partition, from, end: logEnd }): Promise<Tail> => {
+        const reached =
+          beforeMs === undefined ? -1 : await offsets.find(topic.name, partition, beforeMs);
+        const last = reached < 0 ? logEnd : Math.min(logEnd, reached + LATE_OFFSETS);
+        const end = Math.min(last, ends.get(partition) ?? last);
+        skipped.push(...skip('afterEndTime', partition, last, logEnd));
+        if (end < from) skipped.push(...skip('deleted', partition, 0, end));
+        return { partition, from, end, window: WINDOW_OFFSETS.first, records: [] };
+      }),
+    );
+    return { tails, skipped };
+  }
+
+  /**
+   * Reads a partition backwards until a record is buffered or the deadline has passed. At least one
+   * range of offsets is read, so that every request makes progress.
+   */
+  async #fill(tail: Tail, reading: Reading): Promise<void> {
+    try {
+      while (needsRead(tail)) {
+        await this.#readWindow(tail, reading);
+        if (this.#deps.clock.monotonicMs() >= reading.deadlineMs) return;
+      }
+    } catch (error) {
+      reading.skipped.push({
+        ...unavailable(tail.partition, error),
+        from: tail.from,
+        to: tail.end,
+      });
+      tail.hasFailed = true;
+    }
+  }
+
+  async #readWindow(
+    tail: Tail,
+    { topic, ends, beforeMs = Infinity, skipped }: Reading,
+  ): Promise<void> {
+    const { partition, end } = tail;
+    const kept: ConsumedRecord[] = [];
+    let start = Math.max(tail.from, end - tail.window);
+    let bytes = 0;
+    for (let to = start; to < end;) {
+      const read = await this.#deps.scanner.next({
+        topicId: topic.id,
+        partition,
+        to,
+        end,
+        bytes: 0,
+      });
+      to = read.next;
+      if (to < end && end - start > WINDOW_OFFSETS.max) {
+        tail.window = Math.ceil((end - start) / 2);
+        return;
+      }
+      skipped.push(...read.skipped);
+      for (const record of read.records) {
+        if (record.offset >= end || record.timestampMs >= beforeMs) continue;
+        kept.push(copyOf(record));
+        bytes += sizeOf(record);
+      }
+      // Drop the oldest records until the rest fit into this partition's share of the page size.
+      // The dropped offsets count as unread again.
+      for (
+        let [first] = kept;
+        first && kept.length > 1 && bytes > PAGE_BYTES / ends.size;
+        [first] = kept
+      ) {
+        kept.shift();
+        bytes -= sizeOf(first);
+        start = first.offset + 1;
+      }
+    }
+    tail.records = kept;
+    tail.end = start;
+    tail.window = Math.min(2 * (end - start), kept.length === 0 ? Infinity : WINDOW_OFFSETS.max);
+  }
+}
+
+const needsRead = ({ records, from, end, hasFailed }: Tail): boolean =>
+  records.length === 0 && from < end && !hasFailed;
+
+/**
+ * The sort key for merging partitions, newest first: the timestamp of the partition's last buffered
+ * record. A partition that could not be read in time gets Infinity and ends the page, because its
+ * unread records may be the newest.
+ */
+const timeOf = (tail: Tail): number =>
+  tail.records.at(-1)?.timestampMs ?? (needsRead(tail) ? Infinity : -Infinity);
+
+const newestFirst = (a: Tail, b: Tail): number =>
+  timeOf(b) - timeOf(a) || a.partition - b.partition;
+
+function putBack(tail: Tail): void {
+  const last = tail.records.splice(0).at(-1);
+  if (last !== undefined) tail.end = last.offset + 1;
+}
+
+/**
+ * Returns the partitions that can contribute to this page of newest records. Takes partitions in
+ * the order of their newest buffered record, until one record from each would fill the page. The
+ * remaining partitions drop their buffered records.
+ */
+function thoseThatFit(tails: Tail[]): Tail[] {
+  let bytes = 0;
+  const full = tails.sort(newestFirst).findIndex(({ records }) => {
+    const last = records.at(-1);
+    return (bytes += last ? sizeOf(last) : 0) >= PAGE_BYTES;
+  });
+  if (full >= 0) for (const tail of tails.splice(full + 1)) putBack(tail);
+  return tails;
+}

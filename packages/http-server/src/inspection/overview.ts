@@ -1,0 +1,239 @@
+/**
+ * Gathers from all brokers the facts that are not in the cluster metadata, such as the offsets and
+ * sizes of their logs. A broker that does not answer soon is left out.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { NO_MEMBER } from '@relevo/groups/group-service';
+import type { LagHistory } from '@relevo/groups/lag-history';
+import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type {
+  GroupLag,
+  GroupOffset,
+  ResourceUse,
+  TopicLogs,
+} from '@relevo/node/peers/calls/inspection';
+import {
+  OVERVIEW_DISKS,
+  OVERVIEW_LAGS,
+  OVERVIEW_LOGS,
+  OVERVIEW_OFFSETS,
+  OVERVIEW_SETTINGS,
+} from '@relevo/node/peers/calls/inspection';
+import type { Call } from '@relevo/node/peers/calls/schema';
+import { CLUSTER } from '@relevo/services/core/access';
+import type { Known } from '@relevo/services/core/access';
+import type { BrokerSettings } from '@relevo/services/core/broker-settings';
+import type { Caller } from '@relevo/services/core/caller';
+import type { LogDirs } from '@relevo/services/core/log-dirs';
+import { overloadsOf, type OverloadDeps } from '@relevo/services/core/overloads';
+
+const DEADLINE_MS = 1_500;
+
+export interface LogFigures {
+  readonly startOffset: number;
+  readonly endOffset: number;
+  readonly isContiguous: boolean;
+  /** The size of the log, or undefined if the caller may not describe the cluster. */
+  readonly sizeBytes: number | undefined;
+}
+
+export type Logs = (topic: string, partition: number, broker: number) => LogFigures | undefined;
+
+type AskAll<Request, Response> = (
+  request: Request,
+) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
+
+export interface OverviewDeps extends Known, OverloadDeps {
+  readonly brokerCalls: BrokerCalls;
+  readonly brokerSettings: BrokerSettings;
+  readonly threadBudget: ThreadBudget;
+  readonly logs: LogDirs;
+  readonly groups: GroupHost;
+  readonly lagHistory: LagHistory;
+}
+
+export class Overview {
+  readonly #deps: OverviewDeps;
+  readonly #logs: AskAll<readonly string[], readonly TopicLogs[]>;
+  readonly #resources: AskAll<undefined, ResourceUse>;
+  readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
+  readonly #offsets: AskAll<string, readonly GroupOffset[]>;
+  readonly #settings: BrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
+
+  constructor(deps: OverviewDeps) {
+    this.#deps = deps;
+    this.#logs = this.#define(OVERVIEW_LOGS, async (topics) => logsHere(deps, topics));
+    this.#resources = this.#define(OVERVIEW_DISKS, async () => ({
+      ...diskHere(deps),
+      overloads: overloadsOf(deps),
+    }));
+    this.#lags = this.#define(OVERVIEW_LAGS, async (group) => lagsHere(deps, group));
+    this.#offsets = this.#define(OVERVIEW_OFFSETS, (topic) => offsetsHere(deps, topic));
+    this.#settings = deps.brokerCalls.define(OVERVIEW_SETTINGS, (id) =>
+      deps.brokerSettings.describe(CLUSTER, id),
+    );
+  }
+
+  /** Returns the mirror that makes a topic read-only. The caller has checked the right to describe the topic. */
+  mirrorOf({ id }: { readonly id: Uuid }): string | undefined {
+    return readOnlyTopic(this.#deps.image(), id)?.mirror || undefined;
+  }
+
+  /**
+   * Collects the offsets and sizes of logs from all brokers. An empty `topics` means all topics
+   * that the caller may see.
+   */
+  async logs(caller: Caller, topics: readonly string[] = []): Promise<Logs> {
+    const { access } = this.#deps;
+    const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
+    const isVisible = ([topic]: TopicLogs): boolean =>
+      access.allows(caller, 'listOffsets', 'topic', topic);
+    const { answers } = await this.#logs(topics);
+    // Many callers get the answers together, and each goes through all their partitions.
+    await this.#deps.threadBudget.turn(caller, 'overview of logs');
+    const brokers = new Map([...answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
+    return (topic, partition, broker) => {
+      const log = brokers.get(broker)?.get(topic)?.[partition];
+      return (
+        log && {
+          startOffset: log[0],
+          endOffset: log[1],
+          isContiguous: log[3] ?? false,
+          sizeBytes: hasSizes ? log[2] : undefined,
+        }
+      );
+    };
+  }
+
+  async resources(caller: Caller): Promise<ReadonlyMap<number, ResourceUse>> {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    return (await this.#resources(undefined)).answers;
+  }
+
+  /**
+   * Returns the lag of one `group` with its history, or of all groups without history. A group is
+   * left out unless the caller may describe it and all its topics.
+   */
+  async lags(caller: Caller, group?: string): Promise<ReadonlyMap<string, GroupLag>> {
+    const { access } = this.#deps;
+    const all = [...(await this.#lags(group)).answers.values()].flat();
+    const isVisible = (lag: GroupLag): boolean =>
+      access.allows(caller, 'describeGroup', 'group', lag.group) &&
+      lag.topics.every((topic) => access.allows(caller, 'describeGroup', 'topic', topic));
+    return new Map(all.filter(isVisible).map((lag) => [lag.group, lag]));
+  }
+
+  /** Describes the settings of any broker, or those of the cluster if `broker` is undefined. */
+  async settings(
+    caller: Caller,
+    broker: number | undefined,
+  ): Promise<readonly DescribedBrokerSetting[]> {
+    const { access, image, brokerSettings } = this.#deps;
+    if (broker === undefined) return brokerSettings.describe(caller, undefined);
+    access.check(caller, 'describeSettings', 'cluster');
+    const id = brokerId(broker);
+    if (image().brokers.has(id)) return this.#settings(id, id);
+    throw new ApiError(
+      'RESOURCE_NOT_FOUND',
+      `there is no broker ${id}: use one of ${[...image().brokers.keys()].join(', ')}`,
+    );
+  }
+
+  /**
+   * Returns the committed offsets of all groups in a topic. For other services: no right is
+   * checked.
+   */
+  async offsetsIn(
+    topic: string,
+  ): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {
+    const { answers, isComplete } = await this.#offsets(topic);
+    return { offsets: [...answers.values()].flat(), isComplete };
+  }
+
+  #define<Request, Response>(
+    declared: Call<Request, Response>,
+    handler: (request: Request) => Promise<Response>,
+  ): AskAll<Request, Response> {
+    // These calls get their own stream between brokers (a lane). A missed deadline can close that
+    // stream, which would fail any unrelated calls on it.
+    const call = this.#deps.brokerCalls.define(declared, handler, { lane: 'overview' });
+    return inRounds(async (request) => {
+      const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
+      const answers = new Map<number, Response>();
+      await Promise.allSettled(
+        live.map(async ({ id }) => answers.set(id, await call(id, request, DEADLINE_MS))),
+      );
+      return { answers, isComplete: answers.size === live.length };
+    });
+  }
+}
+
+/**
+ * Lets equal questions share a round of calls, so that the work of the other brokers does not grow with the number
+ * of clients. A caller never joins a round that has begun, whose answers could be older than its own writes.
+ */
+function inRounds<Request, Response>(ask: AskAll<Request, Response>): AskAll<Request, Response> {
+  type Round = ReturnType<typeof ask>;
+  const rounds = new Map<string, { readonly running: Round; next?: Round }>();
+  const join = (request: Request): Round => {
+    const key = JSON.stringify([request]);
+    const known = rounds.get(key);
+    if (known !== undefined) return (known.next ??= known.running.then(() => join(request)));
+    const running = ask(request).finally(() => rounds.delete(key));
+    rounds.set(key, { running });
+    return running;
+  };
+  return join;
+}
+
+const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[] =>
+  logs
+    .describe(CLUSTER, topics)
+    .topics.map(({ topic, partitions }) => [
+      topic,
+      Object.fromEntries(
+        partitions
+          .filter(({ unavailable }) => unavailable === '')
+          .map((log) => [
+            log.partition,
+            [log.logStartOffset, log.logEndOffset, log.sizeBytes, log.isContiguous],
+          ]),
+      ),
+    ]);
+
+function diskHere({ logs }: OverviewDeps): ResourceUse {
+  const { freeBytes, topics } = logs.describe(CLUSTER, []);
+  return {
+    freeBytes,
+    usedBytes: topics
+      .flatMap(({ partitions }) => partitions)
+      .reduce((sum, log) => sum + log.sizeBytes, 0),
+  };
+}
+
+const lagsHere = (
+  { lagHistory: { groups } }: OverviewDeps,
+  group: string | undefined,
+): GroupLag[] =>
+  group === undefined
+    ? [...groups.values()].map((lag) => ({ ...lag, history: [] }))
+    : [groups.get(group) ?? []].flat();
+
+async function offsetsHere({ groups }: OverviewDeps, topic: string): Promise<GroupOffset[]> {
+  const listed = (await groups.listHere()).filter(({ type }) => type !== 'share');
+  const found = listed.map(async ({ group }) => {
+    const offsets = await groups.callHere('fetchOffsets', {
+      group,
+      topics: undefined,
+      ...NO_MEMBER,
+    });
+    return offsets.filter((at) => at.topic === topic).map((at) => ({ group, ...at }));
+  });
+  return (await Promise.all(found)).flat();
+}

@@ -1,0 +1,73 @@
+/**
+ * Reads redrive positions: committed offsets in a dead-letter topic that record which dead letters
+ * were sent back or discarded, and so which still wait.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { redriveId } from '@relevo/client-core/work/redrive-id';
+import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
+import type { LiveTopic } from '@relevo/controller/image';
+import { NO_MEMBER } from '@relevo/groups/group-service';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { OffsetRange } from '@relevo/node/peers/calls/search';
+import type { Pages } from '../stateless/pages.ts';
+import type { Scan } from './scanner.ts';
+
+export interface PositionsDeps {
+  readonly groups: GroupHost;
+  readonly pages: Pages;
+}
+
+/**
+ * The offset range of a dead-letter partition whose records may not have been redriven (sent back
+ * for another attempt) or discarded yet.
+ */
+export interface Backlog {
+  readonly position: RedrivePosition;
+  readonly scan: Scan;
+}
+
+/**
+ * The id of the consumer group whose committed offsets record how far a dead-letter topic has been
+ * redriven (sent back for another attempt). `relevo queue redrive` uses the same group id.
+ */
+export const positionGroup = (topic: LiveTopic, group: string): string =>
+  redriveId(group || `${topic.name}:`);
+
+/**
+ * Returns, for each partition of a dead-letter topic, the offset up to which the group's dead
+ * letters were redriven (sent back for another attempt), and the remaining range up to the log end.
+ */
+export async function backlogsOf(
+  { groups, pages }: PositionsDeps,
+  topic: LiveTopic,
+  group: string,
+  { requireStable = false }: { readonly requireStable?: boolean } = {},
+): Promise<Backlog[]> {
+  const offsets = await groups.call('fetchOffsets', {
+    ...NO_MEMBER,
+    group: positionGroup(topic, group),
+    topics: [{ topic: topic.name, partitions: [...topic.partitions.keys()] }],
+    requireStable,
+  });
+  if (offsets.some(({ isUnstable }) => isUnstable))
+    throw new ApiError('UNSTABLE_OFFSET_COMMIT', 'another redrive is under way: try again later');
+  const stored = new Map(offsets.map((at) => [at.partition, at]));
+  return (await pages.ranges(topic, 'earliest')).map(({ partition, from, end }) => {
+    const position = new RedrivePosition(topic.id, stored.get(partition), topic.timeline);
+    const to = Math.max(from, position.offset);
+    return { position, scan: { topicId: topic.id, partition, to, end, bytes: 0 } };
+  });
+}
+
+/**
+ * Returns a notice for the user if an open transaction has kept a scan of a dead-letter partition
+ * from reaching the high watermark. `written` has the high watermarks, which must have been read
+ * before the scans were created.
+ */
+export function whatIsHidden(
+  scans: readonly Scan[],
+  written: readonly OffsetRange[],
+): string | undefined {
+  const scan = scans.find(({ partition, end }) => end < (written[partition]?.end ?? 0));
+  return scan && `an open transaction hides partition ${scan.partition} from offset ${scan.end} on`;
+}

@@ -1,0 +1,132 @@
+/**
+ * A redrive sends dead letters back to their original topics, one batch ("step") at a time. This
+ * file chooses one partition's dead letters for each batch, and marks them as handled in the
+ * redrive's stored progress.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
+import { matchesError } from '@relevo/client-core/work/redrive-position';
+import type { ErrorFilter } from '@relevo/client-core/work/redrive-position';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import { sizeOf } from '@relevo/services/relay/consumed-messages';
+import { copyOf } from '@relevo/services/relay/decoded-batches';
+import type { PlainRecord } from '@relevo/services/relay/records';
+import { PAGE_BYTES } from '../stateless/pages.ts';
+import type { Backlog } from './redrive-positions.ts';
+import type { Scanner } from './scanner.ts';
+
+/**
+ * To reach the next selected dead letter, a redrive seeks past gaps of more than this many offsets
+ * instead of reading them.
+ */
+const GAP_MAX = 1_000;
+/**
+ * A redrive stores its progress either as the offsets of the dead letters that it has handled, or
+ * as the error filter that selected them. Up to this many letters, it uses offsets, which then take
+ * less room.
+ */
+const OFFSET_MARKS_MAX = 4;
+
+/**
+ * Which dead letters a redrive chooses. If no optional field is set, all letters of the group are
+ * chosen.
+ */
+export interface Selection {
+  readonly group: string;
+  readonly errorId?: string | undefined;
+  readonly errorContains?: string | undefined;
+  readonly letters?: readonly { readonly partition: number; readonly offset: number }[] | undefined;
+}
+
+/** The jobs that one step of a redrive sends back, by the topic that they came from. */
+export type Step = ReadonlyMap<string, readonly PlainRecord[]>;
+
+export function errorFilterOf({
+  errorId,
+  errorContains,
+  letters,
+}: Omit<Selection, 'group'>): ErrorFilter | undefined {
+  if ([errorId, errorContains, letters].filter((given) => given !== undefined).length > 1)
+    throw new ApiError('INVALID_REQUEST', 'give only one of errorId, errorContains and letters');
+  if (errorId !== undefined) return `=${errorId}`;
+  return errorContains === undefined ? undefined : `~${errorContains}`;
+}
+
+export class RedriveSteps {
+  readonly #backlog: Backlog;
+  readonly #group: string;
+  readonly #filter: ErrorFilter | undefined;
+  readonly #offsets: readonly number[] | undefined;
+  /**
+   * The offset of the first dead letter that this redrive has left unhandled, because it was not
+   * selected. The stored offset below which all letters count as handled must not pass it.
+   */
+  #firstLeft: number | undefined;
+
+  constructor(backlog: Backlog, selection: Selection) {
+    const { scan, position } = backlog;
+    this.#backlog = backlog;
+    this.#group = selection.group;
+    this.#filter = errorFilterOf(selection);
+    this.#offsets = selection.letters
+      ?.filter((at) => at.partition === scan.partition && !position.coversOffset(at.offset))
+      .map(({ offset }) => offset)
+      .sort((a, b) => a - b);
+  }
+
+  get isDone(): boolean {
+    const { to, end } = this.#backlog.scan;
+    return this.#nextCandidate(to) >= end;
+  }
+
+  async next(
+    scanner: Scanner,
+    { limit, untilMs }: Record<'limit' | 'untilMs', number>,
+  ): Promise<Step> {
+    const { scan, position } = this.#backlog;
+    const filter = this.#filter;
+    const step = new Map<string, PlainRecord[]>();
+    const taken: number[] = [];
+    let bytes = 0;
+    const visit = (record: ConsumedRecord): boolean => {
+      const { offset } = record;
+      if (this.#firstLeft !== undefined && this.#nextCandidate(offset) - offset > GAP_MAX)
+        return false;
+      const letter = deadLetterIn(record);
+      if (letter?.group !== this.#group || position.isSettled(offset, letter)) return true;
+      const isChosen =
+        this.#offsets?.includes(offset) ?? (filter === undefined || matchesError(filter, letter));
+      if (!isChosen) {
+        this.#firstLeft ??= offset;
+        return true;
+      }
+      const { key, value, headers } = copyOf({ ...record, headers: letter.headers });
+      const jobs = step.get(letter.topic) ?? [];
+      jobs.push({ key, value, headers, partition: letter.partition });
+      step.set(letter.topic, jobs);
+      bytes += sizeOf(record);
+      return taken.push(offset) < limit && bytes < PAGE_BYTES;
+    };
+    if (this.#firstLeft !== undefined) scan.to = this.#nextCandidate(scan.to);
+    await scanner.scan(scan, { untilMs, visit });
+    // Mark the redriven dead letters as handled. If they are few, store their offsets; if many,
+    // store the error filter that selected them. An unfinished scan always stores the filter, with
+    // the offset where the next request continues.
+    if (filter !== undefined && (taken.length > OFFSET_MARKS_MAX || !this.isDone))
+      position.settleMatching(filter, scan.to);
+    else position.settleOffsets(taken);
+    position.settleBefore(this.#firstLeft ?? scan.to);
+    return step;
+  }
+
+  /**
+   * Returns the lowest offset at or after `from` that may hold a dead letter selected for this
+   * redrive.
+   */
+  #nextCandidate(from: number): number {
+    if (this.#filter !== undefined)
+      return Math.max(from, this.#backlog.position.endOf(this.#filter));
+    if (this.#offsets === undefined) return from;
+    return this.#offsets.find((offset) => offset >= from) ?? Infinity;
+  }
+}

@@ -1,0 +1,269 @@
+/**
+ * A redrive sends dead letters back to the partitions that they came from. Each of its transactions
+ * writes some letters and commits the read position in the dead-letter topic, so every letter is
+ * sent exactly once. A new redrive fences the previous redrive's producer. Discarding letters works
+ * the same way, but commits only the position.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { producerEpoch, producerId } from '@relevo/base/ids';
+import type { Crc32c } from '@relevo/base/ports';
+import { METADATA_VERSION, REDRIVE_MARKS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
+import type { ProducerClaim } from '@relevo/coordination/transactions/transaction-calls';
+import { NO_MEMBER } from '@relevo/groups/group-service';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { REDRIVE_COMMIT } from '@relevo/node/peers/calls/groups';
+import type { Leaders } from '@relevo/node/peers/leaders';
+import { CLUSTER } from '@relevo/services/core/access';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import { buildBatch } from '@relevo/services/relay/plain-jobs';
+import { portionsOf } from '@relevo/services/relay/portions';
+import type { PlainRecord } from '@relevo/services/relay/records';
+import type { Relay } from '@relevo/services/relay/relay';
+import type { Transactions } from '@relevo/transactions/services/transactions';
+import { atCoordinator } from '../stateless/group-takes.ts';
+import { checkPartition } from '../stateless/pages.ts';
+import type { Pages } from '../stateless/pages.ts';
+import { backlogsOf, positionGroup } from './redrive-positions.ts';
+import type { Backlog } from './redrive-positions.ts';
+import { RedriveSteps, errorFilterOf } from './redrive-steps.ts';
+import type { Selection, Step } from './redrive-steps.ts';
+import type { Scanner } from './scanner.ts';
+
+const STEP_RECORDS = 500;
+/**
+ * Time limit for one request to redrive (resend) dead letters. Once it has passed, the request
+ * begins no further transaction.
+ */
+const REQUEST_MS = 5_000;
+const TRANSACTION_MS = 30_000;
+
+export interface Redrive extends Selection {
+  readonly topic: string;
+  readonly discards?: boolean;
+  readonly limit?: number | undefined;
+  readonly execute: boolean;
+}
+
+export interface Redriven {
+  readonly topics: readonly { readonly topic: string; readonly count: number }[];
+  readonly isComplete: boolean;
+}
+
+export interface RedrivesDeps extends RetryDeps {
+  readonly image: () => ClusterImage;
+  readonly crc32c: Crc32c;
+  readonly access: Access;
+  readonly pages: Pages;
+  readonly scanner: Scanner;
+  readonly relay: Relay;
+  readonly leaders: Leaders;
+  readonly groups: GroupHost;
+  readonly transactions: Transactions;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export class Redrives {
+  readonly #deps: RedrivesDeps;
+  /** The outcome of the latest redrive for each transactional id. The next redrive waits for it. */
+  readonly #latest = new Map<string, Promise<unknown>>();
+  readonly #commitPosition: (commit: CommitInTransaction) => Promise<readonly OffsetRefusal[]>;
+
+  constructor(deps: RedrivesDeps) {
+    this.#deps = deps;
+    this.#commitPosition = atCoordinator(deps, REDRIVE_COMMIT, (commit) =>
+      deps.transactions.commitOffsets(CLUSTER, commit, {
+        transactionalId: commit.group,
+        adds: true,
+      }),
+    );
+  }
+
+  async run(caller: Caller, request: Redrive): Promise<Redriven> {
+    const { access, pages, image } = this.#deps;
+    const topic = await pages.open(caller, request.topic);
+    for (const { partition } of request.letters ?? []) checkPartition(topic, partition);
+    const needsMarks = (errorFilterOf(request) ?? request.letters) !== undefined;
+    if (needsMarks && levelOf(image().features, METADATA_VERSION) < REDRIVE_MARKS_LEVEL)
+      throw new ApiError(
+        'UNSUPPORTED_VERSION',
+        `choosing among dead letters needs metadata.version ${REDRIVE_MARKS_LEVEL}: finish the upgrade of all nodes first`,
+      );
+    if (!request.execute) return this.#steps(topic, request);
+    const id = positionGroup(topic, request.group);
+    access.check(caller, 'commitOffsets', 'transactionalId', id);
+    access.check(caller, 'commitOffsets', 'group', id);
+    return access.audited(
+      caller,
+      request.discards === true ? 'discardDeadLetters' : 'redrive',
+      request,
+      this.#inTurn(id, () => this.#execute(caller, topic, id, request)).catch(explain),
+    );
+  }
+
+  /**
+   * Runs redrives (resends of dead letters) that use the same transactional id one after the other
+   * on this broker. Run concurrently, they would fence each other.
+   */
+  async #inTurn(id: string, work: () => Promise<Redriven>): Promise<Redriven> {
+    const { clock } = this.#deps;
+    const untilMs = clock.monotonicMs() + TRANSACTION_MS;
+    const outcome = Promise.allSettled([this.#latest.get(id)]).then(() => {
+      if (clock.monotonicMs() < untilMs) return work();
+      throw new ApiError('THROTTLED', 'other redrives are under way: try again later');
+    });
+    this.#latest.set(id, outcome);
+    try {
+      return await outcome;
+    } finally {
+      if (this.#latest.get(id) === outcome) this.#latest.delete(id);
+    }
+  }
+
+  async #execute(
+    caller: Caller,
+    topic: LiveTopic,
+    transactionalId: string,
+    request: Redrive,
+  ): Promise<Redriven> {
+    const { transactions } = this.#deps;
+    const init = {
+      transactionalId,
+      timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs),
+      current: undefined,
+    };
+    let producer = await withRetries(this.#deps, () =>
+      transactions.initProducer(caller, init, 'any'),
+    );
+    const end = async (result: 'commit' | 'abort'): Promise<void> => {
+      producer = await withRetries(this.#deps, () =>
+        transactions.end(caller, { ...producer, transactionalId, result, version: 2 }, 'any'),
+      );
+    };
+    const redriven = await this.#steps(topic, request, async (step, { scan, position }) => {
+      try {
+        // Add the redrive's progress to the transaction first, as an offset commit. If the
+        // coordinator refuses the commit as too large, no record has been written yet.
+        const offsets = [
+          { topic: topic.name, partition: scan.partition, leaderEpoch: -1, ...position.toCommit() },
+        ];
+        const [refusal] = await this.#commitPosition({
+          ...NO_MEMBER,
+          group: transactionalId,
+          producer,
+          offsets,
+          retentionMs: Number.MAX_SAFE_INTEGER,
+          isAnonymous: false,
+        });
+        if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+        if (request.discards !== true)
+          for (const [name, records] of step)
+            await this.#write(caller, { ...producer, transactionalId }, name, records);
+      } catch (error) {
+        // If the abort fails too, the transaction's timeout aborts it.
+        await Promise.allSettled([end('abort')]);
+        throw error;
+      }
+      await end('commit');
+    });
+    // Read the redrive's committed offsets, only because that read waits for the last transaction's
+    // commit marker. The next summary of dead letters then reflects this redrive.
+    await this.#backlogs(topic, request);
+    return redriven;
+  }
+
+  /**
+   * Reads the dead letters to resend in chunks, and passes each chunk to `write`. Without `write`,
+   * it only counts them. It stops at the present ends of the dead-letter partitions, so records
+   * that fail again wait for the next redrive.
+   */
+  async #steps(
+    topic: LiveTopic,
+    request: Redrive,
+    write?: (step: Step, backlog: Backlog) => Promise<void>,
+  ): Promise<Redriven> {
+    const { clock, scanner } = this.#deps;
+    const backlogs = await this.#backlogs(topic, request);
+    const untilMs = clock.monotonicMs() + REQUEST_MS;
+    const counts = new Map<string, number>();
+    let left = request.limit ?? Infinity;
+    let isComplete = true;
+    for (const backlog of backlogs) {
+      const steps = new RedriveSteps(backlog, request);
+      while (!steps.isDone && left > 0 && clock.monotonicMs() < untilMs) {
+        const { hasMarks } = backlog.position;
+        const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
+        const step = await steps.next(scanner, { limit, untilMs });
+        // Commit no progress for a finished scan that has found no dead letters. Otherwise a
+        // request with a mistyped group name would leave a committed offset behind.
+        if (step.size > 0 || !steps.isDone || hasMarks) await write?.(step, backlog);
+        for (const [name, { length }] of step) {
+          counts.set(name, (counts.get(name) ?? 0) + length);
+          left -= length;
+        }
+      }
+      isComplete &&= steps.isDone;
+    }
+    return { topics: [...counts].map(([name, count]) => ({ topic: name, count })), isComplete };
+  }
+
+  async #write(
+    caller: Caller,
+    writer: ProducerClaim,
+    name: string,
+    records: readonly PlainRecord[],
+  ): Promise<void> {
+    const { access, relay, leaders, scanner, crc32c } = this.#deps;
+    access.check(caller, 'produce', 'topic', name);
+    const topic = await relay.producer.topic(name);
+    const identity = {
+      producerId: producerId(writer.producerId),
+      producerEpoch: producerEpoch(writer.producerEpoch),
+      isTransactional: true,
+    } as const;
+    const sequences = new Map<number, number>();
+    for (const portion of portionsOf(name, records, relay.producer.layoutOf(topic))) {
+      const at = { topicId: topic.id, partition: portion.partition };
+      const baseSequence = sequences.get(at.partition) ?? 0;
+      sequences.set(at.partition, baseSequence + portion.records.length);
+      await withRetries(this.#deps, async () => {
+        const batch = buildBatch([portion], { ...identity, baseSequence }, crc32c);
+        const answer = await leaders.append(scanner.leaderOf(at), {
+          ...at,
+          batch,
+          acks: -1,
+          timeoutMs: REQUEST_MS,
+          transactionalId: writer.transactionalId,
+        });
+        if (answer.kind === 'refused') throw new ApiError(answer.code, answer.message);
+      });
+    }
+  }
+
+  #backlogs(topic: LiveTopic, { group, execute }: Redrive): Promise<Backlog[]> {
+    return withRetries(this.#deps, () =>
+      backlogsOf(this.#deps, topic, group, { requireStable: execute }),
+    );
+  }
+}
+
+function explain(cause: unknown): never {
+  if (!(cause instanceof ApiError)) throw cause;
+  if (cause.code === 'OFFSET_METADATA_TOO_LARGE')
+    throw new ApiError(
+      cause.code,
+      'too many dead letters of this partition were retried or discarded out of order: deal with the oldest ones first, or raise offset.metadata.max.bytes',
+      { cause },
+    );
+  if (!['PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH'].includes(cause.code)) throw cause;
+  throw new ApiError(
+    cause.code,
+    'another redrive, retry or discard has begun: repeat this request afterwards, which sends no job twice',
+    { cause },
+  );
+}

@@ -1,0 +1,256 @@
+/**
+ * Scans the committed records of a partition in short time slices. Scans are throttled, so that
+ * together they use only a limited share of the broker's time.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import { sleepOrYield } from '@relevo/base/sleep';
+import type { ClusterImage } from '@relevo/controller/image';
+import { partitionImage } from '@relevo/controller/partition-image';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import type { Skipped } from '@relevo/node/peers/calls/search';
+import type { FetchedBatches, Leaders } from '@relevo/node/peers/leaders';
+import type { ReadEnd } from '@relevo/services/core/fetches';
+import type { Produces } from '@relevo/services/core/produces';
+import type { PartitionAddress } from '@relevo/services/core/topics';
+import { BatchDecoder } from '@relevo/services/relay/decoded-batches';
+import type { BatchDecoderDeps } from '@relevo/services/relay/decoded-batches';
+import { merged, skip } from '../stateless/skipped.ts';
+
+const READ_BYTES = 512 * 1024;
+const SLICE_MS = 10;
+/** Of longer work, only this much causes a pause, because it was mostly waiting. */
+const COUNTED_MS_MAX = 10 * SLICE_MS;
+/**
+ * How long scans pause after each time slice, as a multiple of the slice's duration. `busy` applies
+ * while producers write to this broker.
+ */
+const PAUSE_FACTOR = { busy: 11, idle: 0.5 };
+const BUSY_MS = 1_000;
+const SCANS_MAX = 32;
+
+export interface Scan extends PartitionAddress {
+  readonly end: number;
+  /**
+   * `to` is the next offset to read, and `bytes` counts the bytes read. The scan updates both as it
+   * goes, so they are also valid after an error.
+   */
+  to: number;
+  bytes: number;
+}
+
+export interface Visitor {
+  /**
+   * The deadline of the scan, on the monotonic clock. The first time slice runs anyway, so that
+   * every call makes progress.
+   */
+  readonly untilMs: number;
+  /** Called for each record. Returns false to stop the scan after this record. */
+  readonly visit: (record: ConsumedRecord) => boolean;
+  readonly onSkipped?: (parts: readonly Skipped[]) => void;
+  /**
+   * Converts records before they are passed to `visit`. It returns as many of the first records as
+   * it can convert in `budgetMs`, and at least one. The `guard` callback cannot interrupt it.
+   */
+  readonly prepare?:
+    | ((records: readonly ConsumedRecord[], budgetMs: number) => Promise<readonly ConsumedRecord[]>)
+    | undefined;
+  /** Wraps each time slice of `visit` calls, so that it can interrupt one that takes too long. */
+  readonly guard?: ((slice: () => void) => void) | undefined;
+}
+
+interface Decoded {
+  readonly records: readonly ConsumedRecord[];
+  /** The offset after the records. */
+  readonly next: number;
+  readonly skipped: readonly Skipped[];
+}
+
+/**
+ * Thrown when a visitor's `guard` has interrupted a time slice of a scan, whose results are then
+ * void.
+ */
+export class Interrupted extends ApiError {}
+
+export interface ScannerDeps extends BatchDecoderDeps {
+  readonly clock: Clock;
+  readonly image: () => ClusterImage;
+  readonly leaders: Leaders;
+  readonly produces: Pick<Produces, 'lastArrivalMs'>;
+}
+
+export class Scanner {
+  readonly #deps: ScannerDeps;
+  readonly #decoder: BatchDecoder;
+  #readyMs = 0;
+  #scans = 0;
+
+  constructor(deps: ScannerDeps) {
+    this.#deps = deps;
+    this.#decoder = new BatchDecoder(deps);
+  }
+
+  /**
+   * Passes records to the visitor, from the offset that the scan has reached (`scan.to`) up to
+   * `scan.end`. Returns false if the visitor has stopped the scan, or the scan has run out of time.
+   */
+  async scan(scan: Scan, visitor: Visitor): Promise<boolean> {
+    if (this.#scans >= SCANS_MAX)
+      throw new ApiError(
+        'THROTTLED',
+        `this broker runs ${SCANS_MAX} searches already: try again later`,
+      );
+    this.#scans++;
+    try {
+      while (scan.to < scan.end) if (!(await this.#step(scan, visitor))) return false;
+      return true;
+    } finally {
+      this.#scans--;
+    }
+  }
+
+  /** Fetches from the partition's leader: at least the batch with this offset, if there is one. */
+  async read(
+    { topicId, partition }: PartitionAddress,
+    offset: number,
+    upTo: ReadEnd,
+    maxBytes = 1,
+  ): Promise<FetchedBatches> {
+    const at = { topicId, partition, offset, maxBytes, lastEpoch: undefined, damaged: false };
+    const [fetched] = await this.#deps.leaders.fetch(this.leaderOf(at), {
+      partitions: [at],
+      upTo,
+      maxBytes,
+      maxWaitMs: 0,
+    });
+    if (fetched?.kind === 'refused') throw new ApiError(fetched.code, fetched.message);
+    return fetched?.kind === 'records'
+      ? fetched
+      : { topicId, partition, kind: 'records', batches: new Uint8Array(), aborted: [] };
+  }
+
+  /**
+   * Reads and decodes the next batches from `scan.to`, without the throttling of `inTurn`. The
+   * records may go beyond the scan's end.
+   */
+  async next(scan: Scan): Promise<Decoded> {
+    return this.#decodeNext(scan, await this.#readNext(scan));
+  }
+
+  async #readNext(scan: Scan): Promise<FetchedBatches> {
+    const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
+    scan.bytes += fetched.batches.length;
+    return fetched;
+  }
+
+  async #decodeNext(scan: Scan, fetched: FetchedBatches): Promise<Decoded> {
+    const decoded = await this.decode(fetched, scan.to, scan.end);
+    if (decoded.next !== scan.to) return decoded;
+    throw new ApiError(
+      'LEADER_NOT_AVAILABLE',
+      `partition ${scan.partition} has nothing at offset ${scan.to} now: try again later`,
+    );
+  }
+
+  /**
+   * Decodes the records from the offset `from` on, and lists the aborted ranges before `end` as
+   * skipped. Rejects if the first batch is damaged.
+   */
+  async decode(fetched: FetchedBatches, from: number, end: number = Infinity): Promise<Decoded> {
+    const { batches, damage } = await this.#decoder.decode(fetched, from);
+    if (batches.length === 0 && damage !== undefined)
+      throw new ApiError(
+        damage.wireCode,
+        `the batch at offset ${from} cannot be read: ${damage.message}`,
+      );
+    const aborted = batches.flatMap(({ isAborted, nextOffset }, at) =>
+      isAborted
+        ? skip(
+            'aborted',
+            fetched.partition,
+            batches[at - 1]?.nextOffset ?? from,
+            Math.min(end, nextOffset),
+          )
+        : [],
+    );
+    return {
+      skipped: merged(aborted),
+      records: batches.flatMap(({ records }) => records),
+      next: batches.at(-1)?.nextOffset ?? from,
+    };
+  }
+
+  leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
+    const leader = partitionImage(this.#deps.image(), topicId, partition)?.leader ?? NO_BROKER;
+    if (leader !== NO_BROKER) return leader;
+    throw new ApiError(
+      'LEADER_NOT_AVAILABLE',
+      `partition ${partition} has no leader: try again later`,
+    );
+  }
+
+  async #step(
+    scan: Scan,
+    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: Visitor,
+  ): Promise<boolean> {
+    const { clock } = this.#deps;
+    // A small read is little work, however long the answer of a distant or busy leader takes.
+    const fetched = await this.inTurn(
+      () => this.#readNext(scan),
+      ({ batches }) => Math.min(1, batches.length / READ_BYTES),
+    );
+    const { records, next, skipped } = await this.inTurn(() => this.#decodeNext(scan, fetched));
+    onSkipped?.(skipped);
+    let at = 0;
+    let shouldContinue = true;
+    // `ready` has the records that are converted and can be visited. `first` is the index in
+    // `records` at which they begin.
+    let [ready, first] = [prepare ? [] : records, 0];
+    const slice = (): void => {
+      const endMs = clock.monotonicMs() + SLICE_MS;
+      for (
+        let record = ready[at - first];
+        record !== undefined && shouldContinue;
+        record = ready[at - first]
+      ) {
+        if (record.offset < scan.end) shouldContinue = visit(record);
+        at++;
+        if (clock.monotonicMs() >= endMs) break;
+      }
+    };
+    do {
+      if (prepare && at === first + ready.length)
+        [ready, first] = [await this.inTurn(() => prepare(records.slice(at), SLICE_MS)), at];
+      await this.inTurn(async () => guard(slice));
+      scan.to = Math.min(scan.end, records[at]?.offset ?? next);
+      shouldContinue &&= clock.monotonicMs() < untilMs;
+    } while (shouldContinue && at < records.length);
+    return shouldContinue;
+  }
+
+  /**
+   * Throttles scans: runs `work` after the pause that is due, and adds a pause in proportion to the
+   * time that it took. `sizeOf` gives the size of the work from 0 to 1, which limits the pause.
+   */
+  async inTurn<Result>(
+    work: () => Promise<Result>,
+    sizeOf: (result: Result) => number = () => 1,
+  ): Promise<Result> {
+    const { clock, timers, produces } = this.#deps;
+    await sleepOrYield(timers, this.#readyMs - clock.monotonicMs());
+    const startMs = clock.monotonicMs();
+    let countedMsMax = COUNTED_MS_MAX;
+    try {
+      const result = await work();
+      countedMsMax *= sizeOf(result);
+      return result;
+    } finally {
+      const nowMs = clock.monotonicMs();
+      const factor = PAUSE_FACTOR[nowMs - produces.lastArrivalMs < BUSY_MS ? 'busy' : 'idle'];
+      this.#readyMs =
+        Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, countedMsMax);
+    }
+  }
+}

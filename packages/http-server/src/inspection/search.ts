@@ -1,0 +1,233 @@
+/**
+ * Searches a topic at the leaders of its partitions, within a time budget. The caller remembers the
+ * searched offset ranges, and goes on from there.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import type { LiveTopic } from '@relevo/controller/image';
+import { guessTypedKey } from '@relevo/domain/typed-key';
+import { EARLIEST } from '@relevo/groups/log-offsets';
+import type { LogOffsets } from '@relevo/groups/log-offsets';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type {
+  Covered,
+  Found,
+  LeaderSearch,
+  SearchRequest,
+  Skipped,
+} from '@relevo/node/peers/calls/search';
+import { OLD_SEARCH, SEARCH } from '@relevo/node/peers/calls/search';
+import { partitionForKey } from '@relevo/record/murmur2';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import { sizeOf } from '@relevo/services/relay/consumed-messages';
+import { copyOf } from '@relevo/services/relay/decoded-batches';
+import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
+import { jsonBytesOf } from '../stateless/record-codec.ts';
+import type { DecodedRecord, RecordCodec } from '../stateless/record-codec.ts';
+import { merged, skip } from '../stateless/skipped.ts';
+import { matcherOf } from './record-filter.ts';
+import { Interrupted } from './scanner.ts';
+import type { Scanner, Visitor } from './scanner.ts';
+
+/** How long a leader may take to answer, beyond the time budget of the search. */
+const ANSWER_MS = 10_000;
+const ATTEMPTS_MAX = 4;
+
+export interface SearchDeps {
+  readonly nodeId: BrokerId;
+  readonly clock: Clock;
+  readonly access: Access;
+  readonly recordCodec: RecordCodec;
+  readonly scanner: Scanner;
+  readonly offsets: LogOffsets;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export class Search {
+  readonly #deps: SearchDeps;
+  readonly #atLeader: BrokerCall<LeaderSearch, Found>;
+
+  constructor(deps: SearchDeps) {
+    this.#deps = deps;
+    const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
+    // Older brokers still ask for searches under this name. This broker never asks them in return,
+    // because their filters miss records: it fetches their logs and searches them here.
+    deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
+    const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
+    this.#atLeader = (leader, request, deadlineMs) =>
+      there(leader, request, deadlineMs).then(
+        (found) =>
+          found.decodeErrors === undefined && (request.decodeAs || request.filter.field)
+            ? here(request)
+            : found,
+        (error: unknown) => {
+          if (error instanceof ApiError && error.code === 'UNSUPPORTED_VERSION')
+            return here(request);
+          throw error;
+        },
+      );
+  }
+
+  async run(
+    caller: Caller,
+    topic: LiveTopic,
+    request: SearchRequest,
+    reservation: Reservation,
+  ): Promise<Omit<Found, 'records'> & { readonly records: readonly DecodedRecord[] }> {
+    this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
+    const parts = await Promise.all(
+      [...this.#byLeader(topic, request)].map(([leader, covered]) =>
+        this.#atLeader(
+          leader,
+          { ...request, topic: topic.name, topicId: topic.id, covered },
+          request.budgetMs + ANSWER_MS,
+        ).catch((error: unknown) => {
+          if (!(error instanceof ApiError) || !error.retriable) throw error;
+          return nothingIn(covered.map((range) => ({ ...range, error: error.message })));
+        }),
+      ),
+    );
+    const matches = parts.flatMap((part) => part.records);
+    const decode = request.decodeAs !== undefined;
+    const records = await this.#deps.recordCodec.decode(caller, matches.slice(0, request.limit), {
+      topic: topic.name,
+      decode,
+      reservation,
+    });
+    const reached = new Map(
+      [request, ...parts].flatMap(({ covered }) =>
+        covered.map((range) => [range.partition, range] as const),
+      ),
+    );
+    // Together, the leaders may return more matches than fit into the answer. A partition counts as
+    // searched only up to its first omitted match, so that the next request finds the rest again.
+    const firstLeft = new Map(
+      matches
+        .slice(records.length)
+        .reverse()
+        .map(({ partition, offset }) => [partition, offset]),
+    );
+    const sum = (pick: (part: Found) => number): number =>
+      parts.reduce((total, part) => total + pick(part), 0);
+    return {
+      records,
+      covered: [...reached.values()].map((range) => ({
+        ...range,
+        to: firstLeft.get(range.partition) ?? range.to,
+      })),
+      skipped: merged(parts.flatMap((part) => part.skipped)),
+      scannedRecords: sum((part) => part.scannedRecords),
+      scannedBytes: sum((part) => part.scannedBytes),
+      celErrors: sum((part) => part.celErrors),
+      celError: parts.find(({ celError }) => celError !== undefined)?.celError,
+      decodeErrors: decode ? sum((part) => part.decodeErrors ?? 0) : undefined,
+      decodeError: parts.find(({ decodeError }) => decodeError !== undefined)?.decodeError,
+    };
+  }
+
+  /**
+   * Groups the unsearched ranges by leader. In a search for a key, its partition comes first, but
+   * that is only a guess: clients hash in different ways.
+   */
+  #byLeader(
+    topic: LiveTopic,
+    { covered, filter: { key } }: SearchRequest,
+  ): ReadonlyMap<BrokerId, readonly Covered[]> {
+    const likely =
+      key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
+    // Always include this broker, so that the filter is validated even if there is nothing to
+    // search.
+    const byLeader = new Map<BrokerId, Covered[]>([[this.#deps.nodeId, []]]);
+    for (const range of covered.filter(({ to, end }) => to < end)) {
+      checkPartition(topic, range.partition);
+      const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
+      const broker = leader === NO_BROKER ? this.#deps.nodeId : leader;
+      const led = byLeader.get(broker) ?? [];
+      led.splice(range.partition === likely ? 0 : led.length, 0, range);
+      byLeader.set(broker, led);
+    }
+    return byLeader;
+  }
+
+  /**
+   * Searches on this broker, and retries if the time limit for the CEL filter expression interrupts
+   * the search. A stalled machine can trip that limit too, but not on every attempt.
+   */
+  #attempt(request: LeaderSearch, attempt = 1): Promise<Found> {
+    return this.#here(request).catch((error: unknown) => {
+      if (!(error instanceof Interrupted) || attempt === ATTEMPTS_MAX) throw error;
+      return this.#attempt(request, attempt + 1);
+    });
+  }
+
+  async #here(request: LeaderSearch): Promise<Found> {
+    const { topic, topicId, filter, covered, limit, budgetMs, decodeAs } = request;
+    const { clock, scanner, offsets, recordCodec } = this.#deps;
+    const prepare: Visitor['prepare'] =
+      decodeAs &&
+      ((records, ms) =>
+        recordCodec.decode(decodeAs, records, { topic, decode: true, budgetMs: ms }));
+    const { matches, guard } = await scanner.inTurn(() => matcherOf(filter));
+    const untilMs = clock.monotonicMs() + budgetMs;
+    const found = { ...nothingIn([]), decodeErrors: 0 };
+    let bytes = 0;
+    const visit = (record: DecodedRecord): boolean => {
+      const verdict = matches(record);
+      found.scannedRecords++;
+      const error = decodeErrorOf(record);
+      if (error !== undefined && found.decodeErrors++ === 0)
+        found.decodeError = `partition ${record.partition}, offset ${record.offset}: ${error}`;
+      if (verdict === true) {
+        const { decoded: _, ...stored } = record;
+        // The record is copied, because a view would keep the whole read buffer in memory.
+        found.records.push(copyOf(stored));
+        bytes += sizeOf(record) + jsonBytesOf(record);
+      } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
+      return found.records.length < limit && bytes < PAGE_BYTES;
+    };
+    const onSkipped = (parts: readonly Skipped[]): void => void found.skipped.push(...parts);
+    for (const range of covered) {
+      const scan = { ...range, topicId, bytes: 0 };
+      const shouldContinue = await scanner
+        .scan(scan, { untilMs, visit, prepare, guard, onSkipped })
+        .catch(async (error: unknown) => {
+          if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
+          scan.error = messageOf(error);
+          // Retention has deleted the next records of the scan: skip to the start of the log.
+          if (error.code === 'OFFSET_OUT_OF_RANGE') {
+            const start = Math.min(scan.end, await offsets.find(topic, range.partition, EARLIEST));
+            onSkipped(skip('deleted', range.partition, scan.to, start));
+            scan.to = Math.max(scan.to, start);
+          }
+          return clock.monotonicMs() < untilMs;
+        });
+      found.scannedBytes += scan.bytes;
+      found.covered.push({ ...range, to: scan.to, error: scan.error });
+      if (!shouldContinue) break;
+    }
+    return found;
+  }
+}
+
+/**
+ * Returns the error from decoding a record with its schema, if any. An error in the key is ignored
+ * if the key is a binary integer or UUID: such bytes can look like a schema id by chance, and
+ * search filters can match them without a schema.
+ */
+const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
+  decoded?.value?.error ??
+  (key && decoded?.key?.error && !guessTypedKey(key) ? decoded.key.error : undefined);
+
+const nothingIn = (covered: Covered[]): Found => ({
+  records: [],
+  covered,
+  skipped: [],
+  scannedRecords: 0,
+  scannedBytes: 0,
+  celErrors: 0,
+});

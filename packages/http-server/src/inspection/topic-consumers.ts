@@ -1,0 +1,109 @@
+/** Finds who reads a topic. Readers without a group leave no trace, so they are not found. */
+import { ApiError } from '@relevo/base/errors';
+import { totalLag, type PartitionLag, type TotalLag } from '@relevo/domain/group-lag';
+import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
+import type { GroupAdmin } from '@relevo/groups/group-admin';
+import type { GroupService } from '@relevo/groups/group-service';
+import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
+import { CLUSTER, type Known } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Overview } from './overview.ts';
+
+const GROUPS_AT_ONCE = 32;
+
+interface TopicConsumer extends TotalLag {
+  readonly kind: 'group' | 'queue' | 'application' | 'pipeline';
+  readonly name: string;
+  readonly state: string;
+  readonly members: number;
+}
+
+export interface TopicConsumersDeps extends Known {
+  readonly overview: Overview;
+  readonly groupService: GroupService;
+  readonly groupAdmin: GroupAdmin;
+  readonly queues: QueueAdmin;
+}
+
+export class TopicConsumers {
+  readonly #deps: TopicConsumersDeps;
+
+  constructor(deps: TopicConsumersDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Lists the groups and queues that read a topic, with their lag. The caller needs no right on the
+   * other topics of a group, because nothing about them is told.
+   */
+  async list(
+    caller: Caller,
+    topic: string,
+  ): Promise<{ readonly consumers: TopicConsumer[]; readonly notes: string[] }> {
+    const { access, groupService, overview } = this.#deps;
+    access.check(caller, 'describeGroup', 'topic', topic);
+    const [{ groups, missingBrokers }, measured, { offsets }] = await Promise.all([
+      groupService.list(caller),
+      overview.lags(CLUSTER),
+      overview.offsetsIn(topic),
+    ]);
+    const committed = new Set(offsets.map(({ group }) => group));
+    // Describing every group would be slow, so those that were last seen on other topics are skipped.
+    const candidates = groups.filter(({ group }) => {
+      const { topics = [] } = measured.get(group) ?? {};
+      const mayRead = committed.has(group) || topics.length === 0 || topics.includes(topic);
+      return mayRead && access.allows(caller, 'describeGroup', 'group', group);
+    });
+    const notes = missingBrokers.map(
+      (id) => `Broker ${id} did not answer, so its groups are missing.`,
+    );
+    const consumers: TopicConsumer[] = [];
+    while (candidates.length > 0) {
+      const some = candidates
+        .splice(0, GROUPS_AT_ONCE)
+        .map(async ({ group, type, state, memberCount }) => {
+          try {
+            const partitions = await this.#lagIn(topic, group, type);
+            if (partitions.length === 0) return;
+            consumers.push({
+              ...this.#identify(group, type),
+              state,
+              members: memberCount,
+              ...totalLag(partitions),
+            });
+          } catch (error) {
+            if (!(error instanceof ApiError)) throw error;
+            if (error.code !== 'GROUP_ID_NOT_FOUND')
+              notes.push(`Group "${group}": ${error.message}`);
+          }
+        });
+      await Promise.all(some);
+    }
+    return { consumers: consumers.sort((a, b) => (a.name < b.name ? -1 : 1)), notes };
+  }
+
+  async #lagIn(topic: string, group: string, type: string): Promise<readonly PartitionLag[]> {
+    const { groupAdmin, queues } = this.#deps;
+    if (type !== 'share')
+      return (await groupAdmin.describe(CLUSTER, group)).partitions.filter(
+        (at) => at.topic === topic,
+      );
+    const read = (await queues.offsets(CLUSTER, group)).find((at) => at.topic === topic);
+    // A share group's lag is an upper bound: it counts all offsets that the group has not reached,
+    // including those without a record to deliver.
+    return read?.partitions.map(({ lag }) => (lag < 0 ? {} : { lag, maxLag: lag })) ?? [];
+  }
+
+  #identify(group: string, type: string): Pick<TopicConsumer, 'kind' | 'name'> {
+    const { topicsByName } = this.#deps.image();
+    if (type === 'share') return { kind: 'queue', name: group };
+    const pipeline = group.slice(0, -GROUP_SUFFIX.length);
+    if (group.endsWith(GROUP_SUFFIX) && topicsByName.has(pipeline + STATUS_SUFFIX))
+      return { kind: 'pipeline', name: pipeline };
+    return {
+      kind: topicsByName.has(group + TOPOLOGY_SUFFIX) ? 'application' : 'group',
+      name: group,
+    };
+  }
+}

@@ -1,0 +1,193 @@
+/**
+ * Lets stateless clients consume with a group's offsets without joining the group. They lease
+ * partitions instead, and each step can go through a different broker:
+ *
+ *     read the free partitions from their committed offsets ──> lease those with records ──> commit
+ */
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { sleepOrYield } from '@relevo/base/sleep';
+import type { LiveTopic } from '@relevo/controller/image';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { Call } from '@relevo/node/peers/calls/schema';
+import type { Committed, GroupProgress, InGroup, Taken } from '@relevo/node/peers/calls/stateless';
+import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '@relevo/node/peers/calls/stateless';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import { uncommitted } from './group-leases.ts';
+import type { GroupLeases } from './group-leases.ts';
+import { OpenTakes } from './open-takes.ts';
+import type { OpenTake, OpenTakesDeps } from './open-takes.ts';
+import type { Page, PageRequest, Pages } from './pages.ts';
+
+/** How often a request that waits for records looks for partitions whose lease has ended. */
+const LOOK_MS = 250;
+/**
+ * If other callers keep leasing the records that a request has just read, the request makes this
+ * many attempts even when it has no wait time left.
+ */
+const ROUNDS_MIN = 10;
+
+export interface GroupTake
+  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
+  readonly start: 'earliest' | 'latest';
+  readonly leaseMs: number;
+}
+
+export interface TakenRecords {
+  readonly records: Page['records'];
+  readonly taken: Taken;
+}
+
+export interface GroupTakesDeps extends OpenTakesDeps, RetryDeps {
+  readonly access: Access;
+  readonly pages: Pages;
+  readonly leases: GroupLeases;
+  readonly groups: Pick<GroupHost, 'locate'>;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export class GroupTakes {
+  readonly #deps: GroupTakesDeps;
+  readonly #open: OpenTakes<OpenTake & Taken>;
+  readonly #progress: (where: InGroup) => Promise<GroupProgress>;
+  readonly #acquire: (taken: Taken & { readonly leaseMs: number }) => Promise<Taken['spans']>;
+  readonly #commit: (taken: Taken) => Promise<boolean>;
+
+  constructor(deps: GroupTakesDeps) {
+    const { leases } = deps;
+    this.#deps = deps;
+    this.#progress = atCoordinator(deps, LEASES_PROGRESS, (where) => leases.progress(where));
+    this.#acquire = atCoordinator(deps, LEASES_ACQUIRE, (taken) =>
+      leases.acquire(taken, taken.leaseMs),
+    );
+    this.#commit = atCoordinator(deps, LEASES_COMMIT, (taken) => leases.commit(taken));
+    // A `leaseMs` of 0 gives the lease back. If that call fails, the lease just expires.
+    this.#open = new OpenTakes(
+      deps,
+      (taken) => void Promise.allSettled([this.#acquire({ ...taken, leaseMs: 0 })]),
+    );
+  }
+
+  /**
+   * Reads the group's next records and leases them to the caller. Returns undefined if no unleased
+   * partition has records.
+   */
+  async take(caller: Caller, request: GroupTake): Promise<TakenRecords | undefined> {
+    const { clock, pages } = this.#deps;
+    const endMs = clock.monotonicMs() + request.waitMs;
+    for (let round = 1; !request.signal.aborted; round++) {
+      this.#check(caller, request);
+      const topic = await pages.open(caller, request.topic);
+      const waitMs = Math.min(LOOK_MS, Math.max(0, endMs - clock.monotonicMs()));
+      const outcome = await this.#round(caller, topic, { ...request, waitMs });
+      if (typeof outcome === 'object') {
+        const { taken } = outcome;
+        this.#open.add(taken.id, { ...taken, caller, operation: 'commitOffsets' }, request.leaseMs);
+        return outcome;
+      }
+      if (waitMs === 0 && (outcome === 'nothing' || round >= ROUNDS_MIN)) break;
+    }
+    return undefined;
+  }
+
+  async commit(caller: Caller, taken: Taken): Promise<void> {
+    this.#check(caller, taken);
+    if (await this.#commit(taken)) return this.#open.finished(taken.id);
+    const message =
+      'the group has moved on since this take, or another take has its records now: take again';
+    throw new ApiError('INVALID_RECORD_STATE', message);
+  }
+
+  #check(caller: Caller, { group, topic }: InGroup): void {
+    this.#deps.access.check(caller, 'commitOffsets', 'group', group);
+    this.#deps.access.check(caller, 'commitOffsets', 'topic', topic);
+    checkGroupId(group);
+  }
+
+  async #round(
+    caller: Caller,
+    topic: LiveTopic,
+    request: GroupTake,
+  ): Promise<TakenRecords | 'nothing' | 'again'> {
+    const { pages, random, timers } = this.#deps;
+    const take = {
+      group: request.group,
+      topic: topic.name,
+      topicId: topic.id,
+      id: uuidFromBytes(random.bytes(16)),
+    };
+    const offsets = await this.#progress(take);
+    const committed = new Map(offsets.map((at) => [at.partition, at]));
+    if (committed.size < topic.partitions.length)
+      return this.#place(take, topic, committed, request);
+    const free = offsets.filter(({ isLeased }) => !isLeased);
+    if (free.length === 0) await sleepOrYield(timers, request.waitMs);
+    free.push(...free.splice(0, Math.floor(random.float() * free.length)));
+    const positions = new Map(
+      free.map(({ partition, from }) => [partition, { offset: from, leaderEpoch: -1 }]),
+    );
+    const page = await pages
+      .read(caller, { ...request, topic, positions, upTo: 'stable' })
+      .catch((error: unknown) => {
+        if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+      });
+    if (page === undefined) return this.#place(take, topic, committed, request);
+    const read = free
+      .map((at) => ({ to: page.positions.get(at.partition)?.offset ?? at.from, ...at }))
+      .filter(({ from, to }) => to > from);
+    if (read.length === 0) return 'nothing';
+    const taken = {
+      ...take,
+      spans: await this.#acquire({ ...take, spans: read, leaseMs: request.leaseMs }),
+    };
+    const granted = new Set(taken.spans.map(({ partition }) => partition));
+    const records = page.records.filter(({ partition }) => granted.has(partition));
+    // If the leased offset ranges have only transaction markers and aborted records, commit past
+    // them at once.
+    if (records.length === 0) await this.#commit(taken);
+    else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
+    else return { records, taken };
+    return 'again';
+  }
+
+  /**
+   * Commits a starting offset for each partition whose committed offset is missing or out of range.
+   */
+  async #place(
+    take: Omit<Taken, 'spans'>,
+    topic: LiveTopic,
+    committed: ReadonlyMap<number, Committed>,
+    { start }: GroupTake,
+  ): Promise<'again'> {
+    const { pages } = this.#deps;
+    // `start` applies only if the group has no committed offsets. Otherwise use the earliest
+    // offset, so that a partition added later is read from its beginning.
+    const ranges = await (committed.size === 0
+      ? pages.ranges(topic, start)
+      : pages.ranges(topic, 'earliest', undefined, 'committed'));
+    const spans = ranges.flatMap(({ partition, from, end }) => {
+      const at = committed.get(partition) ?? uncommitted(partition);
+      return at.from < from || at.from > end ? [{ to: from, ...at }] : [];
+    });
+    await this.#commit({ ...take, spans });
+    return 'again';
+  }
+}
+
+/** Defines a call that goes to the coordinator of its group, also across a failover. */
+export function atCoordinator<Request extends { readonly group: string }, Response>(
+  deps: RetryDeps & Pick<GroupTakesDeps, 'groups' | 'brokerCalls'>,
+  declared: Call<Request, Response>,
+  handler: (request: Request) => Promise<Response>,
+): (request: Request) => Promise<Response> {
+  const call = deps.brokerCalls.define(declared, handler);
+  return (request) =>
+    withRetries(deps, async () =>
+      call((await deps.groups.locate(request.group)).brokerId, request),
+    );
+}

@@ -1,0 +1,294 @@
+/**
+ * Sends with an idempotency key. The key's coordinator stores a plan before anything is written:
+ *
+ *     store the plan under the key ──> write numbered batches ──> store their offsets ──> receipts
+ *
+ * The plan fixes how the records are encoded, partitioned and batched, and a producer id and epoch
+ * that no other request has. So any broker can finish the request, even several brokers at once:
+ * they build the same batches, and the logs drop the duplicates. A producer id is reused with its
+ * next epoch only after the offsets are stored. After a failure, no other request gets that id, so
+ * that the logs can still recognize the batches of a retry.
+ */
+import { defined } from '@relevo/base/assert';
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { producerEpoch, producerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
+import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
+import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import { tokensOf } from '@relevo/record/receipt-token';
+import type { Access } from '@relevo/services/core/access';
+import { userOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import type { NewProducer, ProducerIds } from '@relevo/services/core/producer-ids';
+import type { CallNumbers } from '@relevo/services/relay/numbered-sends';
+import { buildBatch } from '@relevo/services/relay/plain-jobs';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
+import { portionsOf, receiptsOf } from '@relevo/services/relay/portions';
+import type { Layout, Portion } from '@relevo/services/relay/portions';
+import type { PlainRecord, Receipt, SendRequest, Trace } from '@relevo/services/relay/records';
+import type { Relay } from '@relevo/services/relay/relay';
+import { fits, tracedPortions } from '@relevo/services/relay/traced-records';
+import { base64 } from '@relevo/services/security/passwords';
+import type { SchemaIds } from './record-codec.ts';
+
+const DIGEST_BYTES = 18;
+/**
+ * The fractions of the batch size limit that records may fill before trace headers are added. They
+ * are tried in turn, until every batch fits the limit with those headers.
+ */
+const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
+
+export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'receiptTokens'> {
+  readonly key: string;
+  /**
+   * The raw bytes of the request that the records were made from. A retry with the same idempotency
+   * key is refused if these bytes differ.
+   */
+  readonly source: readonly Uint8Array[];
+  /**
+   * The trace context. It may differ in a repeat of the request; that of the first attempt counts.
+   */
+  readonly trace?: Trace | undefined;
+  /**
+   * Encodes the records by their schemas; the result is written in place of `records`. On a retry,
+   * `schemaIds` names the schemas that the first attempt used.
+   */
+  readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
+}
+
+export interface Encoded extends Pick<SendRequest, 'records'> {
+  readonly schemaIds?: SchemaIds | undefined;
+}
+
+/** Thrown when an idempotency key was already used for a request with other records. */
+export class KeyReused extends ApiError {}
+
+/**
+ * The parameters from which any broker can rebuild the same batches for a send with an idempotency
+ * key. They are stored as JSON in `__relevo_idempotency`.
+ */
+interface Plan extends Layout, NewProducer {
+  readonly digest: string;
+  /**
+   * The schemas that the first attempt encoded with. A newer schema would give other bytes, and so
+   * other batches and partitions.
+   */
+  readonly schemaIds?: SchemaIds | undefined;
+  /**
+   * The trace headers for the records. They are added after the records are divided into batches.
+   * So a broker that ignores this field still forms batches with the same sequence numbers when it
+   * retries the request.
+   */
+  readonly trace?: Trace['headers'];
+  /** The leader's answer for each batch. It is set once all batches are written. */
+  readonly written?: readonly (readonly [
+    baseOffset: number,
+    leaderEpoch: number,
+    logAppendTimeMs: number,
+    syncedOn: readonly number[],
+  ])[];
+}
+
+interface Batch extends Portion {
+  readonly numbers: CallNumbers;
+}
+
+export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
+  readonly access: Access;
+  readonly image: () => ClusterImage;
+  readonly relay: Relay;
+  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly keys: Coordinators<KeyCalls>;
+}
+
+export class KeyedSends {
+  readonly #deps: KeyedSendsDeps;
+  /** Producer ids that are free for the next request, each with an unused epoch. */
+  readonly #idle: NewProducer[] = [];
+
+  constructor(deps: KeyedSendsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Writes the records at most once per idempotency key, so the request can be repeated after any
+   * error. Each user has its own keys in each topic.
+   */
+  async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
+    const { access, image, relay, producerIds } = this.#deps;
+    access.check(caller, 'produce', 'topic', request.topic);
+    const topic = await relay.producer.topic(request.topic, request.records);
+    const user = userOf(caller.principal);
+    // Include the user's epoch, so that the idempotency keys of a deleted user do not suppress the
+    // records of a new user with the same name.
+    const epoch = userEpoch(image(), user);
+    const owner = epoch === 0 ? user : [user, epoch];
+    const key = this.#digest(utf8Encode(JSON.stringify([owner, topic.id, request.key])));
+    const digest = this.#digest(
+      utf8Encode(request.source.map((part) => this.#digest(part)).join()),
+    );
+    const { records, schemaIds }: Encoded = request.encode
+      ? await request.encode((await this.#storedPlan(key, digest))?.schemaIds)
+      : request;
+    const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
+    // If an earlier attempt is stored under the idempotency key, the records were valid then. The
+    // send must be finished even if they no longer fit the schemas.
+    if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
+    const own =
+      this.#idle.pop() ??
+      (await withRetries(this.#deps, () => producerIds.take({ isLasting: true })));
+    const wanted = withTrace(
+      topic,
+      { ...request, records },
+      { digest, schemaIds, ...own, ...relay.producer.layoutOf(topic) },
+    );
+    // Build the batches before anything is stored, so that invalid records do not use up the
+    // idempotency key.
+    let batches = batchesOf(topic, records, wanted);
+    let plan = await this.#swap(key, wanted);
+    const isOwn = plan.id === own.id && plan.epoch === own.epoch;
+    if (!isOwn) this.#recycle(own);
+    checkDigest(plan, digest);
+    // Another request with the same idempotency key was stored first, and used other schemas. Start
+    // again with the schemas of that request.
+    if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
+      return this.send(caller, request);
+    if (!isOwn) batches = batchesOf(topic, records, plan);
+    if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
+    if (isOwn) this.#recycle(own);
+    return this.#receipts(topic, batches, plan, request);
+  }
+
+  async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
+    // Below this feature level, the coordinator of idempotency keys may not support the call `get`.
+    // The look-up can be skipped, because no request that it has stored uses schemas.
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
+    const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
+    if (stored === '') return undefined;
+    const plan = JSON.parse(stored) as Plan;
+    checkDigest(plan, digest);
+    return plan;
+  }
+
+  async #carryOut(
+    key: string,
+    plan: Plan,
+    topic: LiveTopic,
+    batches: readonly Batch[],
+  ): Promise<Plan> {
+    const { relay, clock } = this.#deps;
+    const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
+    try {
+      const answers = await Promise.all(
+        batches.map((batch) => relay.producer.writeNumbered(topic, call, batch, batch.numbers)),
+      );
+      const written = answers.map(
+        (one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const,
+      );
+      return await this.#swap(key, { ...plan, written }, plan);
+    } catch (error) {
+      // The write may have been fenced because another attempt with the same idempotency key has
+      // finished, and its producer id was reused with the next epoch. If so, return the offsets
+      // that this other attempt has stored under the key.
+      const latest = await this.#swap(key, plan);
+      if (latest.written === undefined) throw error;
+      return latest;
+    }
+  }
+
+  #receipts(
+    topic: LiveTopic,
+    batches: readonly Batch[],
+    { written }: Plan,
+    { receiptTokens }: KeyedSend,
+  ): Receipt[] {
+    const { crc32c } = this.#deps;
+    const receipts: Receipt[] = [];
+    for (const [at, batch] of batches.entries()) {
+      const [baseOffset, leaderEpoch, logAppendTimeMs, syncedOn] = defined(
+        written?.[at],
+        'the offset of a written batch',
+      );
+      const answer = { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn };
+      const place = { topic: topic.name, topicId: topic.id, partition: batch.partition };
+      const tokens = receiptTokens
+        ? tokensOf({ ...place, bytes: buildBatch([batch], batch.numbers, crc32c) }, answer, crc32c)
+        : undefined;
+      const made = receiptsOf(batch, { tokens, ...answer });
+      batch.records.forEach(({ index }, i) => (receipts[index] = defined(made[i], 'a receipt')));
+    }
+    return receipts;
+  }
+
+  async #swap(key: string, plan: Plan, expected?: Plan): Promise<Plan> {
+    const swap = {
+      key,
+      value: JSON.stringify(plan),
+      ...(expected && { expected: JSON.stringify(expected) }),
+    };
+    // The cast is safe, because only this class writes the stored values.
+    return JSON.parse(
+      await withRetries(this.#deps, () => this.#deps.keys.call(key, 'swap', swap)),
+    ) as Plan;
+  }
+
+  #recycle({ id, epoch }: NewProducer): void {
+    if (epoch < PRODUCER_EPOCH_MAX) this.#idle.push({ id, epoch: epoch + 1 });
+  }
+
+  #digest(bytes: Uint8Array): string {
+    return base64(this.#deps.cryptography.hash('sha256', bytes).subarray(0, DIGEST_BYTES));
+  }
+}
+
+function checkDigest(plan: Plan, digest: string): void {
+  if (plan.digest === digest) return;
+  throw new KeyReused(
+    'INVALID_REQUEST',
+    'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
+  );
+}
+
+function withTrace(topic: LiveTopic, { records, trace }: KeyedSend, plan: Plan): Plan {
+  if (trace === undefined) return plan;
+  try {
+    for (const share of RECORD_SHARES) {
+      const traced = {
+        ...plan,
+        trace: trace.headers,
+        batchBytes: Math.floor(plan.batchBytes * share),
+      };
+      if (batchesOf(topic, records, traced).every((batch) => fits(batch, plan.batchBytes)))
+        return traced;
+    }
+  } catch (error) {
+    if (!(error instanceof ApiError && error.code === 'MESSAGE_TOO_LARGE')) throw error;
+  }
+  trace.onNoRoom();
+  return plan;
+}
+
+function batchesOf({ name }: LiveTopic, records: readonly PlainRecord[], plan: Plan): Batch[] {
+  const identity = { producerId: producerId(plan.id), producerEpoch: producerEpoch(plan.epoch) };
+  const before = new Map<number, readonly [batches: number, records: number]>();
+  const plain = portionsOf(name, records, plan);
+  const portions = plan.trace ? tracedPortions(plain, records, plan.trace, plan.wallMs) : plain;
+  return portions.map((portion) => {
+    const { partition } = portion;
+    const [count, baseSequence] = before.get(partition) ?? [0, 0];
+    if (count === REMEMBERED_BATCHES) {
+      const message = `with an idempotency key, the records for one partition must fit into ${count} batches of ${plan.batchBytes} bytes (max.message.bytes): send fewer at a time`;
+      throw new ApiError('MESSAGE_TOO_LARGE', message);
+    }
+    before.set(partition, [count + 1, baseSequence + portion.records.length]);
+    return { numbers: { partition, baseSequence, ...identity }, ...portion };
+  });
+}

@@ -1,0 +1,83 @@
+/**
+ * Tracks the records and jobs that this broker has handed out ("takes"), while their leases or
+ * locks may still hold. No connection ends when their caller loses a right or is deleted, so they
+ * are given back from here. Otherwise they could block a group for hours.
+ */
+import type { Clock } from '@relevo/base/ports';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import type { InGroup } from '@relevo/node/peers/calls/stateless';
+import type { Known } from '@relevo/services/core/access';
+import { userOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+
+/**
+ * How many takes (HTTP requests that lease records or lock jobs) are tracked. Beyond this number
+ * the oldest are forgotten, and their leases or locks are left to expire.
+ */
+const TAKES_MAX = 20_000;
+
+export interface OpenTake extends InGroup {
+  readonly caller: Caller;
+  readonly operation: 'commitOffsets' | 'takeJobs';
+}
+
+interface Entry<Take> {
+  readonly take: Take;
+  readonly userEpoch: number;
+  readonly endMs: number;
+}
+
+export interface OpenTakesDeps extends Known {
+  readonly clock: Clock;
+}
+
+export class OpenTakes<Take extends OpenTake> {
+  readonly #deps: OpenTakesDeps;
+  readonly #giveBack: (take: Take) => void;
+  /** The answered requests that may still hold leases or locks, by id, oldest first. */
+  readonly #entries = new Map<string, Entry<Take>>();
+
+  /**
+   * A `Take` is the set of records that one request has received, under leases or locks.
+   * `giveBack` releases those leases or locks, and must be harmless for any that have ended.
+   */
+  constructor(deps: OpenTakesDeps, giveBack: (take: Take) => void) {
+    this.#deps = deps;
+    this.#giveBack = giveBack;
+    deps.access.onChange(() => this.#review());
+  }
+
+  add(id: string, take: Take, holdsMs: number): void {
+    const { access, clock } = this.#deps;
+    if (take.caller.principal.kind !== 'user' && access.isOpen(take.caller)) return;
+    const nowMs = clock.monotonicMs();
+    this.#entries.delete(id);
+    for (const [oldest, { endMs }] of this.#entries) {
+      if (endMs > nowMs && this.#entries.size < TAKES_MAX) break;
+      this.#entries.delete(oldest);
+    }
+    this.#entries.set(id, { take, userEpoch: this.#epochOf(take), endMs: nowMs + holdsMs });
+  }
+
+  finished(id: string): void {
+    this.#entries.delete(id);
+  }
+
+  #review(): void {
+    const { access } = this.#deps;
+    for (const [id, entry] of this.#entries) {
+      const { caller, operation, group, topic } = entry.take;
+      const isAllowed =
+        this.#epochOf(entry.take) <= entry.userEpoch &&
+        access.allows(caller, operation, 'group', group) &&
+        access.allows(caller, operation, 'topic', topic);
+      if (isAllowed) continue;
+      this.#entries.delete(id);
+      this.#giveBack(entry.take);
+    }
+  }
+
+  #epochOf({ caller }: Take): number {
+    return userEpoch(this.#deps.image(), userOf(caller.principal));
+  }
+}

@@ -1,0 +1,344 @@
+/**
+ * Converts keys and values to and from JSON by their schemas. The work runs in time slices. In both
+ * directions the output can be far larger than the input, so its bytes are counted as it is
+ * produced.
+ */
+import { isUtf8 } from 'node:buffer';
+import { utf8Decode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import type { ThreadBudget, Work } from '@relevo/base/thread-budget';
+import type { ClusterImage } from '@relevo/controller/image';
+import { usesOf } from '@relevo/controller/schemas/lookups';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import { SCHEMA_ID_HEADERS, framed, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import type { RecordPart, SchemaId } from '@relevo/schema/framing';
+import { hasCanonicalKeys, keyFromJson } from '@relevo/schema/key-form';
+import { PayloadError } from '@relevo/schema/schema';
+import type { Payload } from '@relevo/schema/schema';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { PlainRecord } from '@relevo/services/relay/records';
+import type { Schemas } from '@relevo/services/schemas/schemas';
+
+const PARTS = ['key', 'value'] as const;
+/**
+ * Time limit for decoding one page of records. For records from a share group, decoding uses up
+ * part of their lock duration.
+ */
+const PAGE_MS = 500;
+const PAGE_JSON_BYTES = 4 * 1024 * 1024;
+/**
+ * The most parsed schemas that are cached while one page of records is decoded, counted separately
+ * for keys and values. Without a limit, one page could hold every schema of the registry.
+ */
+const WRITERS_MAX = 32;
+const ENCODED_BYTES_MAX = 32 * 1024 * 1024;
+
+type ByPart<Value> = { [Part in RecordPart]?: Value | undefined };
+type Writer = Awaited<ReturnType<Schemas['parsed']>>;
+
+/** A key or value, decoded by its schema. It has either `json` and `schema`, or `error`. */
+export interface DecodedPart {
+  readonly json?: string;
+  readonly schema?: Pick<Writer, 'id' | 'subject' | 'version'> & {
+    readonly type: string;
+    readonly name: string | undefined;
+  };
+  readonly error?: string;
+}
+
+export interface DecodedRecord extends ConsumedRecord {
+  /** The decoded key and value. Each is absent if it names no schema. */
+  readonly decoded?: ByPart<DecodedPart>;
+}
+
+export interface Decoding {
+  readonly topic: string;
+  /** Whether to decode the records by their schemas. By default they are left as they are. */
+  readonly decode?: boolean;
+  /** The memory reservation to which the size of the decoded JSON is added. */
+  readonly reservation?: Reservation;
+  /** Time limit for the work of decoding. Waits for schemas do not count. */
+  readonly budgetMs?: number;
+}
+
+export interface UnencodedRecord extends PlainRecord {
+  /**
+   * The form in which the key and the value were given, by default JSON. Bytes are written as they
+   * are.
+   */
+  readonly forms?: ByPart<'string' | 'bytes'> | undefined;
+}
+
+export type SchemaIds = ByPart<number>;
+
+interface Encoding {
+  readonly topic: string;
+  readonly ids: SchemaIds;
+  readonly messages: ByPart<string>;
+  readonly reservation: Reservation;
+}
+
+interface PageState {
+  readonly records: DecodedRecord[];
+  /**
+   * The writer schemas that were looked up, by id. If a schema is not available to the caller, its
+   * entry is an error message.
+   */
+  readonly writers: Record<RecordPart, Map<SchemaId, Writer | string>>;
+  /**
+   * Whether this broker's metadata is known to be newer than the records being decoded. A schema id
+   * that it lacks then does not exist, and the controller need not be asked. That saves many calls
+   * when arbitrary binary data happens to look like schema ids.
+   */
+  isCurrent: boolean;
+  bytes: number;
+  workMs: number;
+}
+
+export interface RecordCodecDeps extends Pick<Ports, 'clock'> {
+  readonly access: Access;
+  readonly image: () => ClusterImage;
+  readonly threadBudget: ThreadBudget;
+  readonly schemas: Schemas;
+  readonly fetchBudget: FetchBudget;
+}
+
+export class RecordCodec {
+  readonly #deps: RecordCodecDeps;
+
+  constructor(deps: RecordCodecDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Decodes the first records, at least one, until their JSON fills a page or the time is over. The
+   * caller must not skip the records that are not returned. If the registry cannot tell whether a
+   * schema exists, this rejects with a retriable error.
+   */
+  async decode(
+    caller: Caller,
+    records: readonly ConsumedRecord[],
+    options: Decoding,
+  ): Promise<readonly DecodedRecord[]> {
+    if (!options.decode) return records;
+    const { clock, threadBudget } = this.#deps;
+    const endMs = clock.monotonicMs() + PAGE_MS;
+    const page: PageState = {
+      records: [],
+      writers: { key: new Map(), value: new Map() },
+      isCurrent: false,
+      bytes: 0,
+      workMs: 0,
+    };
+    for (;;) {
+      const missing = await threadBudget.run(
+        caller,
+        'record conversion',
+        this.#fill(page, records, options),
+      );
+      if (missing === undefined || (page.records.length > 0 && clock.monotonicMs() >= endMs))
+        return page.records;
+      const [part, id] = missing;
+      const writer = await this.#writer(caller, id, options.topic, part).catch((error: unknown) => {
+        if (!(error instanceof ApiError) || error.retriable) throw error;
+        page.isCurrent ||= error.code === 'RESOURCE_NOT_FOUND';
+        return error.message;
+      });
+      if (page.writers[part].size === WRITERS_MAX) page.writers[part].clear();
+      page.writers[part].set(id, writer);
+    }
+  }
+
+  /**
+   * Encodes the keys and values that `options.ids` has a schema for. Rejects with INVALID_RECORD if
+   * one does not fit its schema.
+   */
+  async encode(
+    caller: Caller,
+    records: readonly UnencodedRecord[],
+    options: Encoding,
+  ): Promise<PlainRecord[]> {
+    this.#deps.access.check(caller, 'produce', 'topic', options.topic);
+    options.reservation.release();
+    const encoded = [...records];
+    for (const part of PARTS) {
+      const id = options.ids[part];
+      if (id === undefined) continue;
+      const writer = await this.#writer(caller, id, options.topic, part);
+      await this.#deps.threadBudget.run(
+        caller,
+        'record conversion',
+        this.#encodeInPlace(encoded, part, writer, options),
+      );
+    }
+    return encoded;
+  }
+
+  /**
+   * Decodes records into the page. Returns the schema that must be loaded for the next record, or
+   * undefined if the page is complete.
+   */
+  *#fill(
+    page: PageState,
+    records: readonly ConsumedRecord[],
+    { reservation, budgetMs = PAGE_MS }: Decoding,
+  ): Work<[RecordPart, SchemaId] | undefined> {
+    const { clock, image, fetchBudget } = this.#deps;
+    for (const record of records.slice(page.records.length)) {
+      const startMs = clock.monotonicMs();
+      const decoded: ByPart<DecodedPart> = {};
+      for (const part of PARTS) {
+        const data = record[part];
+        const header = record.headers.findLast(({ key }) => key === SCHEMA_ID_HEADERS[part])?.value;
+        const id = data && schemaIdOf(data, header);
+        // Skip data without a schema id. No schema has the id 0, but the leading zero bytes of a
+        // small binary integer look like it.
+        if (data === undefined || id === undefined || id === 0) continue;
+        const writer = page.writers[part].get(id);
+        if (writer === undefined && (!page.isCurrent || usesOf(image(), id).length > 0))
+          return [part, id];
+        decoded[part] =
+          typeof writer === 'object'
+            ? toJson(writer, data, header)
+            : { error: writer ?? `Schema ${id} not found` };
+      }
+      const bytes = jsonBytesOf({ decoded });
+      page.bytes += bytes;
+      if (
+        page.records.length > 0 &&
+        page.bytes > Math.min(PAGE_JSON_BYTES, fetchBudget.responses.readBytes)
+      )
+        break;
+      if (reservation !== undefined) this.#count(reservation, bytes, page.bytes);
+      page.records.push({ ...record, decoded });
+      page.workMs += clock.monotonicMs() - startMs;
+      if (page.workMs >= budgetMs) break;
+      yield;
+    }
+    return undefined;
+  }
+
+  *#encodeInPlace(
+    records: UnencodedRecord[],
+    part: RecordPart,
+    writer: Writer,
+    { messages, reservation }: Encoding,
+  ): Work<void> {
+    const { schema } = writer;
+    const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
+    const encode = (json: string): Payload =>
+      isCanonical ? keyFromJson(schema, json, messages.key) : schema.fromJson(json, messages[part]);
+    for (const [at, record] of records.entries()) {
+      const [json, form] = [record[part], record.forms?.[part]];
+      if (json === undefined || form === 'bytes') continue;
+      const payload = fromJson(encode, json, form === 'string');
+      if (payload instanceof PayloadError)
+        throw new ApiError(
+          'INVALID_RECORD',
+          `nothing was written: records.${at}: the ${part} ${mismatch(writer, payload)}`,
+        );
+      const bytes = reservation.bytes + payload.bytes.length;
+      if (bytes > ENCODED_BYTES_MAX)
+        throw new ApiError(
+          'MESSAGE_TOO_LARGE',
+          `nothing was written: the encoded records have more than ${ENCODED_BYTES_MAX} bytes: send fewer at a time`,
+        );
+      this.#count(reservation, payload.bytes.length, bytes);
+      // Remove any schema id header, which readers would prefer to the id in the encoded data.
+      const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
+      records[at] = { ...record, headers, [part]: framed(writer.id, payload) };
+      yield;
+    }
+  }
+
+  /**
+   * Returns the parsed schema with this id. A schema can be registered under several subjects. The
+   * result names the topic's subject if that is among them, because users expect it.
+   */
+  async #writer(caller: Caller, id: SchemaId, topic: string, part: RecordPart): Promise<Writer> {
+    const subject = `${topic}-${part}`;
+    const writer = await this.#deps.schemas.parsed(caller, id, {
+      topic,
+      preferredSubject: subject,
+    });
+    return {
+      ...writer,
+      ...usesOf(this.#deps.image(), writer.id).findLast(
+        (use) => use.subject === writer.context + subject,
+      ),
+    };
+  }
+
+  /**
+   * Reserves memory for converted records, or throws THROTTLED. A request may always use the memory
+   * pool's current size for one read (`readBytes`), and more only if the pool has room.
+   */
+  #count(reservation: Reservation, addedBytes: number, totalBytes: number): void {
+    if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
+      reservation.set(reservation.bytes + addedBytes);
+    else if (!reservation.trySet(reservation.bytes + addedBytes))
+      throw new ApiError(
+        'THROTTLED',
+        'this broker has no memory to convert such large records now: try again later',
+      );
+  }
+}
+
+/** Estimates what decoding adds to a record in an answer. */
+export function jsonBytesOf({ decoded }: Pick<DecodedRecord, 'decoded'>): number {
+  let bytes = 0;
+  for (const part of PARTS) {
+    const { json, error, schema } = decoded?.[part] ?? {};
+    bytes +=
+      (json ?? error ?? '').length + (schema?.subject.length ?? 0) + (schema?.name?.length ?? 0);
+  }
+  return bytes;
+}
+
+/** A decoded string is shown and searched without its quotes, like stored text. */
+export const plainText = (json: string): string =>
+  json.startsWith('"') ? String(JSON.parse(json)) : json;
+
+const mismatch = ({ subject, version }: Writer, { message }: PayloadError): string =>
+  `does not fit version ${version} of "${subject}": ${message}`;
+
+function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined): DecodedPart {
+  const { id, subject, version, schema } = writer;
+  try {
+    const { type } = schema;
+    const payload = located(payloadOf(type, data, header), schema);
+    const json = schema.toJson(payload).trim();
+    return {
+      json,
+      schema: { id, type, subject, version, name: schema.recordName(payload.message) },
+    };
+  } catch (error) {
+    if (!(error instanceof PayloadError)) throw error;
+    return { error: `it ${mismatch(writer, error)}` };
+  }
+}
+
+/**
+ * Encodes JSON or a string with the schema. If the schema rejects a string, the string is tried
+ * again as JSON text. That lets clients write back what they have read: decoded keys are returned
+ * as JSON text, and so are values with `values=text`.
+ */
+function fromJson(
+  encode: (json: string) => Payload,
+  data: Uint8Array,
+  isString: boolean,
+): Payload | PayloadError {
+  if (!isUtf8(data)) return new PayloadError({ path: '', message: 'it is not UTF-8 text' });
+  const text = utf8Decode(data);
+  try {
+    return encode(isString ? JSON.stringify(text) : text);
+  } catch (error) {
+    if (!(error instanceof PayloadError)) throw error;
+    const mayBeJson = isString && /^\s*([[{]|(-?\d[\d.eE+-]*|true|false|null)\s*$)/.test(text);
+    return mayBeJson ? fromJson(encode, data, false) : error;
+  }
+}

@@ -1,0 +1,162 @@
+/** Types and helpers for defining a Kafka API: its request and response codecs, and its handler. */
+import { messageOf } from '@relevo/base/errors';
+import type { HostPort } from '@relevo/base/host-port';
+import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Logger } from '@relevo/base/ports';
+import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
+import type { Caller } from '@relevo/services/core/caller';
+import type { ProducerOutlet } from '@relevo/services/core/producer-gate';
+import type { ClientLogin } from './client-login.ts';
+import { wireErrorOf } from './error-numbers.ts';
+import type { WireError } from './error-numbers.ts';
+
+/** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
+export const FORWARDING_BYTES: number = 64 * 1024;
+
+/**
+ * Size limit for all requests except Produce, which `socket.request.max.bytes` limits. It ensures
+ * that a request can be forwarded to a broker of any version.
+ */
+export const MESSAGE_BYTES_MAX: number = EARLIER_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
+
+/** Where clients find a broker. */
+export interface Endpoint extends HostPort {
+  readonly nodeId: number;
+  readonly rack: string | null;
+  /** The broker is down, or has lost the controller. */
+  readonly isFenced: boolean;
+}
+
+/** The state of one Kafka client connection, as API handlers see it. */
+export interface KafkaClient {
+  /** The listener's name, used to look up each broker's advertised address for this client. */
+  readonly listener: string;
+  /** host:port of the client. */
+  readonly peer: string;
+  /** host:port at which the client has reached this broker. */
+  readonly local: string;
+  /** Whether `peer` and `local` come from a load balancer, through the PROXY protocol. */
+  readonly isProxied: boolean;
+  /** The connection's authentication state. Undefined if another broker forwarded the request. */
+  readonly login?: ClientLogin;
+  /** The connection, for back-pressure. Undefined if another broker forwarded the request. */
+  readonly outlet?: ProducerOutlet;
+  /** The client's IP address, which becomes `Caller.host`. */
+  readonly host?: string;
+  /**
+   * On a `kafka.proxy` listener, the single broker that the client sees in place of the cluster.
+   * Undefined if the client connects to each broker directly.
+   */
+  readonly onlyBroker: Endpoint | undefined;
+  /** What ApiVersions told about the client's software. Only `Workarounds` uses these fields. */
+  isLibrdkafka?: boolean;
+  isJava?: boolean;
+  hasSoftwareName?: boolean;
+  apiVersionsVersion?: number;
+  /** Closes the connection, for errors that have no response. The broker logs the reason. */
+  close(reason?: string): void;
+  /** Calls `then` after `ms`, unless the client sends something before. */
+  onSilence(ms: number, then: () => void): void;
+}
+
+/** Builds the `Caller` for one request. The client id comes from that request's header. */
+export const kafkaCaller = (
+  { listener, peer, login, host = '' }: KafkaClient,
+  clientId: string,
+  arrival?: Caller['arrival'],
+): Caller => ({
+  principal: login?.principal ?? ANONYMOUS,
+  listener,
+  address: peer,
+  host,
+  clientId,
+  protocol: 'kafka',
+  arrival,
+});
+
+export interface KafkaCall {
+  readonly caller: Caller;
+  readonly client: KafkaClient;
+  readonly version: number;
+  /** `stop` is called if the connection ends before the response is there. */
+  onGone(stop: () => void): void;
+  /**
+   * Registers a callback that ends this request's long poll early. It is called once if an urgent
+   * request (`isUrgent`), such as Metadata, queues behind this one on the connection. Undefined
+   * where that cannot happen.
+   */
+  readonly onUrgent?: ((hurry: () => void) => void) | undefined;
+}
+
+/**
+ * Sends the response to a request; pass undefined if the client wants none (acks=0). Byte strings
+ * and records in the response must not change until `onSent` is called.
+ */
+export type Respond<Response> = (response: Response | undefined, onSent?: () => void) => void;
+
+export interface Messages<Request, Response> extends ApiMessages<Request, Response> {
+  /** The version range that ApiVersions announces. Default: all that the codecs know. */
+  readonly announced?: readonly [min: number, max: number];
+  /**
+   * Whether a request may start while earlier ones of the same API on the connection are
+   * unanswered, as Produce does. Default: false.
+   */
+  readonly isPipelined?: boolean;
+  /**
+   * Whether a request of this API makes a long-polling Fetch ahead of it on the same connection
+   * return early (the workaround `interrupted_fetch`). Default: false.
+   */
+  readonly isUrgent?: boolean;
+  /** Whether the request's buffer may be reused once it is answered. Default: false. */
+  readonly isDoneWhenAnswered?: boolean;
+}
+
+export interface ApiWithCallback<Request, Response> extends Messages<Request, Response> {
+  /** Handles a request. It must call `respond` exactly once. */
+  readonly serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void;
+  /** The response to a request that fails as a whole. */
+  readonly refuse?: (error: WireError, request: Request, call: KafkaCall) => Response;
+}
+
+/** A Kafka API with its message types erased, so that different APIs fit into one map. */
+export type KafkaApi = ApiWithCallback<unknown, unknown>;
+
+/**
+ * Defines an API whose handler responds through a callback. Use it to avoid a promise per request,
+ * or to reuse memory once the response is sent.
+ */
+export const apiWithCallback = <Request, Response>(
+  definition: ApiWithCallback<Request, Response>,
+): KafkaApi =>
+  // Erasing the types is safe: the handler gets only what the same definition's codec decodes.
+  definition as unknown as KafkaApi;
+
+export interface Api<Request, Response> extends Messages<Request, Response> {
+  readonly handle: (request: Request, call: KafkaCall) => Promise<Response> | Response;
+  /** The response if `handle` throws. */
+  readonly refuse: (error: WireError, request: Request, call: KafkaCall) => Response;
+}
+
+export function api<Request, Response>(
+  { logger }: { readonly logger: Logger },
+  definition: Api<Request, Response>,
+): KafkaApi {
+  const { handle, ...messages } = definition;
+  const answer = async (request: Request, call: KafkaCall): Promise<Response> => {
+    try {
+      return await handle(request, call);
+    } catch (thrown) {
+      return definition.refuse(wireErrorOf(thrown, logger), request, call);
+    }
+  };
+  return apiWithCallback<Request, Response>({
+    ...messages,
+    serve: (request, call, respond) => {
+      answer(request, call).then(respond, (thrown: unknown) => {
+        logger.error('a Kafka request failed', { api: messages.key, error: messageOf(thrown) });
+        call.client.close();
+      });
+    },
+  });
+}

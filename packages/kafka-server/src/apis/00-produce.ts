@@ -1,0 +1,246 @@
+/** Produce: record batches from producers, one for each partition. */
+import type { ErrorCode } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import { ProduceRequestCodec } from '@relevo/kafka-protocol/gen/produce-request';
+import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request';
+import {
+  nodeEndpoint,
+  partitionProduceResponse,
+  produceResponse,
+  topicProduceResponse,
+} from '@relevo/kafka-protocol/gen/produce-response';
+import type {
+  PartitionProduceResponse,
+  ProduceResponse,
+  TopicProduceResponse,
+} from '@relevo/kafka-protocol/gen/produce-response';
+import type { TopicRef } from '@relevo/node/peers/calls/records';
+import {
+  ATTRIBUTES_AT,
+  BATCH_OVERHEAD,
+  COMPRESSION_MASK,
+  MAGIC,
+  MAGIC_AT,
+  sizeInBytesAt,
+} from '@relevo/record/batch-header';
+import type { AppendOutcome, AppendRefusal } from '@relevo/services/core/produces';
+import { ENTRIES_MAX } from '@relevo/services/core/request-limits';
+import type { Refusal } from '@relevo/services/core/topics';
+import type { ApiDeps } from '../api-deps.ts';
+import { apiWithCallback } from '../api.ts';
+import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
+import { errorNumber, shortened } from '../error-numbers.ts';
+import { retriedCode } from '../retried-codes.ts';
+import { codeForName } from '../topic-names.ts';
+import { codeForVersion } from '../transaction-api.ts';
+import { PRODUCE_ANNOUNCED_FROM } from '../workarounds.ts';
+
+/** From this version on, requests have topic ids. */
+const IDS_FROM = 13;
+/** The first Produce version that allows zstd. Clients that use older ones cannot read it. */
+const ZSTD_FROM = 7;
+const ZSTD = 4;
+/** From this version on, a batch adds its partition to the transaction (transaction.version 2). */
+const ADDS_PARTITIONS_FROM = 12;
+/**
+ * The first Produce versions that may return PRODUCER_FENCED (none) and TRANSACTION_ABORTABLE. A
+ * fenced transactional producer gets INVALID_PRODUCER_EPOCH; it then aborts, and the coordinator
+ * tells it more.
+ */
+const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
+
+export const produce = (deps: ApiDeps): KafkaApi =>
+  apiWithCallback({
+    ...ProduceApi,
+    announced: [PRODUCE_ANNOUNCED_FROM, ProduceRequestCodec.versions[1]],
+    isPipelined: true,
+    isDoneWhenAnswered: true,
+    serve: (request, call, respond) => new Produced(deps, request, call, respond).start(),
+  });
+
+/** Tracks one Produce request, and responds when all its batches have an outcome. */
+class Produced {
+  readonly #deps: ApiDeps;
+  readonly #request: ProduceRequest;
+  readonly #call: KafkaCall;
+  readonly #respond: Respond<ProduceResponse>;
+  #waiting = 1;
+  #failure: AppendRefusal | undefined;
+  readonly #topics: TopicProduceResponse[] = [];
+  /** Leaders of the partitions that got NOT_LEADER_OR_FOLLOWER, for `nodeEndpoints`. */
+  readonly #leaders = new Set<number>();
+
+  constructor(
+    deps: ApiDeps,
+    request: ProduceRequest,
+    call: KafkaCall,
+    respond: Respond<ProduceResponse>,
+  ) {
+    this.#deps = deps;
+    this.#request = request;
+    this.#call = call;
+    this.#respond = respond;
+  }
+
+  start(): void {
+    const { topicData } = this.#request;
+    const count = topicData.reduce((sum, { partitionData }) => sum + partitionData.length, 0);
+    if (count > ENTRIES_MAX) {
+      this.#call.client.close(
+        `${count} partitions in one request: at most ${ENTRIES_MAX} are allowed`,
+      );
+      this.#respond(undefined);
+      return;
+    }
+    for (const { name, topicId, partitionData } of topicData) {
+      const ref =
+        this.#call.version >= IDS_FROM ? { topicId, topic: '' } : this.#deps.topics.named(name);
+      const partitionResponses: PartitionProduceResponse[] = [];
+      this.#topics.push(topicProduceResponse({ name, topicId, partitionResponses }));
+      for (const [at, { index, records }] of partitionData.entries()) {
+        this.#waiting += 1;
+        this.#append(ref, index, records, (outcome) => {
+          partitionResponses[at] = this.#answerOf(ref.topicId, index, outcome);
+          this.#settled();
+        });
+      }
+    }
+    this.#settled();
+  }
+
+  #append(
+    ref: Required<TopicRef>,
+    partition: number,
+    records: Uint8Array | null,
+    done: (outcome: AppendOutcome) => void,
+  ): void {
+    const { produces } = this.#deps;
+    const { caller, version } = this.#call;
+    const { topicId, topic } = ref;
+    const transactionalId = this.#request.transactionalId ?? '';
+    const problem = this.#problemOf(records, ref);
+    if (problem !== undefined || records === null) {
+      const refusal = produces.refusal(caller, { topicId, topic, transactionalId });
+      done(refusal ?? { kind: 'refused', ...(problem ?? NO_RECORDS), written: 'no' });
+      return;
+    }
+    const verifyOnly = version < ADDS_PARTITIONS_FROM;
+    const request = {
+      topicId,
+      topic,
+      partition,
+      leaderEpoch: -1,
+      acks: this.#request.acks,
+      // To Kafka clients 0 means "do not wait", but the produce service would read it as its
+      // default.
+      timeoutMs: Math.max(1, this.#request.timeoutMs),
+      producerKind: verifyOnly ? 'kafkaTransactionsV1' : 'kafka',
+      transactionalId,
+      verifyOnly,
+      batch: records,
+    } as const;
+    this.#deps.workarounds.observeBatch(records);
+    produces.produce(caller, request, done, this.#call.client.outlet);
+  }
+
+  /** Returns why a partition's batch must be refused, or undefined if it may be passed on. */
+  #problemOf(
+    records: Uint8Array | null,
+    { topicId, topic }: Required<TopicRef>,
+  ): Refusal | undefined {
+    if (topicId === '') {
+      const message = `there is no topic "${shortened(topic)}": create it, or check the name`;
+      return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
+    }
+    if (records === null || records.length === 0) return NO_RECORDS;
+    // Only the record format and the rules of the Produce request are checked here. The leader's
+    // own validation reports other problems with a batch.
+    const magic = records[MAGIC_AT] ?? MAGIC;
+    if (magic < MAGIC) {
+      const message =
+        `the records have Kafka's format ${magic}, which is not supported: use a client that writes format ` +
+        `${MAGIC}, as all do since Kafka 0.11`;
+      return { code: 'UNSUPPORTED_FOR_MESSAGE_FORMAT', message };
+    }
+    const size = sizeInBytesAt(records);
+    if (size >= BATCH_OVERHEAD && size < records.length) {
+      const message = 'there is more than one record batch for a partition: send one per request';
+      return { code: 'INVALID_RECORD', message };
+    }
+    const isZstd = ((records[ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) === ZSTD;
+    if (isZstd && this.#call.version < ZSTD_FROM) {
+      const message = `zstd needs version ${ZSTD_FROM} of Produce, not ${this.#call.version}: use another codec`;
+      return { code: 'UNSUPPORTED_COMPRESSION_TYPE', message };
+    }
+    return undefined;
+  }
+
+  #answerOf(topicId: string, index: number, outcome: AppendOutcome): PartitionProduceResponse {
+    if (outcome.kind === 'appended') {
+      const { baseOffset, logAppendTimeMs, logStartOffset } = outcome;
+      return partitionProduceResponse({ index, baseOffset, logAppendTimeMs, logStartOffset });
+    }
+    this.#failure ??= outcome;
+    const { message: errorMessage, records = [] } = outcome;
+    const code =
+      outcome.code === 'DUPLICATE_SEQUENCE_NUMBER'
+        ? this.#deps.workarounds.oldSequenceError(this.#call)
+        : outcome.code;
+    // Without a transaction, some clients answer INVALID_PRODUCER_EPOCH with a silent new epoch.
+    const isFinal = code === 'PRODUCER_FENCED' && !this.#request.transactionalId;
+    const errorCode = errorNumber(isFinal ? code : codeFor(code, this.#call.version));
+    const failed = { index, errorCode, errorMessage, baseOffset: -1 };
+    const invalid =
+      outcome.recordErrors ?? records.map((at) => ({ index: at, message: errorMessage }));
+    if (invalid.length > 0) {
+      const recordErrors = invalid.map((one) => ({
+        batchIndex: one.index,
+        batchIndexErrorMessage: one.message,
+      }));
+      return partitionProduceResponse({ ...failed, recordErrors });
+    }
+    // Send 0 as the log start offset with this error. Without one, Java's producer repeats the
+    // batch unchanged, and never starts a new epoch.
+    if (code === 'UNKNOWN_PRODUCER_ID')
+      return partitionProduceResponse({ ...failed, logStartOffset: 0 });
+    if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {
+      return partitionProduceResponse(failed);
+    }
+    const currentLeader = this.#deps.endpoints.leader(this.#call.caller, {
+      topicId,
+      partition: index,
+    });
+    if (currentLeader.leaderId !== NO_BROKER) this.#leaders.add(currentLeader.leaderId);
+    return partitionProduceResponse({ ...failed, currentLeader });
+  }
+
+  #settled(): void {
+    this.#waiting -= 1;
+    if (this.#waiting > 0) return;
+    if (this.#request.acks === 0) {
+      // With acks=0 there is no response, so report an error by closing the connection.
+      if (this.#failure !== undefined) this.#call.client.close(this.#failure.message);
+      this.#respond(undefined);
+      return;
+    }
+    const nodeEndpoints = [...this.#leaders].flatMap((id) => {
+      const found = this.#deps.endpoints.find(id, this.#call.client);
+      return found === undefined ? [] : [nodeEndpoint(found)];
+    });
+    this.#respond(produceResponse({ responses: this.#topics, nodeEndpoints }));
+  }
+}
+
+function codeFor(code: ErrorCode, version: number): ErrorCode {
+  // Older producers do not retry after CONCURRENT_TRANSACTIONS, so send a code that they do retry.
+  if (code === 'CONCURRENT_TRANSACTIONS')
+    return version < ADDS_PARTITIONS_FROM ? 'NOT_ENOUGH_REPLICAS' : code;
+  const known = codeForVersion(version >= IDS_FROM ? code : codeForName(code), version, KNOWN_FROM);
+  return retriedCode('produce', known);
+}
+
+const NO_RECORDS: Refusal = {
+  code: 'INVALID_RECORD',
+  message: 'there is no record batch for the partition: send exactly one',
+};

@@ -1,0 +1,176 @@
+/**
+ * Fetch: record batches for consumers, as stored on disk, except that empty batches are left out.
+ * See `fetch-sessions.ts` for sessions.
+ */
+import type { ErrorCode } from '@relevo/base/errors';
+import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
+import type { FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
+import {
+  fetchResponse,
+  fetchableTopicResponse,
+  nodeEndpoint,
+  partitionData,
+} from '@relevo/kafka-protocol/gen/fetch-response';
+import type { FetchResponse, PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
+import type { Caller } from '@relevo/services/core/caller';
+import type { FetchOutcome, FetchedPart } from '@relevo/services/core/fetches';
+import type { ApiDeps } from '../api-deps.ts';
+import { apiWithCallback } from '../api.ts';
+import type { KafkaApi, KafkaCall } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+import { FetchSessions, ReadPartition } from '../fetch-sessions.ts';
+import type { FetchAsked } from '../fetch-sessions.ts';
+import { readEndOf } from '../isolation.ts';
+import { retriedCode } from '../retried-codes.ts';
+import { codeForName } from '../topic-names.ts';
+
+const NO_RECORDS = new Uint8Array(0);
+
+export function fetch(deps: ApiDeps): KafkaApi {
+  const sessions = new FetchSessions(deps);
+  return apiWithCallback({
+    ...FetchApi,
+    serve: (request, call, respond) => {
+      const asked = sessions.read(request, call.version);
+      if (typeof asked === 'string') {
+        respond(fetchResponse({ errorCode: errorNumber(asked) }));
+        return;
+      }
+      const { minBytes, maxBytes } = request;
+      // Ignore the rack of a client behind `kafka.proxy`, which cannot be redirected to a follower.
+      // A request forwarded by such a proxy has an empty `listener`.
+      const { onlyBroker, listener } = call.client;
+      const rack = onlyBroker === undefined && listener !== '' ? request.rackId : '';
+      const upTo = readEndOf(request.isolationLevel);
+      const skipsEmpty = deps.workarounds.skippedEmpty(call);
+      const read = (maxWaitMs: number): (() => void) =>
+        deps.fetches.fetch(
+          call.caller,
+          { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty, rack },
+          (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
+        );
+      let cancel = read(minBytes > 0 ? request.maxWaitMs : 0);
+      call.onGone(() => cancel());
+      call.onUrgent?.(() => {
+        cancel();
+        cancel = read(0);
+      });
+    },
+  });
+}
+
+function responseOf(
+  deps: ApiDeps,
+  { isolationLevel, rackId }: FetchRequest,
+  { caller, client }: KafkaCall,
+  { isIncremental, sessionId }: FetchAsked,
+  parts: readonly FetchedPart[],
+): FetchResponse {
+  const byTopic = new Map<
+    string,
+    { readonly topic: string; readonly partitions: PartitionData[] }
+  >();
+  const leaders = new Set<number>();
+  const listsAborted = readEndOf(isolationLevel) === 'stable';
+  for (const part of parts) {
+    const { target } = part;
+    if (!(target instanceof ReadPartition)) continue;
+    let data = dataOf(deps, caller, target, part.outcome, listsAborted);
+    if (staysAtOldLeader(deps, client, rackId, target, data)) {
+      deps.workarounds.count('stale_leader');
+      data = { ...data, errorCode: 0, preferredReadReplica: data.currentLeader.leaderId };
+    }
+    const { leaderId } = data.currentLeader;
+    if (leaderId >= 0) leaders.add(leaderId);
+    if (!tell(target, data) && isIncremental) continue;
+    const { topic, topicId } = target;
+    const known = byTopic.get(topicId || topic);
+    if (known === undefined) byTopic.set(topicId || topic, { topic, partitions: [data] });
+    else known.partitions.push(data);
+  }
+  return fetchResponse({
+    sessionId: sessionId(),
+    responses: [...byTopic].map(([topicId, rest]) => fetchableTopicResponse({ topicId, ...rest })),
+    nodeEndpoints: [...leaders].flatMap((id) => {
+      const found = deps.endpoints.find(id, client);
+      return found === undefined ? [] : [nodeEndpoint(found)];
+    }),
+  });
+}
+
+/**
+ * Whether librdkafka knows that another broker leads, in its own zone, and yet fetches here. It then
+ * believes that it is at that leader, so no error moves it. Only a preferred read replica does.
+ */
+function staysAtOldLeader(
+  { endpoints, config }: ApiDeps,
+  client: KafkaCall['client'],
+  rackId: string,
+  { leaderEpoch: knownEpoch }: ReadPartition,
+  { errorCode, currentLeader: { leaderId, leaderEpoch } }: PartitionData,
+): boolean {
+  if (errorCode === 0 || client.isLibrdkafka !== true || client.onlyBroker !== undefined)
+    return false;
+  if (leaderId < 0 || leaderId === config['node.id'] || knownEpoch !== leaderEpoch) return false;
+  return endpoints.find(leaderId, client)?.rack === rackId;
+}
+
+/**
+ * Records what the client is told about a partition, and returns whether an incremental response
+ * must include it. An error or a preferred read replica is included for as long as it lasts.
+ */
+function tell(target: ReadPartition, data: PartitionData): boolean {
+  const { errorCode, highWatermark, logStartOffset, divergingEpoch, records } = data;
+  if (errorCode !== 0 || data.preferredReadReplica >= 0) {
+    target.tell(-1, -1);
+    return true;
+  }
+  const hasMoved = target.tell(highWatermark, logStartOffset);
+  return hasMoved || (records !== null && records.length > 0) || divergingEpoch.epoch >= 0;
+}
+
+function dataOf(
+  { endpoints }: ApiDeps,
+  caller: Caller,
+  target: ReadPartition,
+  outcome: FetchOutcome,
+  listsAborted: boolean,
+): PartitionData {
+  const aborted = outcome.kind === 'records' ? outcome.aborted : [];
+  const abortedTransactions = listsAborted ? aborted : null;
+  const { highWatermark, lastStableOffset, logStartOffset } = outcome;
+  const partitionIndex = target.partition;
+  const known = {
+    partitionIndex,
+    abortedTransactions,
+    highWatermark,
+    lastStableOffset,
+    logStartOffset,
+  };
+  if (outcome.kind === 'refused') {
+    // Any error would send the client to the leader. The offsets are -1, so the client does not
+    // take this answer for the end of the log.
+    if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
+    const isById = target.topic === '' && target.topicId !== '';
+    const code = isById ? outcome.code : codeForName(outcome.code);
+    return partitionData({
+      ...known,
+      errorCode: errorNumber(retriedCode('fetch', code)),
+      ...(MOVED.has(code) && { currentLeader: endpoints.leader(caller, target) }),
+      records: NO_RECORDS,
+    });
+  }
+  if (outcome.kind === 'records') {
+    const { batches: records, readReplica: preferredReadReplica = -1 } = outcome;
+    return partitionData({ records, preferredReadReplica, ...known });
+  }
+  const { epoch, endOffset } = outcome.from;
+  return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });
+}
+
+/** With these errors, clients are told the leader (KIP-951). */
+const MOVED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'NOT_LEADER_OR_FOLLOWER',
+  'FENCED_LEADER_EPOCH',
+  'LEADER_NOT_AVAILABLE',
+]);

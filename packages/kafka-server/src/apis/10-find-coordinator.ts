@@ -1,0 +1,93 @@
+/** FindCoordinator: the broker that members of a group, or a transactional producer, must talk to. */
+import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import type { GroupService } from '@relevo/groups/group-service';
+import { FindCoordinatorApi } from '@relevo/kafka-protocol/gen/apis';
+import type { FindCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
+import {
+  coordinator,
+  findCoordinatorResponse,
+} from '@relevo/kafka-protocol/gen/find-coordinator-response';
+import type {
+  Coordinator,
+  FindCoordinatorResponse,
+} from '@relevo/kafka-protocol/gen/find-coordinator-response';
+import { distinct } from '@relevo/services/core/request-limits';
+import type { Transactions } from '@relevo/transactions/services/transactions';
+import { api } from '../api.ts';
+import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
+import type { Endpoints } from '../endpoints.ts';
+import { errorNumber, wireErrorOf } from '../error-numbers.ts';
+import type { WireError } from '../error-numbers.ts';
+import { retriedCode } from '../retried-codes.ts';
+
+/** From this version on, a request can have several keys. */
+const WITH_KEYS = 4;
+/** Values of `keyType`: the key is a group id or a transactional id. */
+const GROUP = 0;
+const TRANSACTION = 1;
+
+export interface FindCoordinatorDeps {
+  readonly logger: Logger;
+  readonly groupService: Pick<GroupService, 'locate'>;
+  readonly transactions: Pick<Transactions, 'locate'>;
+  readonly endpoints: Endpoints;
+}
+
+export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
+  api(deps, {
+    ...FindCoordinatorApi,
+    isUrgent: true,
+    handle: async (request, call) => {
+      const { keyType } = request;
+      const { version } = call;
+      const found = distinct('keys', keysOf(request, version)).map(async (key) => {
+        try {
+          return coordinator({ key, ...(await find(deps, keyType, key, call)) });
+        } catch (thrown) {
+          return nobody(key, wireErrorOf(thrown, deps.logger));
+        }
+      });
+      return responseOf(await Promise.all(found), version);
+    },
+    refuse: (error, request, { version }) =>
+      responseOf(
+        keysOf(request, version).map((key) => nobody(key, error)),
+        version,
+      ),
+  });
+
+const keysOf = (
+  { key, coordinatorKeys }: FindCoordinatorRequest,
+  version: number,
+): readonly string[] => (version >= WITH_KEYS ? coordinatorKeys : [key]);
+
+const responseOf = (
+  coordinators: readonly Coordinator[],
+  version: number,
+): FindCoordinatorResponse => {
+  if (version >= WITH_KEYS) return findCoordinatorResponse({ coordinators });
+  return findCoordinatorResponse(coordinators[0]);
+};
+
+function nobody(key: string, error: WireError): Coordinator {
+  const errorCode = errorNumber(retriedCode('findCoordinator', errorCodeOf(error.errorCode)));
+  return coordinator({ ...error, errorCode, key, nodeId: -1, port: -1 });
+}
+
+async function find(
+  { groupService, transactions, endpoints }: FindCoordinatorDeps,
+  keyType: number,
+  key: string,
+  { caller, client }: KafkaCall,
+): Promise<Endpoint> {
+  if (keyType !== GROUP && keyType !== TRANSACTION) {
+    const message = `keys of type ${keyType} have no coordinator: only groups and transactional ids have one`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  const { brokerId } = await (keyType === GROUP ? groupService : transactions).locate(caller, key);
+  const endpoint = endpoints.find(brokerId, client);
+  if (endpoint !== undefined) return endpoint;
+  const message = `broker ${brokerId} is the coordinator, but its address for Kafka clients is not known here: check its listener.kafka, or try again shortly`;
+  throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+}

@@ -1,0 +1,21 @@
+/** Heartbeat: keeps a classic group member's session alive, and tells it when to rejoin. */
+import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
+import type { HeartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
+import { heartbeatResponse } from '@relevo/kafka-protocol/gen/heartbeat-response';
+import type { HeartbeatResponse } from '@relevo/kafka-protocol/gen/heartbeat-response';
+import { errorNumber } from '../error-numbers.ts';
+import { claimOf } from '../group-api.ts';
+import type { GroupApi } from '../group-api.ts';
+
+export const HEARTBEAT: GroupApi<'classicHeartbeat', HeartbeatRequest, HeartbeatResponse> = {
+  ...HeartbeatApi,
+  kind: 'classicHeartbeat',
+  callOf: (request) => claimOf(request, request.generationId),
+  answer: () => heartbeatResponse(),
+  refuse: ({ errorCode }) =>
+    // Report success while the coordinator loads: members do not expect that error from Heartbeat.
+    // Once the group is loaded, they get a full session timeout.
+    heartbeatResponse({
+      errorCode: errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS') ? 0 : errorCode,
+    }),
+};

@@ -1,0 +1,37 @@
+/** SyncGroup: members of a classic group wait for the assignments that the group's leader sends. */
+import { ApiError } from '@relevo/base/errors';
+import { SyncGroupApi } from '@relevo/kafka-protocol/gen/apis';
+import type { SyncGroupRequest } from '@relevo/kafka-protocol/gen/sync-group-request';
+import { syncGroupResponse } from '@relevo/kafka-protocol/gen/sync-group-response';
+import type { SyncGroupResponse } from '@relevo/kafka-protocol/gen/sync-group-response';
+import { errorNumber } from '../error-numbers.ts';
+import { claimOf } from '../group-api.ts';
+import type { GroupApi } from '../group-api.ts';
+
+export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupResponse> = {
+  ...SyncGroupApi,
+  kind: 'syncGroup',
+  callOf: (request, { version }) => {
+    const { generationId, protocolType, protocolName, assignments } = request;
+    if (version >= 5 && (protocolType === null || protocolName === null)) {
+      const message = 'the request must have the protocol type and the protocol of the group';
+      throw new ApiError('INCONSISTENT_GROUP_PROTOCOL', message);
+    }
+    return {
+      ...claimOf(request, generationId),
+      protocolType: protocolType ?? undefined,
+      protocol: protocolName ?? undefined,
+      assignments,
+    };
+  },
+  answer: ({ protocolType = null, protocol: protocolName = null, assignment }) =>
+    syncGroupResponse({ protocolType, protocolName, assignment }),
+  refuse: ({ errorCode }) =>
+    // A loading coordinator has lost its predecessor's rebalance, so make the members join again.
+    syncGroupResponse({
+      errorCode:
+        errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS')
+          ? errorNumber('REBALANCE_IN_PROGRESS')
+          : errorCode,
+    }),
+};

@@ -1,0 +1,87 @@
+/** DescribeGroups: the members of classic groups. KIP-848 groups use ConsumerGroupDescribe. */
+import { ApiError } from '@relevo/base/errors';
+import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
+import { DescribeGroupsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  describeGroupsResponse,
+  describedGroup,
+  describedGroupMember,
+} from '@relevo/kafka-protocol/gen/describe-groups-response';
+import type { DescribedGroup } from '@relevo/kafka-protocol/gen/describe-groups-response';
+import { distinct } from '@relevo/services/core/request-limits';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
+import { errorNumber, wireErrorOf } from '../error-numbers.ts';
+import type { WireError } from '../error-numbers.ts';
+import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
+import type { GroupApiDeps } from '../group-api.ts';
+
+/** The first version that reports GROUP_ID_NOT_FOUND. Older ones only show the group as Dead. */
+const WITH_MISSING_GROUPS = 6;
+
+export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
+  api(deps, {
+    ...DescribeGroupsApi,
+    handle: async ({ groups: ids, includeAuthorizedOperations }, call) => {
+      const { caller, version } = call;
+      const groups = distinct('groups', ids).map(async (group) => {
+        const authorizedOperations = includeAuthorizedOperations
+          ? operationsOf(deps.topics, caller, 'group', group)
+          : NOT_ASKED;
+        try {
+          const asked = groupsFor(deps, call).callHere(caller, 'describeGroup', { group });
+          const description = await withCoordinatorCodes(asked);
+          return describedGroup({ ...described(description), authorizedOperations });
+        } catch (thrown) {
+          // TOPIC_AUTHORIZATION_FAILED shows that this is a KIP-848 group, because only their
+          // descriptions need rights on topics. So give the usual error for those: not a classic
+          // group.
+          const isHidden =
+            thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
+          const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);
+          const missing = refused(group, error, version);
+          return missing.errorCode === 0 ? { ...missing, authorizedOperations } : missing;
+        }
+      });
+      return describeGroupsResponse({ groups: await Promise.all(groups) });
+    },
+    refuse: (error, { groups }, { version }) =>
+      describeGroupsResponse({ groups: groups.map((group) => refused(group, error, version)) }),
+  });
+
+const notClassic = (group: string): ApiError =>
+  new ApiError('GROUP_ID_NOT_FOUND', `group "${group}" is a consumer group, not a classic one`);
+
+function described(description: GroupDescription): Partial<DescribedGroup> {
+  const { group: groupId, type, state: groupState, protocolType, assignor } = description;
+  if (type === 'consumer') throw notClassic(groupId);
+  const isStable = groupState === 'Stable';
+  return {
+    groupId,
+    groupState,
+    protocolType,
+    protocolData: isStable ? assignor : '',
+    members: description.members.map(({ memberId, instanceId, caller, classic }) =>
+      describedGroupMember({
+        memberId,
+        groupInstanceId: instanceId ?? null,
+        clientId: caller.clientId,
+        clientHost: hostText(caller),
+        ...(classic !== undefined && {
+          memberAssignment: classic.assignment,
+          // Metadata depends on the group's protocol, which is undecided during a rebalance.
+          ...(isStable && { memberMetadata: classic.metadata }),
+        }),
+      }),
+    ),
+  };
+}
+
+function refused(groupId: string, error: WireError, version: number): DescribedGroup {
+  if (error.errorCode !== errorNumber('GROUP_ID_NOT_FOUND')) {
+    return describedGroup({ groupId, ...error });
+  }
+  const dead = { groupId, groupState: 'Dead' };
+  return describedGroup(version >= WITH_MISSING_GROUPS ? { ...dead, ...error } : dead);
+}

@@ -1,0 +1,55 @@
+/** Tells another Relevo cluster's mirror the timelines of topics, finds moments for it, and thaws topics. */
+import { ApiError } from '@relevo/base/errors';
+import { FROZEN_SETTING } from '@relevo/controller/mirror-rules';
+import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
+import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
+import type { SourceQuestion } from '@relevo/rpc/gen/cluster/mirror-source';
+import type { Caller } from '@relevo/services/core/caller';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { handleEntries } from '../entries.ts';
+import type { WireError } from '../error-numbers.ts';
+
+export const mirrorSource = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...MirrorSourceApi,
+    handle: async ({ authBytes }, { caller }) => {
+      const question = questionIn(authBytes);
+      const failure = await thaw(deps, caller, question);
+      if (failure !== undefined) return saslAuthenticateResponse(failure);
+      const answer = await deps.sourceMoments.answer(caller, question);
+      return saslAuthenticateResponse({ authBytes: SourceAnswerCodec.encode(answer) });
+    },
+    refuse: (error) => saslAuthenticateResponse(error),
+  });
+
+/** Thaws the topics if the question asks for that, and returns the first failure. */
+async function thaw(
+  deps: ApiDeps,
+  caller: Caller,
+  { topics, thawAfter: basis }: SourceQuestion,
+): Promise<WireError | undefined> {
+  if (basis === undefined) return undefined;
+  const fenced: Caller = { ...caller, arrival: () => ({ atMs: 0, isAbandoned: false, basis }) };
+  const failures = await handleEntries<string, WireError | undefined>(deps, topics, {
+    handle: async (topic) => {
+      await deps.admin.alterTopicConfig(fenced, topic, { set: new Map(), unset: [FROZEN_SETTING] });
+      return undefined;
+    },
+    refuse: (error, topic) => ({
+      ...error,
+      errorMessage: `"${topic}" cannot be thawed: ${error.errorMessage}`,
+    }),
+  });
+  return failures.find((failure) => failure !== undefined);
+}
+
+function questionIn(bytes: Uint8Array): SourceQuestion {
+  try {
+    return SourceQuestionCodec.decode(bytes);
+  } catch (error) {
+    throw new ApiError('INVALID_REQUEST', "the request is not a mirror's", { cause: error });
+  }
+}

@@ -1,0 +1,102 @@
+/** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
+import { ApiError } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import { SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL } from '@relevo/controller/features';
+import { responseFrame } from '@relevo/kafka-protocol/frames';
+import type { ApiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import {
+  apiVersion,
+  apiVersionsResponse,
+  finalizedFeatureKey,
+  supportedFeatureKey,
+} from '@relevo/kafka-protocol/gen/api-versions-response';
+import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
+import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
+import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import type { Topics } from '@relevo/services/core/topics';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+import type { Workarounds } from '../workarounds.ts';
+
+/**
+ * The Kafka features that ApiVersions reports. Each is finalized at `level` once this cluster's
+ * `metadata.version` reaches `from`.
+ */
+const FEATURES = [
+  // Consumer groups of KIP-848.
+  { name: 'group.version', level: 1, from: 0 },
+  // The producer epoch is bumped for each transaction (KIP-890).
+  { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
+  // Share groups of KIP-932.
+  { name: 'share.version', level: 1, from: SHARE_GROUPS_LEVEL },
+];
+
+/** The first ApiVersions version in which clients send their software's name and version. */
+const NAMED_FROM = 3;
+const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
+
+function checkSoftware({ clientSoftwareName, clientSoftwareVersion }: ApiVersionsRequest): void {
+  for (const text of [clientSoftwareName, clientSoftwareVersion]) {
+    if (SOFTWARE.test(text)) continue;
+    const hint = 'use letters, digits, - and . (not at the ends)';
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `"${text}" is not a valid client name or version: ${hint}`,
+    );
+  }
+}
+
+const announced = (apis: Iterable<KafkaApi>, clientId?: string): readonly ApiVersion[] =>
+  [...apis]
+    .filter(({ key }) => key !== MirrorSourceApi.key || clientId === MIRROR_CLIENT_ID)
+    .map(({ key: apiKey, announced: told, request }) => {
+      const [minVersion, maxVersion] = told ?? request.versions;
+      return apiVersion({ apiKey, minVersion, maxVersion });
+    })
+    .toSorted((a, b) => a.apiKey - b.apiKey);
+
+export interface ApiVersionsDeps {
+  readonly logger: Logger;
+  readonly workarounds: Workarounds;
+  readonly topics: Pick<Topics, 'metadataVersion'>;
+  /** Returns all APIs that the broker serves, including ApiVersions itself. */
+  readonly apis: () => Iterable<KafkaApi>;
+}
+
+export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
+  api(deps, {
+    ...ApiVersionsApi,
+    handle: (request, call) => {
+      if (call.version >= NAMED_FROM) checkSoftware(request);
+      deps.workarounds.identify(request, call);
+      const { metadataVersion } = deps.topics;
+      const minVersion = deps.workarounds.featureLevelMin(call);
+      return apiVersionsResponse({
+        apiKeys: announced(deps.apis(), call.caller.clientId),
+        supportedFeatures: FEATURES.map(({ name, level }) =>
+          supportedFeatureKey({ name, minVersion, maxVersion: level }),
+        ),
+        // Clients keep the features with the highest epoch.
+        finalizedFeaturesEpoch: metadataVersion,
+        finalizedFeatures: FEATURES.filter(({ from }) => metadataVersion >= from).map(
+          ({ name, level }) =>
+            finalizedFeatureKey({ name, minVersionLevel: level, maxVersionLevel: level }),
+        ),
+      });
+    },
+    refuse: ({ errorCode }) => apiVersionsResponse({ errorCode }),
+  });
+
+/**
+ * The response to an ApiVersions request that is newer than this broker supports. It lists the
+ * supported versions, so that the client can retry with one of them (KIP-511).
+ */
+export const unsupportedApiVersions = (
+  apis: Iterable<KafkaApi>,
+  correlationId: number,
+): readonly Uint8Array[] => {
+  const errorCode = errorNumber('UNSUPPORTED_VERSION');
+  const message = apiVersionsResponse({ errorCode, apiKeys: announced(apis) });
+  return responseFrame(ApiVersionsApi.response, message, 0, correlationId, true);
+};

@@ -1,0 +1,22 @@
+/** AddOffsetsToTxn: a producer with transaction.version 1 names a group before it commits offsets for it. */
+import { addOffsetsToTxnResponse } from '@relevo/kafka-protocol/gen/add-offsets-to-txn-response';
+import { AddOffsetsToTxnApi } from '@relevo/kafka-protocol/gen/apis';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { coordinatorError, reachOf } from '../transaction-api.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
+import type { Workarounds } from '../workarounds.ts';
+
+const KNOWN_FROM = { fenced: 2, abortable: 4 };
+
+export const addOffsetsToTxn = (deps: TransactionApiDeps, workarounds: Workarounds): KafkaApi =>
+  api(deps, {
+    ...AddOffsetsToTxnApi,
+    handle: async ({ groupId, ...claim }, call) => {
+      await deps.transactions.addOffsets(call.caller, claim, groupId, reachOf(call));
+      workarounds.wakeIfStalled(call);
+      return addOffsetsToTxnResponse({});
+    },
+    refuse: (error, _, { version }) =>
+      addOffsetsToTxnResponse({ errorCode: coordinatorError(error, version, KNOWN_FROM) }),
+  });

@@ -1,0 +1,25 @@
+/** EndTxn: commits or aborts a transaction. The answer comes when the decision is replicated, before the markers. */
+import { EndTxnApi } from '@relevo/kafka-protocol/gen/apis';
+import { endTxnResponse } from '@relevo/kafka-protocol/gen/end-txn-response';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { coordinatorError, reachOf } from '../transaction-api.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
+
+/** From this version on, the client uses transaction.version 2, and the response has its next epoch. */
+const NEW_EPOCH_FROM = 5;
+const KNOWN_FROM = { fenced: 2, abortable: 4 };
+
+export const endTxn = (deps: TransactionApiDeps): KafkaApi =>
+  api(deps, {
+    ...EndTxnApi,
+    handle: async ({ committed, ...claim }, call) => {
+      const result = committed ? 'commit' : 'abort';
+      const version = call.version >= NEW_EPOCH_FROM ? 2 : 1;
+      return endTxnResponse(
+        await deps.transactions.end(call.caller, { ...claim, result, version }, reachOf(call)),
+      );
+    },
+    refuse: (error, _, { version }) =>
+      endTxnResponse({ errorCode: coordinatorError(error, version, KNOWN_FROM) }),
+  });

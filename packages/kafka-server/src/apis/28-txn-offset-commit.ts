@@ -1,0 +1,97 @@
+/**
+ * TxnOffsetCommit: stores group offsets that take effect when the producer's transaction is
+ * committed (KIP-447).
+ */
+import type { ErrorCode } from '@relevo/base/errors';
+import { errorCodeOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import { isFrozenRefusal } from '@relevo/controller/mirror-rules';
+import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
+import { TxnOffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
+import type { TxnOffsetCommitRequest } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
+import { txnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
+import type { TxnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
+import { checkCount } from '@relevo/services/core/request-limits';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+import { claimOf } from '../group-api.ts';
+import { retriedCode } from '../retried-codes.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
+
+/** The highest version that KafkaJS sends. It retries only UNKNOWN_TOPIC_OR_PARTITION here. */
+const OF_KAFKAJS = 1;
+/** From this version on, clients know TRANSACTION_ABORTABLE. */
+const WITH_ABORTABLE = 4;
+/** From this version on, clients do not send AddOffsetsToTxn first (KIP-890). */
+const ADDING = 5;
+
+/** Codes that producers do not expect here, and what they get instead. */
+const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
+  GROUP_ID_NOT_FOUND: 'ILLEGAL_GENERATION',
+  PRODUCER_FENCED: 'INVALID_PRODUCER_EPOCH',
+  STALE_MEMBER_EPOCH: 'ILLEGAL_GENERATION',
+};
+
+export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
+  api(deps, {
+    ...TxnOffsetCommitApi,
+    handle: async (request, { caller, version }) => {
+      const transaction = { transactionalId: request.transactionalId, adds: version >= ADDING };
+      const refusals = await deps.transactions.commitOffsets(
+        caller,
+        commitOf(request),
+        transaction,
+      );
+      const final = refusals.filter((one) => !isFrozenRefusal(one));
+      const codes = new Map(final.map((at) => [partitionName(at.topic, at.partition), at.code]));
+      // A freeze may pass. Some clients repeat a commit only if all its partitions are refused.
+      const again =
+        version > OF_KAFKAJS ? 'COORDINATOR_NOT_AVAILABLE' : 'UNKNOWN_TOPIC_OR_PARTITION';
+      const otherwise = final.length < refusals.length ? again : 'NONE';
+      return responseOf(request, version, (name) => codes.get(name) ?? otherwise);
+    },
+    refuse: ({ errorCode }, request, { version }) =>
+      responseOf(request, version, () => errorCodeOf(errorCode)),
+  });
+
+function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {
+  const { topics, producerId, producerEpoch, generationId, memberId, groupInstanceId } = request;
+  const count = topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);
+  checkCount('partitions', count);
+  return {
+    ...claimOf(request, generationId),
+    producer: { producerId, producerEpoch },
+    isAnonymous: generationId < 0 && memberId === '' && groupInstanceId === null,
+    offsets: topics.flatMap(({ name, partitions }) =>
+      partitions.map((partition) => ({
+        topic: name,
+        partition: partition.partitionIndex,
+        offset: partition.committedOffset,
+        canBeMark: true,
+        leaderEpoch: Math.max(partition.committedLeaderEpoch, -1),
+        metadata: partition.committedMetadata ?? '',
+      })),
+    ),
+  };
+}
+
+const responseOf = (
+  { topics }: TxnOffsetCommitRequest,
+  version: number,
+  codeOf: (partitionName: string) => ErrorCode,
+): TxnOffsetCommitResponse =>
+  txnOffsetCommitResponse({
+    topics: topics.map(({ name, partitions }) => ({
+      name,
+      partitions: partitions.map(({ partitionIndex }) => ({
+        partitionIndex,
+        errorCode: errorNumber(knownTo(version, codeOf(partitionName(name, partitionIndex)))),
+      })),
+    })),
+  });
+
+const knownTo = (version: number, code: ErrorCode): ErrorCode =>
+  code === 'TRANSACTION_ABORTABLE' && version < WITH_ABORTABLE
+    ? 'INVALID_TXN_STATE'
+    : (INSTEAD[code] ?? retriedCode('transactionOffsets', code));

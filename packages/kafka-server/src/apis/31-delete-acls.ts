@@ -1,0 +1,37 @@
+/** DeleteAcls: removes the rules that match filters, and tells which those were. */
+import { bindingOf, checkFilter, matches } from '@relevo/kafka-protocol/acl-bindings';
+import { DeleteAclsApi } from '@relevo/kafka-protocol/gen/apis';
+import { deleteAclsResponse } from '@relevo/kafka-protocol/gen/delete-acls-response';
+import { checkCount } from '@relevo/services/core/request-limits';
+import { removalOf } from '@relevo/services/security/security-records';
+import { checkEnabled } from '../acl-mode.ts';
+import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApi } from '../api.ts';
+import { securityChanges } from '../security-changes.ts';
+
+/** Limit for a request's filters multiplied by the stored ACLs. More would delay heartbeats. */
+const COMPARISONS_MAX = 20_000_000;
+
+export const deleteAcls = (deps: ApiDeps): KafkaApi =>
+  securityChanges(deps, {
+    ...DeleteAclsApi,
+    part: 'acls',
+    entriesOf: ({ filters }) => filters,
+    recordsOf: (filter, { acls }, { filters }) => {
+      checkEnabled(deps.securityAdmin);
+      checkFilter(filter);
+      checkCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
+      return [...acls.values()].filter((acl) => matches(filter, acl)).map(removalOf);
+    },
+    principalOf: ({ principalFilter }) => principalFilter,
+    responseOf: (outcomes) =>
+      deleteAclsResponse({
+        filterResults: outcomes.map(({ records, errorCode, errorMessage }) => ({
+          errorCode,
+          errorMessage,
+          matchingAcls: records
+            .filter((record) => record.kind === 'accessRule')
+            .map((acl) => ({ ...bindingOf(acl), errorCode, errorMessage })),
+        })),
+      }),
+  });

@@ -1,0 +1,23 @@
+/** AlterConfigs: a topic, broker or group gets the given settings and loses all others. IncrementalAlterConfigs has replaced it. */
+import { ApiError } from '@relevo/base/errors';
+import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/alter-configs-request';
+import { AlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { replacedSettings } from '@relevo/services/core/setting-changes';
+import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApi } from '../api.ts';
+import { alterApi } from '../config-resources.ts';
+
+export const alterConfigs = (deps: ApiDeps): KafkaApi =>
+  alterApi(deps, AlterConfigsApi, (resource: AlterConfigsResource) => {
+    const wanted = settingsOf(resource);
+    return (present) => replacedSettings(present, wanted);
+  });
+
+const settingsOf = ({ configs }: AlterConfigsResource): ReadonlyMap<string, string> =>
+  new Map(
+    configs.map(({ name, value }) => {
+      if (value !== null) return [name, value];
+      const hint = 'leave it out to reset it to its default';
+      throw new ApiError('INVALID_REQUEST', `${name} has no value: ${hint}`);
+    }),
+  );

@@ -1,0 +1,35 @@
+/** SaslAuthenticate: one message of a login. A refusal ends the connection. */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import { SaslAuthenticateApi } from '@relevo/kafka-protocol/gen/apis';
+import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
+import type { ApiDeps } from '../api-deps.ts';
+import { apiWithCallback } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { wireErrorOf } from '../error-numbers.ts';
+
+export const saslAuthenticate = ({ logger, workarounds }: ApiDeps): KafkaApi =>
+  apiWithCallback({
+    ...SaslAuthenticateApi,
+    serve: ({ authBytes }, call, respond) => {
+      const { client } = call;
+      const refuse = (error: unknown): void => {
+        const refusal = wireErrorOf(error, logger);
+        const code = error instanceof ApiError ? error.code : undefined;
+        const close = (): void => client.close(refusal.errorMessage);
+        // Clients give up after any error here, but most try again after a closed connection.
+        if (code === 'LOGIN_UNAVAILABLE') close();
+        else
+          respond(
+            saslAuthenticateResponse(refusal),
+            code === 'ILLEGAL_SASL_STATE' ? undefined : close,
+          );
+      };
+      defined(client.login, 'the login of a connection')
+        .authenticate(authBytes)
+        .then((answer) => {
+          workarounds.observeLogin(call);
+          respond({ ...answer, errorCode: 0, errorMessage: null });
+        }, refuse);
+    },
+  });

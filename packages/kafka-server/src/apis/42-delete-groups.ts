@@ -1,0 +1,39 @@
+/** DeleteGroups: deletes empty groups and their offsets. Their settings stay, as in Kafka. */
+import type { Logger } from '@relevo/base/ports';
+import type { GroupAdmin } from '@relevo/groups/group-admin';
+import { DeleteGroupsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  deletableGroupResult,
+  deleteGroupsResponse,
+} from '@relevo/kafka-protocol/gen/delete-groups-response';
+import { distinct } from '@relevo/services/core/request-limits';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { wireErrorOf } from '../error-numbers.ts';
+import { withCoordinatorCodes } from '../group-api.ts';
+
+export interface DeleteGroupsDeps {
+  readonly logger: Logger;
+  readonly groupAdmin: Pick<GroupAdmin, 'deleteHere'>;
+}
+
+export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
+  api(deps, {
+    ...DeleteGroupsApi,
+    handle: async ({ groupsNames }, { caller }) => {
+      const results = distinct('groups', groupsNames).map(async (groupId) => {
+        try {
+          await withCoordinatorCodes(deps.groupAdmin.deleteHere(caller, groupId));
+          return deletableGroupResult({ groupId });
+        } catch (thrown) {
+          const { errorCode } = wireErrorOf(thrown, deps.logger);
+          return deletableGroupResult({ groupId, errorCode });
+        }
+      });
+      return deleteGroupsResponse({ results: await Promise.all(results) });
+    },
+    refuse: ({ errorCode }, { groupsNames }) =>
+      deleteGroupsResponse({
+        results: groupsNames.map((groupId) => deletableGroupResult({ groupId, errorCode })),
+      }),
+  });

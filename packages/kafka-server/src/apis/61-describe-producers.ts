@@ -1,0 +1,82 @@
+/** DescribeProducers: the recent producers of partitions, and their open transactions (KIP-664). */
+import { isTopicName } from '@relevo/base/topic-name';
+import { DescribeProducersApi } from '@relevo/kafka-protocol/gen/apis';
+import type { TopicRequest } from '@relevo/kafka-protocol/gen/describe-producers-request';
+import {
+  describeProducersResponse,
+  partitionResponse,
+  producerState,
+  topicResponse,
+} from '@relevo/kafka-protocol/gen/describe-producers-response';
+import type { PartitionResponse } from '@relevo/kafka-protocol/gen/describe-producers-response';
+import type { Caller } from '@relevo/services/core/caller';
+import { checkCount } from '@relevo/services/core/request-limits';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+import { joined } from '../joined.ts';
+import { codeForName } from '../topic-names.ts';
+
+export const describeProducers = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...DescribeProducersApi,
+    handle: ({ topics }, { caller }) => {
+      checkCount('partitions', topics.flatMap(({ partitionIndexes }) => partitionIndexes).length);
+      return describeProducersResponse({
+        topics: topicsOnce(topics).map(({ name, partitionIndexes }) =>
+          topicResponse({
+            name,
+            partitions: partitionIndexes.map((partition) =>
+              describe(deps, caller, name, partition),
+            ),
+          }),
+        ),
+      });
+    },
+    refuse: ({ errorCode, errorMessage }, { topics }) =>
+      describeProducersResponse({
+        topics: topics.map(({ name, partitionIndexes }) =>
+          topicResponse({
+            name,
+            partitions: partitionIndexes.map((partitionIndex) =>
+              partitionResponse({ partitionIndex, errorCode, errorMessage }),
+            ),
+          }),
+        ),
+      }),
+  });
+
+/** Removes repeated topics and partitions, because each may list thousands of producers. */
+const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
+  joined(
+    topics,
+    ({ name }) => name,
+    ({ partitionIndexes }) => partitionIndexes,
+    (topic, partitions) => ({ ...topic, partitionIndexes: [...new Set(partitions)] }),
+  );
+
+function describe(
+  { offsets, topics }: ApiDeps,
+  caller: Caller,
+  topic: string,
+  partitionIndex: number,
+): PartitionResponse {
+  const found = offsets.producers(caller, { ...topics.named(topic), partition: partitionIndex });
+  if ('kind' in found) {
+    const errorCode = errorNumber(
+      isTopicName(topic) ? codeForName(found.code) : 'INVALID_TOPIC_EXCEPTION',
+    );
+    return partitionResponse({ partitionIndex, errorCode, errorMessage: found.message });
+  }
+  return partitionResponse({
+    partitionIndex,
+    activeProducers: found.map(({ lastTimestampMs, transaction, ...producer }) =>
+      producerState({
+        ...producer,
+        lastTimestamp: lastTimestampMs,
+        currentTxnStartOffset: transaction?.firstOffset ?? -1,
+      }),
+    ),
+  });
+}

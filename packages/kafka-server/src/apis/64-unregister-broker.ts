@@ -1,0 +1,16 @@
+/** UnregisterBroker: forgets a broker that is gone for good. */
+import { UnregisterBrokerApi } from '@relevo/kafka-protocol/gen/apis';
+import { unregisterBrokerResponse } from '@relevo/kafka-protocol/gen/unregister-broker-response';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+
+export const unregisterBroker = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...UnregisterBrokerApi,
+    handle: async ({ brokerId }, { caller }) => {
+      await deps.admin.unregisterBroker(caller, brokerId);
+      return unregisterBrokerResponse();
+    },
+    refuse: (error) => unregisterBrokerResponse(error),
+  });

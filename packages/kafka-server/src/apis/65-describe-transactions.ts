@@ -1,0 +1,45 @@
+/** DescribeTransactions: the state of transactional ids (KIP-664). */
+import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
+import { DescribeTransactionsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  describeTransactionsResponse,
+  transactionState,
+} from '@relevo/kafka-protocol/gen/describe-transactions-response';
+import type { TransactionState } from '@relevo/kafka-protocol/gen/describe-transactions-response';
+import { distinct } from '@relevo/services/core/request-limits';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { handleEntries } from '../entries.ts';
+import type { WireError } from '../error-numbers.ts';
+import { coordinatorError } from '../transaction-api.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
+
+export const describeTransactions = (deps: TransactionApiDeps): KafkaApi =>
+  api(deps, {
+    ...DescribeTransactionsApi,
+    handle: async ({ transactionalIds }, { caller }) =>
+      describeTransactionsResponse({
+        transactionStates: await handleEntries(deps, distinct('ids', transactionalIds), {
+          handle: async (id) => described(await deps.transactionAdmin.describe(caller, id)),
+          refuse: refused,
+        }),
+      }),
+    refuse: (error, { transactionalIds }) =>
+      describeTransactionsResponse({
+        transactionStates: transactionalIds.map((id) => refused(error, id)),
+      }),
+  });
+
+const described = (found: TransactionDescription): TransactionState =>
+  transactionState({
+    transactionalId: found.transactionalId,
+    transactionState: found.state,
+    transactionTimeoutMs: found.timeoutMs,
+    transactionStartTimeMs: found.startedMs,
+    producerId: found.producerId,
+    producerEpoch: found.producerEpoch,
+    topics: found.topics,
+  });
+
+const refused = (error: WireError, transactionalId: string): TransactionState =>
+  transactionState({ transactionalId, errorCode: coordinatorError(error) });

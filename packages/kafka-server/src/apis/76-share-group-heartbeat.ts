@@ -1,0 +1,37 @@
+/** ShareGroupHeartbeat: how members of share groups (KIP-932) join, learn their partitions, and leave. */
+import { ShareGroupHeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
+import type { ShareGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/share-group-heartbeat-request';
+import { shareGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/share-group-heartbeat-response';
+import type { ShareGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/share-group-heartbeat-response';
+import { possibleTopics } from '../topic-names.ts';
+import type { GroupApi } from '../group-api.ts';
+
+export const SHARE_GROUP_HEARTBEAT: GroupApi<
+  'shareHeartbeat',
+  ShareGroupHeartbeatRequest,
+  ShareGroupHeartbeatResponse
+> = {
+  ...ShareGroupHeartbeatApi,
+  kind: 'shareHeartbeat',
+  callOf: ({ groupId, memberId, memberEpoch, rackId, subscribedTopicNames }, { caller }) => ({
+    group: groupId,
+    memberId,
+    memberEpoch,
+    rack: rackId ?? undefined,
+    // A joining member (epoch 0) must subscribe to a topic, so its empty list counts as missing. A
+    // list with only invalid topic names is accepted.
+    topics:
+      memberEpoch === 0 && subscribedTopicNames?.length === 0
+        ? undefined
+        : possibleTopics(subscribedTopicNames),
+    caller,
+  }),
+  answer: ({ memberId, memberEpoch, heartbeatIntervalMs, assignment }) =>
+    shareGroupHeartbeatResponse({
+      memberId,
+      memberEpoch,
+      heartbeatIntervalMs,
+      assignment: assignment === undefined ? null : { topicPartitions: assignment },
+    }),
+  refuse: (error) => shareGroupHeartbeatResponse(error),
+};

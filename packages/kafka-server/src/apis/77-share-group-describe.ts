@@ -1,0 +1,67 @@
+/** ShareGroupDescribe: the members of share groups. Any broker answers it. */
+import type { ShareMemberDescription } from '@relevo/coordination/groups/share-calls';
+import { ShareGroupDescribeApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  describedGroup,
+  shareGroupDescribeResponse,
+} from '@relevo/kafka-protocol/gen/share-group-describe-response';
+import type { Member } from '@relevo/kafka-protocol/gen/share-group-describe-response';
+import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
+import { distinct } from '@relevo/services/core/request-limits';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
+import { handleEntries } from '../entries.ts';
+import type { EntriesDeps } from '../entries.ts';
+import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import type { GroupApiDeps } from '../group-api.ts';
+
+/** The assignor name that is reported. Every member is assigned all partitions of its topics. */
+const ASSIGNOR = 'all';
+
+export interface QueueApiDeps extends EntriesDeps {
+  readonly queues: QueueAdmin;
+}
+
+export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>): KafkaApi =>
+  api(deps, {
+    ...ShareGroupDescribeApi,
+    handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
+      const groups = await handleEntries(deps, distinct('groups', groupIds), {
+        handle: async (group) => {
+          const { state, epoch, members } = await withCoordinatorCodes(
+            deps.queues.members(caller, group),
+          );
+          return describedGroup({
+            groupId: group,
+            groupState: state,
+            groupEpoch: epoch,
+            assignmentEpoch: epoch,
+            assignorName: ASSIGNOR,
+            members: members.map(memberOf),
+            authorizedOperations: includeAuthorizedOperations
+              ? authorizedOperations(deps.topics, caller, 'group', group)
+              : NOT_ASKED,
+          });
+        },
+        refuse: (error, groupId) => describedGroup({ groupId, ...error }),
+      });
+      return shareGroupDescribeResponse({ groups });
+    },
+    refuse: (error, { groupIds }) =>
+      shareGroupDescribeResponse({
+        groups: groupIds.map((groupId) => describedGroup({ groupId, ...error })),
+      }),
+  });
+
+const memberOf = (member: ShareMemberDescription): Member => ({
+  memberId: member.memberId,
+  rackId: member.rack ?? null,
+  memberEpoch: member.memberEpoch,
+  clientId: member.caller.clientId,
+  clientHost: hostText(member.caller),
+  subscribedTopicNames: member.topics,
+  assignment: {
+    topicPartitions: member.assignment.map((one) => ({ ...one, topicName: one.topic })),
+  },
+});

@@ -1,0 +1,20 @@
+/**
+ * AddRaftVoter (KIP-853): makes an observer a voter of the controller quorum. The node has already
+ * told the quorum its address, so `listeners` are not used.
+ */
+import { addRaftVoterResponse } from '@relevo/kafka-protocol/gen/add-raft-voter-response';
+import { AddRaftVoterApi } from '@relevo/kafka-protocol/gen/apis';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+
+export const addRaftVoter = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...AddRaftVoterApi,
+    handle: async ({ clusterId, voterId, voterDirectoryId }, { caller }) => {
+      const voter = { nodeId: voterId, directoryId: voterDirectoryId };
+      await deps.admin.addVoter(caller, { ...voter, clusterId: clusterId ?? undefined });
+      return addRaftVoterResponse();
+    },
+    refuse: (error) => addRaftVoterResponse(error),
+  });

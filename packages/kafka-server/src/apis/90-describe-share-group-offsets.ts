@@ -1,0 +1,54 @@
+/** DescribeShareGroupOffsets: start offsets, and from version 1 the lag (KIP-1226). Any broker answers it. */
+import { DescribeShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  describeShareGroupOffsetsResponse,
+  describeShareGroupOffsetsResponseGroup as groupResult,
+  describeShareGroupOffsetsResponsePartition as partitionResult,
+  describeShareGroupOffsetsResponseTopic as topicResult,
+} from '@relevo/kafka-protocol/gen/describe-share-group-offsets-response';
+import type { TopicOutcome } from '@relevo/queues/services/queue-admin';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { handleEntries } from '../entries.ts';
+import { withCoordinatorCodes } from '../group-api.ts';
+import { partitionError } from '../shares/share-responses.ts';
+import type { QueueApiDeps } from './77-share-group-describe.ts';
+
+export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
+  api(deps, {
+    ...DescribeShareGroupOffsetsApi,
+    handle: async (request, { caller }) => {
+      const groups = await handleEntries(deps, request.groups, {
+        handle: async ({ groupId, topics: asked }) => {
+          const named = asked?.map(({ topicName: topic, partitions }) => ({ topic, partitions }));
+          const found = await withCoordinatorCodes(deps.queues.offsets(caller, groupId, named));
+          const topics = found.map((topic) =>
+            topicResult({
+              ...topicFields(topic),
+              partitions: topic.partitions.map((one) =>
+                partitionResult({
+                  ...one,
+                  partitionIndex: one.partition,
+                  ...partitionError(topic.refusal),
+                }),
+              ),
+            }),
+          );
+          return groupResult({ groupId, topics });
+        },
+        refuse: (error, { groupId }) => groupResult({ groupId, ...error }),
+      });
+      return describeShareGroupOffsetsResponse({ groups });
+    },
+    refuse: (error, { groups }) =>
+      describeShareGroupOffsetsResponse({
+        groups: groups.map(({ groupId }) => groupResult({ groupId, ...error })),
+      }),
+  });
+
+/** The fields that name a topic in a response. An unknown topic has no id. */
+export const topicFields = ({
+  topic: topicName,
+  topicId,
+}: TopicOutcome): { readonly topicName: string; readonly topicId?: string } =>
+  topicId === undefined ? { topicName } : { topicName, topicId };

@@ -1,0 +1,38 @@
+/** AlterShareGroupOffsets: sets the start offsets of a share group without members. Any broker answers it. */
+import {
+  alterShareGroupOffsetsResponse,
+  alterShareGroupOffsetsResponsePartition as partitionResult,
+  alterShareGroupOffsetsResponseTopic as topicResult,
+} from '@relevo/kafka-protocol/gen/alter-share-group-offsets-response';
+import { AlterShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { withCoordinatorCodes } from '../group-api.ts';
+import { partitionError } from '../shares/share-responses.ts';
+import type { QueueApiDeps } from './77-share-group-describe.ts';
+import { topicFields } from './90-describe-share-group-offsets.ts';
+
+export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
+  api(deps, {
+    ...AlterShareGroupOffsetsApi,
+    handle: async ({ groupId, topics }, { caller }) => {
+      const starts = topics.map(({ topicName: topic, partitions }) => ({
+        topic,
+        partitions: partitions.map(({ partitionIndex: partition, startOffset }) => ({
+          partition,
+          startOffset,
+        })),
+      }));
+      const outcomes = await withCoordinatorCodes(deps.queues.setStarts(caller, groupId, starts));
+      const responses = outcomes.map((topic) =>
+        topicResult({
+          ...topicFields(topic),
+          partitions: topic.partitions.map(({ partition: partitionIndex, refusal }) =>
+            partitionResult({ partitionIndex, ...partitionError(refusal) }),
+          ),
+        }),
+      );
+      return alterShareGroupOffsetsResponse({ responses });
+    },
+    refuse: (error) => alterShareGroupOffsetsResponse(error),
+  });

@@ -1,0 +1,32 @@
+/** What a client may do, as a set of bits: bit N stands for the operation with number N of Kafka's AclOperation. */
+import type { Action } from '@relevo/base/rights';
+import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Topics } from '@relevo/services/core/topics';
+
+const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
+const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {
+  topic: [...OF_ALL, 'read', 'write', 'create', 'delete', 'alter'],
+  cluster: [...OF_ALL, 'create', 'alter', 'clusterAction', 'idempotentWrite'],
+  group: [...OF_ALL, 'read', 'delete'],
+};
+
+/** The value of an `authorizedOperations` field if the client did not ask for it. */
+export const NOT_ASKED = -2_147_483_648;
+
+const bits = (actions: readonly Action[]): number =>
+  actions.reduce((set, action) => set | (1 << actionNumber(action)), 0);
+
+/**
+ * The bit set of operations that the caller may perform on a resource. For the cluster, it is empty
+ * unless the caller may describe the cluster.
+ */
+export const authorizedOperations = (
+  topics: Pick<Topics, 'hasRight'>,
+  caller: Caller,
+  type: keyof typeof ACTIONS,
+  name = '',
+): number =>
+  type === 'cluster' && !topics.hasRight(caller, 'describe', type, name)
+    ? 0
+    : bits(ACTIONS[type].filter((action) => topics.hasRight(caller, action, type, name)));

@@ -1,0 +1,547 @@
+/**
+ * One connection of a client. Requests are answered in the order in which they arrived, as in Kafka. A request starts
+ * when all earlier ones are answered; only pipelined ones (Produce) also start while others of their kind run:
+ *
+ *     Produce  Produce  Fetch  Produce
+ *     running  running  waits  waits
+ *
+ * Nothing is read from the connection while
+ *
+ *     one of its requests waits, or too many run          also for `ClientThrottle` or the `ThreadBudget`
+ *     or the client does not read its responses           `FetchBudget`
+ *     or there is no memory for its next request          `Arrivals`
+ *     or producers have too many unanswered bytes here    `hold` … `release`
+ *
+ * Requests that arrived before the client disconnected still run, because a producer with acks=0
+ * does not wait for responses. Only long-polling requests, such as Fetch, are stopped.
+ */
+import { Buffer } from 'node:buffer';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type {
+  Clock,
+  Logger,
+  Memory,
+  Socket,
+  SocketEvents,
+  TimerHandle,
+  Timers,
+} from '@relevo/base/ports';
+import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
+import { CLIENT_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
+import {
+  FrameReader,
+  apiKeyOf,
+  readRequestHeader,
+  responseFrame,
+} from '@relevo/kafka-protocol/frames';
+import type { RequestHeader } from '@relevo/kafka-protocol/frames';
+import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
+import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
+import { canonicalHost } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { ProducerOutlet } from '@relevo/services/core/producer-gate';
+import { LOGIN_BYTES_MAX } from '@relevo/services/security/logins';
+import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
+import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
+import { unsupportedApiVersions } from './apis/18-api-versions.ts';
+import { UNCOUNTED_BYTES } from './arrivals.ts';
+import type { Arrivals, Arriving } from './arrivals.ts';
+import { ClientLogin, LOGIN_APIS } from './client-login.ts';
+import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
+import { ClientThrottle, waitsForQuota } from './client-throttle.ts';
+import type { ClientThrottleDeps } from './client-throttle.ts';
+import { nameOf } from './door-metrics.ts';
+import type { DoorMetrics } from './door-metrics.ts';
+import { errorNumber } from './error-numbers.ts';
+import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
+import type { Workarounds } from './workarounds.ts';
+
+/** Reading pauses at this many unanswered requests. Kafka's clients send 5 at a time by default. */
+const REQUESTS_MAX = 64;
+/** Reading from a connection pauses when its unanswered requests exceed this many bytes. */
+const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
+const TOO_SLOW = 'it reads too slowly, and fetch.memory.max.bytes is used up';
+const DISCONNECTED = 'a Kafka client was disconnected';
+
+export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly threadBudget: ThreadBudget;
+  /** Provides buffers for requests that do not arrive in one piece. */
+  readonly memory: Memory;
+  readonly fetchBudget: FetchBudget;
+  readonly logger: Logger;
+  readonly workarounds: Workarounds;
+  readonly metrics: Pick<DoorMetrics, 'answered'>;
+  readonly arrivals: Arrivals;
+  readonly apis: ReadonlyMap<number, KafkaApi>;
+  readonly requestBytesMax: number;
+  readonly onEnded: () => void;
+}
+
+export interface ConnectionOptions extends Pick<ClientLoginOptions, 'security' | 'lifetimeMs'> {
+  /** The listener's name, used to look up each broker's advertised address for its clients. */
+  readonly listener: string;
+  readonly onlyBroker: Endpoint | undefined;
+}
+
+interface Pending {
+  readonly header: RequestHeader;
+  readonly api: KafkaApi;
+  readonly arrivedMs: number;
+  readonly bytes: number;
+  /** The encoded request. It is replaced by an empty array once the request has started. */
+  frame: Uint8Array;
+  /** The request's buffer, if it may be reused once the request is answered. */
+  readonly memory: Uint8Array | undefined;
+  isAnswered: boolean;
+  /** The encoded response. It stays undefined if the client wants none (acks=0). */
+  response: readonly Uint8Array[] | undefined;
+  onSent: (() => void) | undefined;
+  stop: (() => void) | undefined;
+  hurry: (() => void) | undefined;
+}
+
+export class Connection implements SocketEvents, ProducerOutlet, Arriving {
+  readonly client: KafkaClient;
+  readonly openedMs: number;
+  readonly #socket: Socket;
+  readonly #login: ClientLogin;
+  readonly #throttle: ClientThrottle;
+  readonly #turnstile: Turnstile;
+  readonly #pipeline = Symbol('pipeline');
+  readonly #deps: ConnectionDeps;
+  readonly #reader: FrameReader;
+  readonly #unread: Reservation;
+  /** Requests whose responses are not sent yet: first the started ones, then the waiting ones. */
+  readonly #queue: Pending[] = [];
+  /** True until the first bytes arrive on the connection. */
+  #isNew = true;
+  #queuedBytes = 0;
+  #started = 0;
+  /** How many requests have started but are not answered yet. They all belong to the same API. */
+  #unanswered = 0;
+  /**
+   * Whether the client has begun to send a Produce request. Producer back-pressure (`hold`) pauses
+   * only such clients.
+   */
+  #isProducer = false;
+  /** True while the broker holds back this connection's Produce requests: see `ProducerGate`. */
+  #areProducersHeld = false;
+  /** When the client stopped reading its responses. Undefined while it reads them. */
+  #blockedMs: number | undefined;
+  #isPaused = false;
+  #isAdvancing = false;
+  /** Whether the broker has closed the connection. No request starts after that. */
+  #isClosed = false;
+  /** The socket has ended: nothing is sent any more. */
+  #isGone = false;
+  /** True while the frame reader is delivering requests, so more may follow. */
+  #isReading = false;
+  /** The socket has ended, and no request is left to start. */
+  #hasEnded = false;
+  #usedMs: number;
+  #silence: TimerHandle | undefined;
+
+  constructor(
+    socket: Socket,
+    { listener, onlyBroker, ...options }: ConnectionOptions,
+    deps: ConnectionDeps,
+  ) {
+    this.#socket = socket;
+    this.#deps = deps;
+    this.#unread = deps.fetchBudget.responses.reservation();
+    const onRevoked = ({ message }: ApiError): void => this.client.close(message);
+    this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
+    this.#throttle = new ClientThrottle(deps, () => this.#advance());
+    this.#turnstile = deps.threadBudget.turnstile(() => this.#advance());
+    this.client = {
+      login: this.#login,
+      outlet: this,
+      host: canonicalHost(socket.origin.host),
+      listener,
+      onlyBroker,
+      get peer() {
+        return socket.peer;
+      },
+      get local() {
+        return socket.local;
+      },
+      get isProxied() {
+        return socket.isProxied;
+      },
+      close: (reason) => {
+        if (reason !== undefined) deps.logger.warn(DISCONNECTED, { peer: socket.peer, reason });
+        this.close();
+      },
+      onSilence: (ms, then) => {
+        this.#silence?.cancel();
+        this.#silence = deps.timers.after(ms, then);
+      },
+    };
+    this.openedMs = this.#usedMs = deps.clock.monotonicMs();
+    this.#reader = new FrameReader(
+      deps.requestBytesMax,
+      (frame, isOwn) => this.#onRequest(frame, isOwn),
+      (size, start) => this.#hasRoom(size, start),
+      deps.memory,
+    );
+  }
+
+  /** The time of the last activity: when bytes last arrived, or now if a request is unanswered. */
+  get usedMs(): number {
+    return this.#queue.length > 0 ? this.#deps.clock.monotonicMs() : this.#usedMs;
+  }
+
+  /** When the client stopped reading its responses. Undefined while it reads them. */
+  get blockedMs(): number | undefined {
+    return this.#blockedMs;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#socket.destroy();
+    this.#review();
+  }
+
+  // ------------------------------------------------------------------------------------ socket
+
+  onBytes(bytes: Uint8Array): void {
+    if (this.#isClosed || this.#hasEnded) return;
+    this.#usedMs = this.#deps.clock.monotonicMs();
+    this.#silence?.cancel();
+    const other = this.#isNew ? otherProtocol(bytes) : undefined;
+    this.#isNew = false;
+    if (other === undefined) this.#read(() => this.#reader.push(bytes));
+    else this.#reject(new MalformedMessage(other));
+  }
+
+  onDrain(): void {
+    this.#blockedMs = undefined;
+    this.#unread.release();
+    this.#advance();
+  }
+
+  onEnd(): void {
+    this.#isGone = true;
+    this.#review();
+    this.onDrain();
+  }
+
+  #end(): void {
+    this.#hasEnded = true;
+    this.#login.close();
+    this.#throttle.close();
+    this.#silence?.cancel();
+    for (const { isAnswered, stop, onSent } of this.#queue.splice(0)) {
+      if (isAnswered) onSent?.();
+      else stop?.();
+    }
+    this.#deps.onEnded();
+    this.#deps.arrivals.release(this);
+  }
+
+  // ------------------------------------------------------------------------------------ limits
+
+  hold(): void {
+    this.#areProducersHeld = true;
+    this.#review();
+  }
+
+  release(): void {
+    this.#areProducersHeld = false;
+    this.#advance();
+  }
+
+  get isHeld(): boolean {
+    return this.#areProducersHeld && this.#isProducer;
+  }
+
+  onRoom(): void {
+    this.#read(() => this.#reader.resume());
+    this.#review();
+  }
+
+  get arrivedBytes(): number {
+    return this.#reader.collectedBytes;
+  }
+
+  #hasRoom(size: number, start: Uint8Array): boolean {
+    if (size <= UNCOUNTED_BYTES) return true;
+    if (this.#deps.apis.get(apiKeyOf(start) ?? -1)?.isPipelined === true) this.#isProducer = true;
+    if (this.isHeld) return false;
+    // Reserve no memory for a request that would have to wait for earlier ones. The frame reader
+    // asks for memory again when they are done.
+    const isProducing = this.#queue[this.#started - 1]?.api.isPipelined === true;
+    if (this.#queue.length > this.#started || (this.#unanswered > 0 && !isProducing)) return false;
+    return this.#deps.arrivals.take(this, size, this.#deps.clock.monotonicMs());
+  }
+
+  #review(): void {
+    if (this.#hasEnded) return;
+    const isWaiting = this.#queue.length > this.#started;
+    const hasMore = isWaiting || this.#reader.isWaiting || this.#isReading;
+    if (this.#isGone && (this.#isClosed || !hasMore)) this.#end();
+    if (this.#isGone || this.#isClosed) return;
+    const isBusy =
+      isWaiting || this.#queue.length >= REQUESTS_MAX || this.#queuedBytes > REQUEST_BYTES_MAX;
+    const isPaused =
+      isBusy || this.isHeld || this.#reader.isWaiting || this.#blockedMs !== undefined;
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    if (isPaused) this.#socket.pause();
+    else this.#socket.resume();
+  }
+
+  // ----------------------------------------------------------------------------------- requests
+
+  #read(read: () => void): void {
+    if (this.#isClosed || this.#hasEnded) return;
+    this.#isReading = true;
+    this.#reader.bytesMax = this.#login.isStranger ? LOGIN_BYTES_MAX : this.#deps.requestBytesMax;
+    try {
+      read();
+    } catch (thrown) {
+      this.#reject(thrown);
+    }
+    this.#isReading = false;
+    if (this.#reader.isWaiting) this.#review();
+  }
+
+  #onRequest(frame: Uint8Array, isOwn: boolean): void {
+    if (this.#isClosed || this.#hasEnded) return;
+    this.#deps.arrivals.arrived(this);
+    if (this.#login.expectsRawMessage) return this.#onRawLogin(frame);
+    const header = readRequestHeader(frame, this.#flexibleFrom);
+    const { apiKey, version } = header;
+    const api = this.#deps.apis.get(apiKey);
+    const [min, max] = api?.request.versions ?? [0, -1];
+    const isKnown = version >= min && version <= max;
+    if (api === undefined || (!isKnown && apiKey !== ApiVersionsApi.key)) {
+      if (api === undefined) throw new MalformedMessage(unsupportedApi(apiKey));
+      throw new MalformedMessage(unsupportedVersion(apiKey, version));
+    }
+    if (api.isPipelined !== true && frame.length > MESSAGE_BYTES_MAX) {
+      throw new MalformedMessage(tooLarge(apiKey, frame.length));
+    }
+    const isReused =
+      isOwn && api.isDoneWhenAnswered === true && this.client.onlyBroker === undefined;
+    this.#queue.push({
+      header,
+      api,
+      frame,
+      memory: isReused ? frame : undefined,
+      bytes: frame.length,
+      arrivedMs: this.#usedMs,
+      isAnswered: false,
+      response: undefined,
+      onSent: undefined,
+      stop: undefined,
+      hurry: undefined,
+    });
+    this.#queuedBytes += frame.length;
+    if (api.isPipelined === true) this.#isProducer = true;
+    this.#advance();
+  }
+
+  #onRawLogin(message: Uint8Array): void {
+    this.#login.authenticate(message).then(
+      ({ authBytes }) => {
+        const size = Buffer.alloc(4);
+        size.writeInt32BE(authBytes.length);
+        this.#socket.send([size, authBytes]);
+      },
+      (thrown: unknown) => this.#reject(thrown),
+    );
+  }
+
+  readonly #flexibleFrom = (key: number): number =>
+    this.#deps.apis.get(key)?.request.flexibleFrom ?? Infinity;
+
+  /** Sends the responses that are next, and starts the requests that may run. */
+  #advance(): void {
+    if (this.#isAdvancing) return;
+    this.#isAdvancing = true;
+    this.#sendAnswered();
+    while (this.#startNext() || this.#stopLast() || this.#hurryLast()) this.#sendAnswered();
+    this.#isAdvancing = false;
+    if (this.#reader.isWaiting && this.#queue.length === this.#started) this.onRoom();
+    else this.#review();
+  }
+
+  #startNext(): boolean {
+    const next = this.#queue[this.#started];
+    // Start no request while the client is not reading its responses.
+    if (next === undefined || this.#blockedMs !== undefined) return false;
+    if (this.#isClosed || this.#hasEnded) return false;
+    const { api } = next;
+    if (api.isPipelined === true && this.#areProducersHeld) return false;
+    const isAmongItsKind = api.isPipelined === true && this.#queue[this.#started - 1]?.api === api;
+    if (this.#unanswered > 0 && !isAmongItsKind) return false;
+    const caller = this.#admit(next);
+    if (caller === undefined || !this.#turnstile(caller, `Kafka ${nameOf(api.key)}`)) return false;
+    this.#started += 1;
+    this.#unanswered += 1;
+    this.#start(next, caller);
+    return true;
+  }
+
+  /**
+   * Checks the login and quotas for a request, and returns its caller. Returns undefined if the
+   * request must wait for a quota, or if it was refused and the connection closed.
+   */
+  #admit({ header: { apiKey, version, clientId }, arrivedMs }: Pending): Caller | undefined {
+    const asking = kafkaCaller(this.client, clientId ?? '', () => ({
+      atMs: arrivedMs,
+      isAbandoned: this.#isGone,
+      pipeline: this.#pipeline,
+    }));
+    try {
+      if (apiKey !== ApiVersionsApi.key) this.#deps.sessions.checkServesClients();
+      if (LOGIN_APIS.has(apiKey)) return asking;
+      const caller = this.#login.admit(
+        waitsForQuota(apiKey, version) ? { ...asking, waitsForQuota: true } : asking,
+      );
+      return this.#throttle.allows(caller, apiKey) ? caller : undefined;
+    } catch (thrown) {
+      this.#reject(thrown);
+      return undefined;
+    }
+  }
+
+  /**
+   * After the client has disconnected, cancels a waiting request such as a Fetch, so that the
+   * requests behind it can run. Returns whether it cancelled one.
+   */
+  #stopLast(): boolean {
+    const last = this.#isGone ? this.#queue[this.#started - 1] : undefined;
+    if (last?.stop === undefined || last.isAnswered) return false;
+    this.#answered(last, undefined, undefined);
+    last.stop();
+    return true;
+  }
+
+  #hurryLast(): boolean {
+    const last = this.#queue[this.#started - 1];
+    const hurry = last?.hurry;
+    if (hurry === undefined || last?.isAnswered !== false) return false;
+    if (!this.#queue.some(({ api }) => api.isUrgent === true)) return false;
+    last.hurry = undefined;
+    this.#deps.workarounds.count('interrupted_fetch');
+    hurry();
+    return true;
+  }
+
+  #start(pending: Pending, caller: Caller): void {
+    const { api, header, frame } = pending;
+    const { version, correlationId, bodyAt } = header;
+    pending.frame = NO_BYTES;
+    if (this.#started === this.#queue.length) this.#deps.arrivals.release(this);
+    if (version > api.request.versions[1]) {
+      const response = unsupportedApiVersions(this.#deps.apis.values(), correlationId);
+      this.#deps.metrics.answered(api.key, 0, { errorCode: errorNumber('UNSUPPORTED_VERSION') });
+      this.#answered(pending, response, undefined);
+      return;
+    }
+    const call: KafkaCall = {
+      caller,
+      client: this.client,
+      version,
+      onGone: (stop) => {
+        pending.stop = stop;
+        if (this.#isGone) this.#advance();
+      },
+      onUrgent: (hurry) => (pending.hurry = hurry),
+    };
+    try {
+      const request = api.request.decodeFrom(frame, bodyAt, version, CLIENT_ITEMS_MAX);
+      api.serve(
+        this.#throttle.started(caller, api.key, request, frame.length),
+        call,
+        (response, onSent) =>
+          this.#respond(pending, this.#throttle.answered(caller, api.key, response), onSent),
+      );
+    } catch (thrown) {
+      this.#reject(thrown);
+    }
+  }
+
+  /** Encodes and queues a response. It never throws, as it is called from all over the broker. */
+  #respond(pending: Pending, response: unknown, onSent: (() => void) | undefined): void {
+    const { api, header, arrivedMs } = pending;
+    const { clock, metrics } = this.#deps;
+    metrics.answered(api.key, clock.monotonicMs() - arrivedMs, response);
+    const { memory } = pending;
+    // Free the request's buffer only after this event-loop turn. Produced batches still point into
+    // the buffer, and are sent to the followers at the end of the turn.
+    if (memory !== undefined) this.#deps.timers.soon(() => this.#deps.memory.give(memory));
+    if (this.#hasEnded || pending.isAnswered) {
+      onSent?.();
+      return;
+    }
+    let parts: readonly Uint8Array[] | undefined;
+    try {
+      const { version, correlationId } = header;
+      const isPlain = api.key === ApiVersionsApi.key;
+      if (response !== undefined) {
+        parts = responseFrame(api.response, response, version, correlationId, isPlain);
+      }
+    } catch (thrown) {
+      this.#reject(thrown);
+    }
+    this.#answered(pending, parts, onSent);
+  }
+
+  #answered(
+    pending: Pending,
+    response: readonly Uint8Array[] | undefined,
+    onSent: (() => void) | undefined,
+  ): void {
+    pending.isAnswered = true;
+    pending.response = response;
+    pending.onSent = onSent;
+    this.#unanswered -= 1;
+    this.#advance();
+  }
+
+  #sendAnswered(): void {
+    for (;;) {
+      const next = this.#queue[0];
+      if (next === undefined || !next.isAnswered || this.#isClosed || this.#hasEnded) return;
+      this.#queue.shift();
+      this.#started -= 1;
+      this.#queuedBytes -= next.bytes;
+      const { response, onSent } = next;
+      if (response === undefined || this.#isGone) onSent?.();
+      else if (!this.#socket.send(response, onSent)) {
+        this.#blockedMs ??= this.#deps.clock.monotonicMs();
+        const bytes = response.reduce((sum, part) => sum + part.length, 0);
+        this.#unread.set(this.#unread.bytes + bytes);
+        this.#unread.stalled(() => this.client.close(TOO_SLOW));
+      }
+    }
+  }
+
+  /**
+   * Logs the error and closes the connection. Kafka's protocol has no response to a request that
+   * cannot be read.
+   */
+  #reject(thrown: unknown): void {
+    if (this.#isClosed) return;
+    const isRefused = thrown instanceof MalformedMessage || thrown instanceof ApiError;
+    const when = this.#login.isStranger ? 'before the login: ' : '';
+    const facts = { peer: this.client.peer, reason: when + messageOf(thrown) };
+    if (thrown instanceof MalformedMessage)
+      this.#login.unreadable(kafkaCaller(this.client, ''), facts.reason);
+    if (isRefused) this.#deps.logger.warn(DISCONNECTED, facts);
+    else this.#deps.logger.error('a Kafka connection failed', facts);
+    this.close();
+  }
+}
+
+const tooLarge = (apiKey: number, bytes: number): string =>
+  `a request of ${bytes} bytes for API ${apiKey}: at most ${MESSAGE_BYTES_MAX} are allowed; use several requests`;
+
+const NO_BYTES = new Uint8Array(0);

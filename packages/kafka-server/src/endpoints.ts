@@ -1,0 +1,81 @@
+/** The addresses at which a client of the Kafka protocol reaches the brokers. */
+import { parseHostPort } from '@relevo/base/host-port';
+import type { HostPort } from '@relevo/base/host-port';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Broker, PartitionAddress, Topics } from '@relevo/services/core/topics';
+import type { Endpoint, KafkaClient } from './api.ts';
+
+export interface EndpointsDeps {
+  readonly topics: Pick<Topics, 'brokers' | 'broker' | 'leader'>;
+  readonly brokerId: BrokerId;
+  /** See `PartitionIo.isIsolated`. Default: never. */
+  readonly isIsolated?: () => boolean;
+  /** Whether a listener advertises the host that the client dialed, not the registered one. */
+  readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
+}
+
+export class Endpoints {
+  readonly #deps: EndpointsDeps;
+
+  constructor(deps: EndpointsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The unfenced brokers that have an address for the client's listener. */
+  all(client: KafkaClient): readonly Endpoint[] {
+    return this.registered(client).filter(({ isFenced }) => !isFenced);
+  }
+
+  /** All brokers that have an address for the client's listener, including fenced ones. */
+  registered(client: KafkaClient): readonly Endpoint[] {
+    if (client.onlyBroker !== undefined) return [client.onlyBroker];
+    return this.#deps.topics.brokers(client).flatMap((broker) => this.#of(broker, client) ?? []);
+  }
+
+  /** A broker's address for this client. Undefined if it is unknown or lacks that listener. */
+  find(id: number, client: KafkaClient): Endpoint | undefined {
+    const broker = this.#deps.topics.broker(client, id);
+    return broker && (client.onlyBroker ?? this.#of(broker, client));
+  }
+
+  #of(broker: Broker, client: KafkaClient): Endpoint | undefined {
+    const registered = addressOf(broker);
+    const at = registered && (this.#asReached(broker, registered, client) ?? registered);
+    const rack = broker.rack === '' ? null : broker.rack;
+    // Clients ask the broker that they are connected to for metadata, until it leaves the list.
+    const { brokerId, isIsolated } = this.#deps;
+    const isFenced = broker.fenced || (broker.id === brokerId && isIsolated?.() === true);
+    return at && { nodeId: broker.id, ...at, rack, isFenced };
+  }
+
+  /**
+   * Returns the address to advertise for a broker that shares this broker's host, using the host
+   * name that the client connected to. Undefined for brokers on other hosts, or if the listener
+   * advertises the registered hosts.
+   */
+  #asReached(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
+    const { brokerId, topics, usesDialedHost } = this.#deps;
+    if (!usesDialedHost(client.listener, client.isProxied)) return undefined;
+    const here = topics.broker(client, brokerId);
+    if (here === undefined || addressOf(here)?.host !== registered.host) return undefined;
+    const reached = parseHostPort(client.local);
+    if (broker.id === brokerId || reached === undefined) return reached;
+    return { host: reached.host, port: registered.port };
+  }
+
+  /** The current leader of a partition, sent with errors so that clients can go there at once (KIP-951). */
+  leader(
+    caller: Caller,
+    at: PartitionAddress,
+  ): { readonly leaderId: number; readonly leaderEpoch: number } {
+    const known = this.#deps.topics.leader(caller, at);
+    if (known === undefined || known.brokerId === NO_BROKER)
+      return { leaderId: -1, leaderEpoch: -1 };
+    return { leaderId: known.brokerId, leaderEpoch: known.leaderEpoch };
+  }
+}
+
+const addressOf = ({ hasListener, address }: Broker): HostPort | undefined =>
+  hasListener ? parseHostPort(address) : undefined;

@@ -1,0 +1,180 @@
+/** Handles the entries of a request, such as topics to create. Each has an outcome of its own. */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { Caller } from '@relevo/services/core/caller';
+import type { ReadRefusal } from '@relevo/services/core/offsets';
+import { checkCount } from '@relevo/services/core/request-limits';
+import { api } from './api.ts';
+import type { KafkaApi, KafkaCall, Messages } from './api.ts';
+import { errorNumber, wireErrorOf } from './error-numbers.ts';
+import type { WireError } from './error-numbers.ts';
+import { codeForName } from './topic-names.ts';
+
+/** Limit for the entries, such as topics to create, in one request. */
+const ENTRIES_MAX = 5000;
+/** Entries of one request that are handled at the same time. */
+const AT_ONCE_MAX = 32;
+
+export interface EntriesDeps {
+  readonly logger: Logger;
+  readonly timers: Timers;
+}
+
+export interface EntryHandler<Entry, Result> {
+  /**
+   * Names what an entry is about, such as its topic. Entries that share a key are refused. Without
+   * `keyOf`, duplicates are allowed.
+   */
+  readonly keyOf?: (entry: Entry) => string;
+  readonly handle: (entry: Entry) => Promise<Result>;
+  /** The result if `handle` throws, or does not end in time. */
+  readonly refuse: (error: WireError, entry: Entry) => Result;
+  /** The client's timeout for the request. With 0 or less, there is no timeout. */
+  readonly timeoutMs?: number;
+  /** How many entries are handled at the same time. Default: 32. */
+  readonly atOnceMax?: number;
+}
+
+interface EntriesApi<Request, Response, Entry, Result>
+  extends
+    Messages<Request, Response>,
+    Pick<EntryHandler<Entry, Result>, 'keyOf' | 'refuse' | 'atOnceMax'> {
+  readonly entriesOf: (request: Request) => readonly Entry[];
+  readonly handle: (caller: Caller, entry: Entry, request: Request) => Promise<Result>;
+  readonly timeoutOf?: (request: Request) => number;
+  readonly responseOf: (results: readonly Result[]) => Response;
+}
+
+/**
+ * Defines a Kafka API whose request lists entries, such as topics to create, and whose response has
+ * one result for each.
+ */
+export function entriesApi<Request, Response, Entry, Result>(
+  deps: EntriesDeps,
+  definition: EntriesApi<Request, Response, Entry, Result>,
+): KafkaApi {
+  const { entriesOf, handle, refuse, timeoutOf, responseOf } = definition;
+  return api<Request, Response>(deps, {
+    ...definition,
+    handle: (request, { caller }) =>
+      handleEntries(deps, entriesOf(request), {
+        ...definition,
+        handle: (entry) => handle(caller, entry, request),
+        timeoutMs: timeoutOf?.(request) ?? 0,
+      }).then(responseOf),
+    refuse: (error, request) => responseOf(entriesOf(request).map((one) => refuse(error, one))),
+  });
+}
+
+interface PartitionsApi<Request, Response, Found> extends Messages<Request, Response> {
+  /** Calls the service, and returns one outcome per partition, in the order of the request. */
+  readonly ask: (request: Request, call: KafkaCall) => Promise<readonly (Found | ReadRefusal)[]>;
+  /** Builds the response. Each call of `next` returns the outcome for the next partition. */
+  readonly responseOf: (
+    request: Request,
+    next: () => Found | WireError,
+    version: number,
+  ) => Response;
+}
+
+/** Defines an API whose request lists partitions by topic name, and gets one outcome for each. */
+export const partitionsApi = <Request, Response, Found extends { readonly kind: string }>(
+  deps: EntriesDeps,
+  { ask, responseOf, ...messages }: PartitionsApi<Request, Response, Found>,
+): KafkaApi =>
+  api<Request, Response>(deps, {
+    ...messages,
+    handle: async (request, call) => {
+      const outcomes = (await ask(request, call)).values();
+      const next = (): Found | WireError => {
+        const outcome = defined(outcomes.next().value, 'an outcome');
+        if (!isRefused(outcome)) return outcome;
+        return { errorCode: errorNumber(codeForName(outcome.code)), errorMessage: outcome.message };
+      };
+      return responseOf(request, next, call.version);
+    },
+    refuse: (error, request, { version }) => responseOf(request, () => error, version),
+  });
+
+const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =>
+  outcome.kind === 'refused';
+
+/**
+ * Handles a request's entries concurrently, and returns their results in order. Entries that share
+ * a key get a single error result.
+ */
+export async function handleEntries<Entry, Result>(
+  { logger, timers }: EntriesDeps,
+  entries: readonly Entry[],
+  { keyOf, handle, refuse, timeoutMs = 0, atOnceMax = AT_ONCE_MAX }: EntryHandler<Entry, Result>,
+): Promise<readonly Result[]> {
+  checkCount('entries', entries.length, ENTRIES_MAX);
+  const once = keyOf
+    ? [...new Map(entries.map((entry) => [keyOf(entry), entry])).values()]
+    : entries;
+  const twice = repeated(keyOf ? entries.map(keyOf) : []);
+  const limit = new TimeLimit(timers, timeoutMs);
+  const outcomeOf = async (entry: Entry): Promise<Result> => {
+    try {
+      limit.check();
+      if (keyOf && twice.has(keyOf(entry))) throw givenTwice(keyOf(entry));
+      return await Promise.race([handle(entry), limit.passed]);
+    } catch (thrown) {
+      return refuse(wireErrorOf(thrown, logger), entry);
+    }
+  };
+  const results: Result[] = [];
+  const waiting = once.entries();
+  const lane = async (): Promise<void> => {
+    for (const [index, entry] of waiting) results[index] = await outcomeOf(entry);
+  };
+  await Promise.all(Array.from({ length: atOnceMax }, lane));
+  limit.cancel();
+  return results;
+}
+
+/** How long a client waits for a response. */
+class TimeLimit {
+  /** Rejects when the request's timeout expires. */
+  readonly passed: Promise<never>;
+  readonly #timer: TimerHandle | undefined;
+  #error: ApiError | undefined;
+
+  constructor(timers: Timers, timeoutMs: number) {
+    let reject: (error: ApiError) => void = () => undefined;
+    this.passed = new Promise((_, rejected) => {
+      reject = rejected;
+    });
+    this.passed.catch(() => undefined);
+    if (timeoutMs <= 0) return;
+    this.#timer = timers.after(timeoutMs, () => {
+      this.#error = new ApiError(
+        'REQUEST_TIMED_OUT',
+        `the controller has not answered within the ${timeoutMs} ms of the request, and may still carry it out: ` +
+          'check the result before you retry',
+      );
+      reject(this.#error);
+    });
+  }
+
+  /** Throws if the request's timeout has expired. */
+  check(): void {
+    if (this.#error !== undefined) throw this.#error;
+  }
+
+  cancel(): void {
+    this.#timer?.cancel();
+  }
+}
+
+/** The values that appear more than once. */
+function repeated(values: readonly string[]): ReadonlySet<string> {
+  const once = new Set<string>();
+  const again = new Set<string>();
+  for (const value of values) (once.has(value) ? again : once).add(value);
+  return again;
+}
+
+const givenTwice = (key: string): ApiError =>
+  new ApiError('INVALID_REQUEST', `the request has "${key}" more than once: send it once`);

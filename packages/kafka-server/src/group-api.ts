@@ -1,0 +1,118 @@
+/** Helpers for calling group coordinators, and for Kafka APIs that need just one such call. */
+import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import type { Caller, GroupCalls, MemberClaim } from '@relevo/coordination/groups/group-calls';
+import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
+import type { ClientCall } from '@relevo/groups/group-rules';
+import { clientOf } from '@relevo/groups/group-service';
+import type { GroupService } from '@relevo/groups/group-service';
+import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
+import type { Topics } from '@relevo/services/core/topics';
+import { api } from './api.ts';
+import type { KafkaApi, KafkaCall } from './api.ts';
+import type { WireError } from './error-numbers.ts';
+import { retriedCode } from './retried-codes.ts';
+import type { Workarounds } from './workarounds.ts';
+
+/** What a group API needs besides the request's body. */
+export interface GroupRequestContext {
+  readonly version: number;
+  readonly caller: Caller;
+  /** Looks up topics by id or name. It has all topics, even those that the caller may not see. */
+  readonly topics: TopicCatalog;
+  readonly newMemberId: () => string;
+}
+
+/**
+ * Defines a Kafka API that maps to a single call of the group coordinator. Its functions have no
+ * side effects, except `observe`.
+ */
+export interface GroupApi<Kind extends ClientCall, Request, Response> extends ApiMessages<
+  Request,
+  Response
+> {
+  readonly kind: Kind;
+  readonly observe?: (request: Request, workarounds: Workarounds) => void;
+  /** Converts the Kafka request to the coordinator's call. May throw an ApiError. */
+  readonly callOf: (request: Request, context: GroupRequestContext) => GroupCalls[Kind][0];
+  readonly answer: (
+    answer: GroupCalls[Kind][1],
+    request: Request,
+    context: GroupRequestContext,
+  ) => Response;
+  readonly refuse: (error: WireError, request: Request, version: number) => Response;
+}
+
+export interface GroupApiDeps {
+  readonly logger: Logger;
+  readonly groupService: GroupService;
+  readonly workarounds: Workarounds;
+  readonly topics: Pick<Topics, 'hasRight'>;
+  readonly newMemberId: () => string;
+}
+
+export function groupApi<Kind extends ClientCall, Request, Response>(
+  deps: GroupApiDeps,
+  { kind, observe, callOf, answer, refuse, ...messages }: GroupApi<Kind, Request, Response>,
+): KafkaApi {
+  const { groupService, newMemberId } = deps;
+  return api<Request, Response>(deps, {
+    ...messages,
+    handle: async (request, call) => {
+      observe?.(request, deps.workarounds);
+      const { version, caller } = call;
+      const topics = groupService.catalog;
+      const context = { version, caller: clientOf(caller), topics, newMemberId };
+      // Drop the call on a disconnect: members of classic groups may wait minutes for each other.
+      const onStart = (forget: () => void): void => call.onGone(forget);
+      const asked = groupsFor(deps, call).callHere(caller, kind, callOf(request, context), {
+        onStart,
+      });
+      return answer(await withCoordinatorCodes(asked), request, context);
+    },
+    refuse: (error, request, { version }) => refuse(error, request, version),
+  });
+}
+
+/**
+ * The group service for a client. For clients of `kafka.proxy`, which see this broker as the
+ * coordinator of every group, it forwards calls to the real coordinator.
+ */
+export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall): GroupService =>
+  client.onlyBroker === undefined ? groupService : groupService.passingOn;
+
+/** Codes that clients do not expect from a coordinator, and what they get instead. */
+const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
+  SHUTTING_DOWN: 'NOT_COORDINATOR',
+  // A retry cannot help here, so send an error after which Kafka clients give up.
+  MESSAGE_TOO_LARGE: 'UNKNOWN_SERVER_ERROR',
+};
+
+/** Awaits a coordinator call, and replaces error codes that Kafka's coordinators never return. */
+export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promise<Answer> {
+  try {
+    return await call;
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    const { code, message } = error;
+    throw new ApiError(INSTEAD[code] ?? retriedCode('group', code), message, { cause: error });
+  }
+}
+
+/**
+ * Formats a client's host as Kafka does: "/ADDRESS". The host name, which Kafka never looks up,
+ * would stand before the slash.
+ */
+export const hostText = ({ host }: Caller): string => (host.startsWith('/') ? host : `/${host}`);
+
+interface Claiming {
+  readonly groupId: string;
+  readonly memberId: string;
+  readonly groupInstanceId: string | null;
+}
+
+export const claimOf = (
+  { groupId: group, memberId, groupInstanceId }: Claiming,
+  memberEpoch: number,
+): MemberClaim => ({ group, memberId, memberEpoch, instanceId: groupInstanceId ?? undefined });

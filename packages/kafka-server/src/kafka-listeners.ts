@@ -1,0 +1,155 @@
+/** The addresses at which clients of the Kafka protocol connect, and their connections. */
+import { parseHostPort } from '@relevo/base/host-port';
+import type {
+  Clock,
+  Listener,
+  Logger,
+  Memory,
+  Metrics,
+  Socket,
+  Sockets,
+  TimerHandle,
+  Timers,
+} from '@relevo/base/ports';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
+import { kafkaListenerName } from '@relevo/node/config/kafka-config';
+import { securityOf } from '@relevo/node/config/listener-security';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Produces } from '@relevo/services/core/produces';
+import type { Topics } from '@relevo/services/core/topics';
+import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/logins';
+import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
+import { Arrivals } from './arrivals.ts';
+import type { ClientLoginDeps } from './client-login.ts';
+import type { ClientThrottleDeps } from './client-throttle.ts';
+import { Connection } from './connection.ts';
+import { DoorMetrics } from './door-metrics.ts';
+import { ONLY_BROKER_ID } from './proxy/proxied-apis.ts';
+import type { Workarounds } from './workarounds.ts';
+
+/** How often idle and blocked connections are looked for. */
+const REVIEW_EVERY_MS = 1_000;
+/** A client that takes longer to read its responses is disconnected. */
+const BLOCKED_MAX_MS = 300_000;
+/** How long open requests may take to finish when the listeners close. */
+const GRACE_MS = 500;
+/** How long a client waits for a broker that is starting, before it must try another one. */
+const START_WAIT_MAX_MS = 5_000;
+const START_CHECK_EVERY_MS = 20;
+
+export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly memory: Memory;
+  readonly threadBudget: ThreadBudget;
+  readonly fetchBudget: FetchBudget;
+  readonly logger: Logger;
+  readonly workarounds: Workarounds;
+  readonly metrics: Metrics;
+  readonly sockets: Sockets;
+  readonly settings: NodeSettings;
+  readonly topics: Pick<Topics, 'isInformed'>;
+  readonly produces: Produces;
+  readonly apis: ReadonlyMap<number, KafkaApi>;
+  /** The variants of `apis` for `kafka.proxy` listeners, which forward to other brokers. */
+  readonly proxied: ReadonlyMap<number, KafkaApi>;
+  readonly onDisconnected: (client: KafkaClient) => void;
+}
+
+export class KafkaListeners {
+  readonly #config: NodeConfig;
+  readonly #deps: KafkaListenersDeps;
+  readonly #listeners: Listener[] = [];
+  readonly #connections = new Set<Connection>();
+  readonly #arrivals = new Arrivals();
+  readonly #metrics: DoorMetrics;
+  #review: TimerHandle | undefined;
+
+  constructor(config: NodeConfig, deps: KafkaListenersDeps) {
+    this.#config = config;
+    this.#deps = deps;
+    this.#metrics = new DoorMetrics(deps.metrics, () => this.#connections.size);
+  }
+
+  async open(): Promise<void> {
+    const { sockets, logger, produces } = this.#deps;
+    for (const { listener: name, address } of this.#config['listener.kafka']) {
+      const onlyBroker = this.#onlyBroker(name);
+      const apis = onlyBroker === undefined ? this.#deps.apis : this.#deps.proxied;
+      const options = {
+        listener: kafkaListenerName(name),
+        onlyBroker,
+        security: securityOf(this.#config, name),
+        lifetimeMs: this.#config['connections.max.reauth.ms'],
+      };
+      const listener = await sockets.listen(address, (socket) => {
+        const connection: Connection = new Connection(socket, options, {
+          ...this.#deps,
+          metrics: this.#metrics,
+          apis,
+          arrivals: this.#arrivals,
+          requestBytesMax: this.#config['socket.request.max.bytes'],
+          onEnded: () => {
+            detach();
+            this.#connections.delete(connection);
+            this.#deps.onDisconnected(connection.client);
+          },
+        });
+        const detach = produces.attach(connection);
+        this.#connections.add(connection);
+        this.#admit(connection, socket, this.#deps.clock.monotonicMs() + START_WAIT_MAX_MS);
+        return connection;
+      });
+      this.#listeners.push(listener);
+      logger.info('listening for Kafka clients', { listener: name, address: listener.address });
+    }
+    if (this.#listeners.length > 0) this.#reviewLater();
+  }
+
+  async close(): Promise<void> {
+    this.#review?.cancel();
+    await Promise.all(this.#listeners.map((listener) => listener.close(GRACE_MS)));
+  }
+
+  /**
+   * Keeps a new connection paused until this broker has the cluster's metadata, as in Kafka, or
+   * closes it at the deadline. Many Kafka responses have no way to say "not ready", so an earlier
+   * answer would have empty lists that clients take for the truth.
+   */
+  #admit(connection: Connection, socket: Socket, deadlineMs: number): void {
+    const { topics, clock, timers } = this.#deps;
+    if (!this.#connections.has(connection)) return;
+    if (topics.isInformed) socket.resume();
+    else if (clock.monotonicMs() >= deadlineMs) connection.close();
+    else {
+      socket.pause();
+      timers.after(START_CHECK_EVERY_MS, () => this.#admit(connection, socket, deadlineMs));
+    }
+  }
+
+  /**
+   * The single broker that clients see if this listener is in `kafka.proxy`. Undefined if they
+   * connect to each broker directly.
+   */
+  #onlyBroker(name: string): Endpoint | undefined {
+    const told = this.#config['kafka.proxy'].find(({ listener }) => listener === name);
+    const at = told && parseHostPort(told.address);
+    return at && { nodeId: ONLY_BROKER_ID, ...at, rack: null, isFenced: false };
+  }
+
+  #reviewLater(): void {
+    this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
+      const nowMs = this.#deps.clock.monotonicMs();
+      const idleMs = this.#deps.settings.current['connections.max.idle.ms'];
+      for (const { client, openedMs, usedMs, blockedMs = nowMs } of this.#connections) {
+        if (client.login?.isStranger === true && nowMs - openedMs > LOGIN_TIMEOUT_MS)
+          client.close();
+        if (nowMs - usedMs > idleMs || nowMs - blockedMs > BLOCKED_MAX_MS) client.close();
+      }
+      this.#arrivals.review(nowMs);
+      this.#reviewLater();
+    });
+  }
+}

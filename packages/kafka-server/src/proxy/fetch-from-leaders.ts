@@ -1,0 +1,302 @@
+/**
+ * Fetch through `kafka.proxy`. A request for partitions of several leaders has two rounds:
+ *
+ *     1. all leaders are asked for what they have. If that is enough, the client gets it.
+ *     2. all leaders are asked to wait for more. The first to return records ends the round: the
+ *        other leaders had nothing just before.
+ *
+ * There are no fetch sessions, because leaders change behind this broker. Clients accept that.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import type { FetchRequest, FetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import {
+  fetchResponse,
+  fetchableTopicResponse,
+  nodeEndpoint,
+  partitionData,
+} from '@relevo/kafka-protocol/gen/fetch-response';
+import type {
+  FetchResponse,
+  FetchableTopicResponse,
+  PartitionData,
+} from '@relevo/kafka-protocol/gen/fetch-response';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { Routing } from '@relevo/services/core/routing';
+import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+import { joined } from '../joined.ts';
+import { serving } from './ask.ts';
+import type { Ask } from './ask.ts';
+import type { Answer } from './forwarding.ts';
+import { splitPartitions } from './leaders.ts';
+
+const FETCH = 1;
+/**
+ * Size limit for a proxied Fetch response. The records of all leaders travel twice, to this broker
+ * and then over the client's one connection, and must arrive before the client times out.
+ */
+const PROXIED_FETCH_BYTES_MAX = 4 * 1024 * 1024;
+const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
+
+interface FetchDeps {
+  readonly routing: Routing;
+  readonly fetchBudget: FetchBudget;
+  readonly clock: Clock;
+}
+
+export function fetchFromLeaders(api: KafkaApi, ask: Ask, deps: FetchDeps): KafkaApi | undefined {
+  if (api.key !== FETCH) return undefined;
+  return serving<FetchRequest, FetchResponse>(api, (request, call, respond) => {
+    new ProxiedFetch({ api, ask, deps }, request, call, respond).start();
+  });
+}
+
+interface FetchContext {
+  readonly api: KafkaApi;
+  readonly ask: Ask;
+  readonly deps: FetchDeps;
+}
+
+interface Found {
+  readonly response: FetchResponse;
+  readonly release: () => void;
+}
+
+class ProxiedFetch {
+  readonly #context: FetchContext;
+  readonly #request: FetchRequest;
+  readonly #call: KafkaCall;
+  readonly #respond: Respond<FetchResponse>;
+  readonly #topics: ReadonlyMap<BrokerId, readonly FetchTopic[]>;
+  #deadlineMs: number;
+  /** The last answer of each leader. */
+  readonly #found = new Map<BrokerId, Found & { readonly reservation: Reservation }>();
+  /** Requests without an answer, with the functions that cancel them. */
+  readonly #open = new Map<BrokerId, () => void>();
+  #isOver = false;
+
+  constructor(
+    context: FetchContext,
+    request: FetchRequest,
+    call: KafkaCall,
+    respond: Respond<FetchResponse>,
+  ) {
+    this.#context = context;
+    this.#call = call;
+    this.#respond = respond;
+    this.#deadlineMs = context.deps.clock.monotonicMs() + request.maxWaitMs;
+    const routed = { caller: call.caller, operation: 'fetch' } as const;
+    this.#topics = splitPartitions(request.topics, ({ topic, topicId }, { partition }) =>
+      context.deps.routing.leader(routed, topic, topicId, partition),
+    );
+    // The response's byte limit is divided equally among the leaders.
+    const room = Math.min(
+      request.maxBytes,
+      PROXIED_FETCH_BYTES_MAX,
+      context.deps.fetchBudget.responses.readBytes,
+    );
+    const maxBytes = Math.ceil(room / Math.max(1, this.#topics.size));
+    this.#request = { ...request, ...NO_SESSION, maxBytes };
+  }
+
+  start(): void {
+    this.#call.onGone(() => this.#end());
+    this.#call.onUrgent?.(() => this.#hurry());
+    if (this.#topics.size === 0) {
+      this.#ask(this.#context.deps.routing.localId, this.#request, () => this.#finish());
+    } else if (this.#topics.size === 1) this.#wait();
+    else this.#look();
+  }
+
+  /**
+   * Ends the long poll early: cancels the open requests, and asks all leaders for what they have
+   * now.
+   */
+  #hurry(): void {
+    this.#deadlineMs = -Infinity;
+    this.#discard();
+    this.#look();
+  }
+
+  /** Asks each partition leader for the records that it has now, without waiting. */
+  #look(): void {
+    for (const [broker, topics] of this.#topics) {
+      const request = { ...this.#request, topics, maxWaitMs: 0, minBytes: 0 };
+      this.#ask(broker, request, () => {
+        if (this.#open.size > 0 || this.#found.size < this.#topics.size) return;
+        const bytes = [...this.#found.values()].reduce(
+          (sum, one) => sum + bytesIn(one.response),
+          0,
+        );
+        const isEnough = bytes >= Math.max(1, this.#request.minBytes);
+        if (isEnough || this.#isUrgent() || this.#leftMs() === 0) this.#finish();
+        else this.#wait();
+      });
+    }
+  }
+
+  /**
+   * Long-polls all leaders, and responds when one has records or an error, or all have answered.
+   * With several leaders, this follows a fetch without waiting that returned too little.
+   */
+  #wait(): void {
+    const maxWaitMs = this.#leftMs();
+    const isOnly = this.#topics.size === 1;
+    let unanswered = this.#topics.size;
+    for (const [broker, topics] of this.#topics) {
+      if (this.#isOver) return;
+      this.#ask(broker, { ...this.#request, topics, maxWaitMs }, ({ response }) => {
+        unanswered -= 1;
+        const hasSome = bytesIn(response) > 0 || isUrgent(response);
+        if (isOnly || hasSome || unanswered === 0) this.#finish();
+      });
+    }
+  }
+
+  /**
+   * Fetches from one leader. Records that do not fit into the fetch memory budget are dropped, and
+   * fetched again when there is room.
+   */
+  #ask(
+    broker: BrokerId,
+    request: FetchRequest,
+    then: (found: Found) => void,
+    reservation: Reservation = this.#context.deps.fetchBudget.responses.reservation(),
+  ): void {
+    const { api, ask, deps } = this.#context;
+    let isAnswered = false;
+    const keep = (found: Found): void => {
+      this.#open.delete(broker);
+      this.#found.get(broker)?.reservation.release();
+      this.#found.get(broker)?.release();
+      this.#found.set(broker, { ...found, reservation });
+      then(found);
+    };
+    const askAgain = async (bytes: number, empty: FetchResponse): Promise<void> => {
+      const stop = (): void => reservation.release();
+      this.#open.set(broker, stop);
+      const hasRoom = await reservation.wait(bytes);
+      if (this.#open.get(broker) !== stop) return;
+      if (hasRoom) this.#ask(broker, { ...request, maxWaitMs: 0 }, then, reservation);
+      else keep({ response: empty, release: () => undefined });
+    };
+    const cancel = ask<FetchRequest, FetchResponse>(broker, api, request, this.#call, (answer) => {
+      isAnswered = true;
+      const found = foundIn(answer, request);
+      const bytes = bytesIn(found.response);
+      const hasHadRoom = broker === deps.routing.localId || reservation.bytes > 0;
+      if (this.#isOver) found.release();
+      else if (hasHadRoom || reservation.trySet(bytes)) {
+        reservation.set(bytes);
+        keep(found);
+      } else {
+        found.release();
+        void askAgain(bytes, withoutRecords(found.response));
+      }
+    });
+    if (isAnswered) return;
+    if (this.#isOver) cancel();
+    else
+      this.#open.set(broker, () => {
+        cancel();
+        reservation.release();
+      });
+  }
+
+  #leftMs(): number {
+    return Math.max(0, Math.ceil(this.#deadlineMs - this.#context.deps.clock.monotonicMs()));
+  }
+
+  #isUrgent(): boolean {
+    return [...this.#found.values()].some(({ response }) => isUrgent(response));
+  }
+
+  #finish(): void {
+    if (this.#isOver) return;
+    const found = [...this.#found.values()];
+    this.#found.clear();
+    this.#end();
+    const { onlyBroker } = this.#call.client;
+    let isLeaderTold = false;
+    const withOnlyBroker = (one: PartitionData): PartitionData => {
+      const { leaderId, leaderEpoch } = one.currentLeader;
+      if (leaderId < 0 || onlyBroker === undefined) return one;
+      isLeaderTold = true;
+      return { ...one, currentLeader: { leaderId: onlyBroker.nodeId, leaderEpoch } };
+    };
+    const responses = joined(
+      found.flatMap(({ response }) => response.responses),
+      ({ topic, topicId }) => `${topic}/${topicId}`,
+      ({ partitions }) => partitions,
+      (topic, partitions) => ({ ...topic, partitions: partitions.map(withOnlyBroker) }),
+    );
+    const nodeEndpoints =
+      isLeaderTold && onlyBroker !== undefined ? [nodeEndpoint(onlyBroker)] : [];
+    const errorCode = found.find(({ response }) => response.errorCode !== 0)?.response.errorCode;
+    this.#respond(fetchResponse({ errorCode: errorCode ?? 0, responses, nodeEndpoints }), () => {
+      for (const { release } of found) release();
+    });
+    // From here on, the client's connection accounts for the response's memory.
+    for (const { reservation } of found) reservation.release();
+  }
+
+  #end(): void {
+    this.#isOver = true;
+    this.#discard();
+  }
+
+  #discard(): void {
+    for (const cancel of this.#open.values()) cancel();
+    this.#open.clear();
+    for (const { release, reservation } of this.#found.values()) {
+      release();
+      reservation.release();
+    }
+    this.#found.clear();
+  }
+}
+
+const bytesIn = ({ responses }: FetchResponse): number =>
+  responses.reduce(
+    (sum, { partitions }) =>
+      sum + partitions.reduce((bytes, { records }) => bytes + (records?.length ?? 0), 0),
+    0,
+  );
+
+const withoutRecords = (response: FetchResponse): FetchResponse => ({
+  ...response,
+  responses: response.responses.map((topic) => ({
+    ...topic,
+    partitions: topic.partitions.map((one) => ({ ...one, records: NO_BYTES })),
+  })),
+});
+
+/** Whether a response has an error or a diverging epoch, which the client must learn at once. */
+const isUrgent = ({ errorCode, responses }: FetchResponse): boolean =>
+  errorCode !== 0 ||
+  responses.some(({ partitions }) =>
+    partitions.some((one) => one.errorCode !== 0 || one.divergingEpoch.endOffset >= 0),
+  );
+
+function foundIn(answer: Answer<FetchResponse>, { topics }: FetchRequest): Found {
+  const release = answer.kind === 'lost' ? (): void => undefined : answer.release;
+  if (answer.kind === 'answered' && answer.response !== undefined) {
+    return { response: answer.response, release };
+  }
+  // The leader did not answer. This error makes the client refresh its metadata and fetch again.
+  const errorCode = errorNumber('NOT_LEADER_OR_FOLLOWER');
+  const lost = topics.map(({ topic, topicId, partitions }): FetchableTopicResponse =>
+    fetchableTopicResponse({
+      topic,
+      topicId,
+      partitions: partitions.map(({ partition: partitionIndex }) =>
+        partitionData({ partitionIndex, errorCode, highWatermark: -1, records: NO_BYTES }),
+      ),
+    }),
+  );
+  return { response: fetchResponse({ responses: lost }), release };
+}
+
+const NO_BYTES = new Uint8Array(0);

@@ -1,0 +1,191 @@
+/**
+ * Passes requests of Kafka clients on to other brokers, and serves those that they pass on. There
+ * are two streams to each broker, for all clients: one for producers, which back-pressure can
+ * pause, and one for everything else.
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Logger, MessageStream, Route } from '@relevo/base/ports';
+import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { CALLER } from '@relevo/node/peers/calls/common';
+import { checked } from '@relevo/node/peers/calls/schema';
+import { NoAnswer } from '@relevo/node/peers/connections';
+import type { Link } from '@relevo/node/peers/link';
+import {
+  KafkaForwardingService,
+  forwardedRequest,
+  forwardedResponse,
+} from '@relevo/rpc/gen/cluster/kafka-forwarding';
+import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Produces } from '@relevo/services/core/produces';
+import { FORWARDING_BYTES, kafkaCaller } from '../api.ts';
+import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
+
+export type Answer<Response> =
+  | {
+      readonly kind: 'answered';
+      /** The broker's response. Undefined if the client wants none (acks=0). */
+      readonly response: Response | undefined;
+      /** Frees the response's memory. Call it when the response has been sent, or is not needed. */
+      readonly release: () => void;
+    }
+  /** The broker cannot be reached, or is gone. It is unknown whether it has handled the request. */
+  | { readonly kind: 'lost' };
+
+export interface ForwardingDeps {
+  readonly logger: Logger;
+  readonly brokerCalls: Pick<BrokerCalls, 'link' | 'messageBytesMax'>;
+  readonly produces: Produces;
+  readonly apis: ReadonlyMap<number, KafkaApi>;
+}
+
+const nothing = (): void => undefined;
+
+export class Forwarding {
+  readonly #deps: ForwardingDeps;
+  readonly #forProducers: Link<ForwardedRequest, ForwardedResponse>;
+  readonly #forOthers: Link<ForwardedRequest, ForwardedResponse>;
+
+  constructor(deps: ForwardingDeps) {
+    this.#deps = deps;
+    const link = (): Link<ForwardedRequest, ForwardedResponse> =>
+      deps.brokerCalls.link(KafkaForwardingService.forward, {
+        idOf: ({ id }) => id,
+        cancellation: (id) => forwardedRequest({ id, isCancelled: true }),
+        hasBackPressure: true,
+        onEnd: (broker, reason, unanswered) => {
+          const event = 'the stream for Kafka clients to another broker has ended';
+          deps.logger.info(event, { broker, reason, unanswered });
+        },
+      });
+    this.#forProducers = link();
+    this.#forOthers = link();
+  }
+
+  /**
+   * Forwards a request to another broker. `done` is called once, asynchronously, unless the
+   * returned function cancels the request first.
+   */
+  ask(
+    broker: BrokerId,
+    api: KafkaApi,
+    request: unknown,
+    call: KafkaCall,
+    done: (answer: Answer<unknown>) => void,
+  ): () => void {
+    const message = api.request.encode(request, call.version);
+    if (message.length > this.#bytesMax) {
+      let isWanted = true;
+      queueMicrotask(() => {
+        if (isWanted) done({ kind: 'lost' });
+      });
+      return () => {
+        isWanted = false;
+      };
+    }
+    const from = api.isPipelined === true ? call.client.outlet : undefined;
+    const release = this.#deps.produces.passOn(message.length, from);
+    const { version, caller, client } = call;
+    const { clientId, address: clientAddress } = caller;
+    const facts = { apiKey: api.key, version, clientId, clientAddress, message };
+    const cancel = (api.isPipelined === true ? this.#forProducers : this.#forOthers).send(
+      broker,
+      (id) => forwardedRequest({ ...facts, id, caller: JSON.stringify(caller) }),
+      (answer) => {
+        release();
+        if (answer instanceof NoAnswer) return done({ kind: 'lost' });
+        if (answer.mustClose) client.close();
+        const response = answer.message && api.response.decode(answer.message, version);
+        return done({ kind: 'answered', response, release: nothing });
+      },
+    );
+    return () => {
+      release();
+      cancel();
+    };
+  }
+
+  get #bytesMax(): number {
+    return this.#deps.brokerCalls.messageBytesMax - FORWARDING_BYTES;
+  }
+
+  // ----------------------------------------------------------------------- for other brokers
+
+  routes(): Route[] {
+    return [
+      route(KafkaForwardingService.forward, (stream) => {
+        const stops = new Map<number, () => void>();
+        let detach: (() => void) | undefined;
+        return {
+          onMessage: (request) => {
+            if (request.isCancelled) {
+              stops.get(request.id)?.();
+              stops.delete(request.id);
+              return;
+            }
+            if (this.#deps.apis.get(request.apiKey)?.isPipelined === true) {
+              detach ??= this.#deps.produces.attachBroker({
+                hold: () => stream.pause(),
+                release: () => stream.resume(),
+              });
+            }
+            this.#serve(request, stream, stops);
+          },
+          onEnd: () => {
+            detach?.();
+            for (const stop of stops.values()) stop();
+            stops.clear();
+          },
+        };
+      }),
+    ];
+  }
+
+  #serve(
+    { id, apiKey, version, clientId, clientAddress, caller: json, message }: ForwardedRequest,
+    stream: MessageStream<ForwardedResponse>,
+    stops: Map<number, () => void>,
+  ): void {
+    const close = (): void => {
+      stops.delete(id);
+      stream.send(forwardedResponse({ id, mustClose: true }));
+    };
+    const api = this.#deps.apis.get(apiKey);
+    try {
+      if (api === undefined) throw new RangeError(`API ${apiKey} is not known here`);
+      const request = api.request.decode(message, version);
+      const client: KafkaClient = {
+        listener: '',
+        peer: clientAddress,
+        local: '',
+        isProxied: true,
+        onlyBroker: undefined,
+        close,
+        onSilence: () => undefined,
+      };
+      const onGone = (stop: () => void): void => void stops.set(id, stop);
+      const caller =
+        json === ''
+          ? kafkaCaller(client, clientId)
+          : checked<Caller>(CALLER, JSON.parse(json), 'caller');
+      api.serve(request, { caller, client, version, onGone }, (response, onSent) => {
+        stops.delete(id);
+        const isTooLarge =
+          response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;
+        const bytes =
+          response === undefined || isTooLarge ? undefined : api.response.encode(response, version);
+        onSent?.();
+        if (isTooLarge) close();
+        else stream.send(forwardedResponse({ id, message: bytes }));
+      });
+    } catch (thrown) {
+      // A forwarded request can fail here if the forwarding broker runs another version of Relevo,
+      // or if the client sent something that the forwarding broker could not validate.
+      const facts = { api: apiKey, version, client: clientAddress, reason: messageOf(thrown) };
+      this.#deps.logger.warn('a forwarded request cannot be served', facts);
+      close();
+    }
+  }
+}

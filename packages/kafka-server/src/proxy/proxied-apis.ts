@@ -1,0 +1,58 @@
+/**
+ * `kafka.proxy`: clients that can reach only this broker see a cluster of one broker, which leads and coordinates
+ * everything. Their requests are split and go to the brokers that can answer them, this one or others.
+ *
+ *     by partition leader    00 01 02 21 23 61
+ *     by coordinator         11 12 13 14 28 42 68
+ *     to all brokers         16 35 66
+ *     by their service       08 09 15 22 24 25 26 27 47 65 69 76: it passes the calls on
+ *     session here           78 79: `shares-of-leaders.ts` gets the records
+ *     here                   the others, because every broker can answer them
+ *
+ * The numbers are API keys. `Routing` does not forward what this broker refuses to authorize. The
+ * other brokers get the Caller and authorize it again; only they check the topics that a pattern
+ * matches, and those of TxnOffsetCommit (28).
+ *
+ * The proxy never retries: errors reach the client, which does.
+ */
+import type { Clock, Logger } from '@relevo/base/ports';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Routing } from '@relevo/services/core/routing';
+import type { KafkaApi } from '../api.ts';
+import { askWith } from './ask.ts';
+import { byCoordinator } from './by-coordinator.ts';
+import { byLeader } from './by-leader.ts';
+import { fetchFromLeaders } from './fetch-from-leaders.ts';
+import type { Forwarding } from './forwarding.ts';
+import { withOwnName } from './own-name.ts';
+import { produceToLeaders } from './produce-to-leaders.ts';
+
+/**
+ * The id of the single broker that clients of `kafka.proxy` see. It is the same whichever real
+ * broker they connect to.
+ */
+export const ONLY_BROKER_ID = 1;
+
+export interface ProxyDeps {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly routing: Routing;
+  readonly fetchBudget: FetchBudget;
+  readonly forwarding: Pick<Forwarding, 'ask'>;
+}
+
+/** Builds the APIs for clients of `kafka.proxy` by wrapping the ordinary ones in `direct`. */
+export function proxiedApis(
+  direct: ReadonlyMap<number, KafkaApi>,
+  deps: ProxyDeps,
+): ReadonlyMap<number, KafkaApi> {
+  const ask = askWith(deps);
+  const wrap = (api: KafkaApi): KafkaApi =>
+    produceToLeaders(api, ask, deps.routing) ??
+    fetchFromLeaders(api, ask, deps) ??
+    byLeader(api, ask, deps) ??
+    byCoordinator(api, ask, deps) ??
+    withOwnName(api, deps.routing.localId) ??
+    api;
+  return new Map([...direct].map(([key, api]) => [key, wrap(api)]));
+}

@@ -1,0 +1,59 @@
+/**
+ * The codes for passing states. For each kind of request, Kafka's clients retry only a few codes,
+ * and give up after others, even retriable ones. So a passing state gets one of those few.
+ * `test/lib/client-reactions.ts` says what each client does with each code.
+ */
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { isFrozenRefusal } from '@relevo/controller/mirror-rules';
+import type { Refusal } from '@relevo/services/core/topics';
+import { errorNumber } from './error-numbers.ts';
+
+type RequestKind =
+  | 'produce'
+  | 'fetch'
+  | 'shareFetch'
+  | 'acknowledgement'
+  | 'findCoordinator'
+  | 'group'
+  | 'transaction'
+  | 'transactionOffsets';
+
+const OF_TOPIC = ['UNKNOWN_TOPIC_ID', 'UNKNOWN_TOPIC_OR_PARTITION'] as const;
+const OF_LEADER = ['NOT_LEADER_OR_FOLLOWER', 'STORAGE_ERROR', ...OF_TOPIC] as const;
+const OF_COORDINATOR = ['COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR'] as const;
+
+/** The retriable codes that clients expect. The first of each list replaces all that it lacks. */
+const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]]>> = {
+  produce: [
+    'REQUEST_TIMED_OUT',
+    'LEADER_NOT_AVAILABLE',
+    'NOT_ENOUGH_REPLICAS',
+    'NOT_ENOUGH_REPLICAS_AFTER_APPEND',
+    ...OF_LEADER,
+  ],
+  fetch: [...OF_LEADER, 'FENCED_LEADER_EPOCH', 'UNKNOWN_LEADER_EPOCH', 'OFFSET_NOT_AVAILABLE'],
+  shareFetch: OF_LEADER,
+  acknowledgement: ['REQUEST_TIMED_OUT', 'FENCED_LEADER_EPOCH', ...OF_LEADER],
+  findCoordinator: ['COORDINATOR_NOT_AVAILABLE'],
+  group: [
+    ...OF_COORDINATOR,
+    ...OF_TOPIC,
+    'COORDINATOR_LOAD_IN_PROGRESS',
+    'STALE_MEMBER_EPOCH',
+    'UNSTABLE_OFFSET_COMMIT',
+  ],
+  transaction: ['COORDINATOR_LOAD_IN_PROGRESS', 'CONCURRENT_TRANSACTIONS', ...OF_COORDINATOR],
+  transactionOffsets: [...OF_COORDINATOR, ...OF_TOPIC],
+};
+
+/** Replaces a retriable code that clients would not retry for this kind of request. */
+export function retriedCode(kind: RequestKind, code: ErrorCode): ErrorCode {
+  if (!ERRORS[code].retriable) return code;
+  const known = errorCodeOf(errorNumber(code));
+  return EXPECTED[kind].includes(known) ? known : EXPECTED[kind][0];
+}
+
+/** Like `retriedCode`, but a frozen topic passes too, because its switch may be cancelled. */
+export const retriedCodeOf = (kind: RequestKind, refusal: Refusal): ErrorCode =>
+  isFrozenRefusal(refusal) ? EXPECTED[kind][0] : retriedCode(kind, refusal.code);

@@ -1,0 +1,76 @@
+/**
+ * Shared handler for the Kafka APIs that change users, ACLs or quotas. Each entry of a request gets
+ * its own result, and all valid entries are applied atomically.
+ */
+import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
+import { checkCount } from '@relevo/services/core/request-limits';
+import { CHANGES_MAX } from '@relevo/services/security/security-admin';
+import type { Part, SecurityAdmin } from '@relevo/services/security/security-admin';
+import type { ApiDeps } from './api-deps.ts';
+import { api } from './api.ts';
+import type { KafkaApi } from './api.ts';
+import { wireErrorOf } from './error-numbers.ts';
+
+type Decide = Parameters<SecurityAdmin['alter']>[2];
+
+interface Outcome<Entry> {
+  readonly entry: Entry;
+  readonly records: ReturnType<Decide>;
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<Request, Response> {
+  readonly part: Part;
+  readonly entriesOf: (request: Request) => readonly Entry[];
+  /** Returns the metadata records that carry out one entry. Throws to refuse only that entry. */
+  readonly recordsOf: (
+    entry: Entry,
+    state: Parameters<Decide>[0],
+    request: Request,
+  ) => ReturnType<Decide>;
+  /**
+   * For requests that delete by filter, returns the filter's principal, or null if it matches any.
+   */
+  readonly principalOf?: (entry: Entry) => string | null;
+  readonly responseOf: (outcomes: readonly Outcome<Entry>[]) => Response;
+}
+
+export const securityChanges = <Request, Response, Entry>(
+  deps: ApiDeps,
+  {
+    part,
+    entriesOf,
+    recordsOf,
+    principalOf,
+    responseOf,
+    ...messages
+  }: SecurityChanges<Request, Response, Entry>,
+): KafkaApi =>
+  api<Request, Response>(deps, {
+    ...messages,
+    handle: async (request, { caller }) => {
+      const entries = entriesOf(request);
+      const outcomes: Outcome<Entry>[] = [];
+      const decide: Decide = (state) => {
+        checkCount('entries', entries.length, CHANGES_MAX);
+        let count = 0;
+        for (const entry of entries) {
+          try {
+            const records = recordsOf(entry, state, request);
+            outcomes.push({ entry, records, errorCode: 0, errorMessage: null });
+            count += records.length;
+          } catch (error) {
+            outcomes.push({ entry, records: [], ...wireErrorOf(error, deps.logger) });
+          }
+          checkCount('changes', count, CHANGES_MAX);
+        }
+        return outcomes.flatMap(({ records }) => records);
+      };
+      const searched = principalOf === undefined ? [] : entries.map(principalOf);
+      await deps.securityAdmin.alter(caller, [part], decide, '', searched);
+      return responseOf(outcomes);
+    },
+    refuse: (error, request) =>
+      responseOf(entriesOf(request).map((entry) => ({ entry, records: [], ...error }))),
+  });

@@ -1,0 +1,62 @@
+/**
+ * The workaround `sequence_gap`. A broker that becomes the leader between two batches refuses the
+ * first, and finds a gap before the second. librdkafka would then start a new epoch, and write again
+ * what the old leader has replicated but not acknowledged. So it is only told to retry.
+ *
+ * A transactional producer is told of the gap. It aborts, so nothing is doubled. And after a batch
+ * that was refused for good, only this error makes it ask for the new epoch that closes the gap.
+ */
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import type { Clock } from '@relevo/base/ports';
+import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request';
+import type {
+  PartitionProduceResponse,
+  ProduceResponse,
+} from '@relevo/kafka-protocol/gen/produce-response';
+import type { KafkaApi, KafkaClient } from './api.ts';
+import { errorNumber } from './error-numbers.ts';
+import type { Workarounds } from './workarounds.ts';
+
+/** How long after a refused batch those that were sent behind it may still arrive. */
+const IN_FLIGHT_MS = 10_000;
+
+/** Wraps Produce at the broker that has the client's connection, which may not be the leader. */
+export function retryingSequenceGaps(
+  apis: ReadonlyMap<number, KafkaApi>,
+  clock: Clock,
+  workarounds: Workarounds,
+): ReadonlyMap<number, KafkaApi> {
+  const refusedMs = new WeakMap<KafkaClient, number>();
+  const answer = (one: PartitionProduceResponse, client: KafkaClient): PartitionProduceResponse => {
+    if (one.errorCode === 0) return one;
+    const [code, nowMs] = [errorCodeOf(one.errorCode), clock.monotonicMs()];
+    if (ERRORS[code].retriable) refusedMs.set(client, nowMs);
+    const followsRefusal = nowMs - (refusedMs.get(client) ?? -Infinity) < IN_FLIGHT_MS;
+    if (code !== 'OUT_OF_ORDER_SEQUENCE_NUMBER' || !followsRefusal) return one;
+    workarounds.count('sequence_gap');
+    return { ...one, errorCode: errorNumber('NOT_ENOUGH_REPLICAS') };
+  };
+  const wrap = (api: KafkaApi): KafkaApi => ({
+    ...api,
+    serve: (request, call, respond) => {
+      // The casts are safe, because only Produce is wrapped.
+      const { transactionalId } = request as ProduceRequest;
+      if (call.client.isLibrdkafka !== true || transactionalId)
+        return api.serve(request, call, respond);
+      return api.serve(request, call, (untyped, onSent) => {
+        const response = untyped as ProduceResponse | undefined;
+        if (!response?.responses.some(hasError)) return respond(response, onSent);
+        const responses = response.responses.map((topic) => ({
+          ...topic,
+          partitionResponses: topic.partitionResponses.map((one) => answer(one, call.client)),
+        }));
+        return respond({ ...response, responses }, onSent);
+      });
+    },
+  });
+  return new Map([...apis].map(([key, api]) => [key, key === ProduceApi.key ? wrap(api) : api]));
+}
+
+const hasError = ({ partitionResponses }: ProduceResponse['responses'][number]): boolean =>
+  partitionResponses.some(({ errorCode }) => errorCode !== 0);

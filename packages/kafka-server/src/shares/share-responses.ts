@@ -1,0 +1,79 @@
+/** What the responses of ShareFetch and ShareAcknowledge have in common: errors of partitions, and leader hints. */
+import type { BrokerId } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import type {
+  LeaderIdAndEpoch,
+  NodeEndpoint,
+} from '@relevo/kafka-protocol/gen/share-fetch-response';
+import type { ShareSessions } from '@relevo/queues/services/share-sessions';
+import type { PartitionAddress, Refusal } from '@relevo/services/core/topics';
+import type { KafkaCall } from '../api.ts';
+import type { Endpoints } from '../endpoints.ts';
+import { errorNumber, shortened } from '../error-numbers.ts';
+import { retriedCodeOf } from '../retried-codes.ts';
+
+export interface ShareApiDeps {
+  readonly logger: Logger;
+  readonly brokerId: BrokerId;
+  readonly endpoints: Endpoints;
+  readonly shareSessions: ShareSessions;
+}
+
+interface PartitionError {
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+export const partitionError = (refusal: Refusal | undefined): PartitionError =>
+  refusal === undefined
+    ? { errorCode: 0, errorMessage: null }
+    : { errorCode: errorNumber(refusal.code), errorMessage: shortened(refusal.message) };
+
+export const fetchError = (refusal: Refusal): PartitionError =>
+  partitionError({ ...refusal, code: retriedCodeOf('shareFetch', refusal) });
+
+export const acknowledgementError = (refusal: Refusal | undefined): PartitionError =>
+  partitionError(refusal && { ...refusal, code: retriedCodeOf('acknowledgement', refusal) });
+
+export interface PartitionAnswer<Data> {
+  readonly at: PartitionAddress;
+  readonly isRefused: boolean;
+  readonly data: Data;
+}
+
+type Placed<Data> = Data & { partitionIndex: number; currentLeader: LeaderIdAndEpoch };
+
+interface ByTopic<Data> {
+  readonly responses: { readonly topicId: string; readonly partitions: Placed<Data>[] }[];
+  readonly nodeEndpoints: NodeEndpoint[];
+}
+
+const NO_HINT: LeaderIdAndEpoch = { leaderId: -1, leaderEpoch: -1 };
+
+/**
+ * Groups the partitions of a response by topic. A refused partition names its leader, if that is
+ * another broker which the client can reach (KIP-951).
+ */
+export function byTopic<Data>(
+  { endpoints, brokerId }: ShareApiDeps,
+  { caller, client }: KafkaCall,
+  answers: Iterable<PartitionAnswer<Data>>,
+): ByTopic<Data> {
+  const topics = new Map<string, Placed<Data>[]>();
+  const leaders = new Map<number, NodeEndpoint>();
+  const hintFor = (at: PartitionAddress): LeaderIdAndEpoch => {
+    const leader = endpoints.leader(caller, at);
+    const endpoint = endpoints.find(leader.leaderId, client);
+    if (endpoint === undefined || endpoint.nodeId === brokerId) return NO_HINT;
+    leaders.set(endpoint.nodeId, endpoint);
+    return leader;
+  };
+  for (const { at, isRefused, data } of answers) {
+    const currentLeader = isRefused && client.onlyBroker === undefined ? hintFor(at) : NO_HINT;
+    const partitions = topics.get(at.topicId) ?? [];
+    partitions.push({ ...data, partitionIndex: at.partition, currentLeader });
+    topics.set(at.topicId, partitions);
+  }
+  const responses = [...topics].map(([topicId, partitions]) => ({ topicId, partitions }));
+  return { responses, nodeEndpoints: [...leaders.values()] };
+}

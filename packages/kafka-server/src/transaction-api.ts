@@ -1,0 +1,46 @@
+/**
+ * Helpers for Kafka's transaction APIs. Error codes depend on the request version, because clients
+ * give up after a code that they do not know.
+ */
+import { errorCodeOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
+import type { Reach } from '@relevo/transactions/services/transactions';
+import type { KafkaCall } from './api.ts';
+import type { EntriesDeps } from './entries.ts';
+import { errorNumber } from './error-numbers.ts';
+import type { WireError } from './error-numbers.ts';
+import { retriedCode } from './retried-codes.ts';
+
+export type TransactionApiDeps = EntriesDeps & TransactionServices;
+
+/**
+ * Whether a call may be forwarded to another broker's transaction coordinator (`any`). Clients of
+ * `kafka.proxy` need that; other clients look up the right coordinator themselves.
+ */
+export const reachOf = ({ client }: KafkaCall): Reach =>
+  client.onlyBroker === undefined ? 'here' : 'any';
+
+/** The first versions of an API with PRODUCER_FENCED (KIP-588) and with TRANSACTION_ABORTABLE (KIP-890). */
+export interface KnownFrom {
+  readonly fenced: number;
+  readonly abortable: number;
+}
+
+export function codeForVersion(code: ErrorCode, version: number, from: KnownFrom): ErrorCode {
+  if (code === 'PRODUCER_FENCED' && version < from.fenced) return 'INVALID_PRODUCER_EPOCH';
+  return code === 'TRANSACTION_ABORTABLE' && version < from.abortable ? 'INVALID_TXN_STATE' : code;
+}
+
+/**
+ * Converts an error to a code that clients expect from a transaction coordinator. Without `from`,
+ * every version is assumed to know PRODUCER_FENCED and TRANSACTION_ABORTABLE.
+ */
+export function coordinatorError(
+  { errorCode }: WireError,
+  version = 0,
+  from: KnownFrom = { fenced: 0, abortable: 0 },
+): number {
+  const code = retriedCode('transaction', errorCodeOf(errorCode));
+  return errorNumber(codeForVersion(code, version, from));
+}

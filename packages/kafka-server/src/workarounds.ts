@@ -1,0 +1,241 @@
+/**
+ * Workarounds for particular Kafka clients. This module decides when each applies, and counts its
+ * uses. If one is implemented elsewhere, its entry names the file. A client version without
+ * "before" or "from" is the one that was tested. `upstream` is a GitHub issue or pull request, if
+ * one is known.
+ */
+import type { ErrorCode } from '@relevo/base/errors';
+import type { Clock, Counter, Metrics } from '@relevo/base/ports';
+import { decodeSubscription } from '@relevo/kafka-protocol/consumer-protocol';
+import type { ApiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
+import type { JoinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-request';
+import type { OffsetCommitRequest } from '@relevo/kafka-protocol/gen/offset-commit-request';
+import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
+import { NO_TIMESTAMP, maxTimestampAt } from '@relevo/record/batch-header';
+import type { SkippedEmpty } from '@relevo/services/core/fetches';
+import type { KafkaCall } from './api.ts';
+import { errorNumber } from './error-numbers.ts';
+
+export const WORKAROUNDS = {
+  /** `send_offsets_to_transaction` waits for a dead coordinator until any connection closes. */
+  stalled_producer: { clients: 'librdkafka from 2.10', upstream: 'confluentinc/librdkafka#5511' },
+  /** After NOT_COORDINATOR from OffsetFetch, the consumer never reads those partitions. */
+  offset_fetch_anywhere: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5586' },
+  /**
+   * An offset commit never completes if each coordinator lookup queues behind a long-polling Fetch,
+   * so the broker ends that Fetch early. See `connection.ts`.
+   */
+  interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
+  /** After a sequence gap, the producer renumbers even written batches. See `sequence-gaps.ts`. */
+  sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
+  /**
+   * When its follower becomes the leader, a consumer with a rack may fetch from the old leader for
+   * ever, whatever error it gets there. See `apis/01-fetch.ts`.
+   */
+  stale_leader: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5593' },
+  /** The producer does not compress unless the broker announces version 0 of Produce. */
+  produce_v0: { clients: 'librdkafka before 2.11.1', upstream: 'confluentinc/librdkafka#4956' },
+  /** The last SCRAM message has the client's nonce twice. See `sasl.ts`. */
+  repeated_nonce: { clients: 'librdkafka before 2.6.1', upstream: 'confluentinc/librdkafka#4895' },
+  /** A consumer without a rack sends "" in place of null. See `classic-members.ts`. */
+  empty_rack: { clients: 'librdkafka 2.16', upstream: undefined },
+  /**
+   * While a batch waits for a silent leader, the producer sends any number of later ones to the new
+   * leader. Its retry is then older than the five batches that a log remembers.
+   */
+  overtaken_retry: { clients: 'Java 4.3', upstream: undefined },
+  /** The consumer fails if OffsetFetch answers COORDINATOR_NOT_AVAILABLE. */
+  offset_fetch_error: { clients: 'Java before 3.9', upstream: 'apache/kafka#16826' },
+  /** The client fails if a feature's lowest level is 0. */
+  feature_level: { clients: 'Java before 3.9', upstream: 'apache/kafka#16421' },
+  /** The reader panics or starts over at batches without records. See `empty-batches.ts`. */
+  empty_batches: { clients: 'kafka-go 0.4.51', upstream: 'segmentio/kafka-go#874' },
+  /** A subscription claims version 1, but has the fields of 0. See `consumer-protocol.ts`. */
+  short_subscription: {
+    clients: 'kafka-go 0.4.51, @platformatic/kafka 1.35',
+    upstream: 'segmentio/kafka-go#1156',
+  },
+  /**
+   * To reset offsets, KafkaJS commits -2 (earliest) or -1 (latest), and expects to read that value
+   * back. See `committed-offsets.ts`.
+   */
+  negative_offset: { clients: 'KafkaJS 2.2.4', upstream: 'tulios/kafkajs#205' },
+  /**
+   * The client takes any failure during SaslAuthenticate for a wrong password, even a closed
+   * connection, and its consumers end. See `apis/17-sasl-handshake.ts`.
+   */
+  early_disconnect: { clients: 'KafkaJS 2.2.4', upstream: undefined },
+  /** Batches have -1 as their maximum timestamp. See `patchMaxTimestamp`. */
+  max_timestamp: { clients: 'sarama before 1.45.1', upstream: 'IBM/sarama#3108' },
+} as const;
+
+/** The lowest version of Produce in ApiVersions. Requests before version 3 are still refused. */
+export const PRODUCE_ANNOUNCED_FROM = 0;
+/**
+ * Matches the software name and version of librdkafka and its bindings. Karafka mentions the
+ * library only in its version.
+ */
+const LIBRDKAFKA = /rdkafka|^confluent-kafka/;
+/** KafkaJS sends this version of ApiVersions on its first connection, and none on the others. */
+const KAFKAJS_API_VERSIONS = 2;
+/** How many client ids are remembered from logins, and how many characters of each. */
+const [LOGINS_MAX, CLIENT_ID_CHARS] = [5_000, 100];
+/**
+ * How long a producer may be silent after AddOffsetsToTxn before it counts as stalled. librdkafka
+ * looks for another coordinator only after it has waited for a second.
+ */
+const SILENCE_MS = 2_000;
+/** librdkafka forgets a coordinator that it has not used for so long. */
+const COORDINATOR_CACHE_MS = 15 * 60_000;
+
+export class Workarounds {
+  readonly #clock: Clock;
+  readonly #counters = new Map<string, Counter>();
+  /** Who has logged in, by `loginKeys`, oldest first. */
+  readonly #logins = new Map<string, 'admin' | 'user'>();
+  /**
+   * When any broker was last fenced. It begins as this broker's start time, because a broker may
+   * have been fenced just before that.
+   */
+  #fencedMs: number;
+
+  constructor({ clock, metrics }: { readonly clock: Clock; readonly metrics: Metrics }) {
+    this.#clock = clock;
+    this.#fencedMs = clock.monotonicMs();
+    const help = 'Uses of workarounds for particular Kafka clients.';
+    for (const workaround of Object.keys(WORKAROUNDS)) {
+      const counter = metrics.counter('relevo_kafka_workarounds_total', help, { workaround });
+      this.#counters.set(workaround, counter);
+    }
+  }
+
+  count(workaround: keyof typeof WORKAROUNDS): void {
+    this.#counters.get(workaround)?.add(1);
+  }
+
+  identify(request: ApiVersionsRequest, { client, version: apiVersion }: KafkaCall): void {
+    client.apiVersionsVersion = apiVersion;
+    const { clientSoftwareName: name, clientSoftwareVersion: version } = request;
+    client.hasSoftwareName = name !== '';
+    client.isJava = name === 'apache-kafka-java';
+    client.isLibrdkafka = LIBRDKAFKA.test(`${name} ${version}`);
+    if (client.isLibrdkafka) this.count('produce_v0');
+  }
+
+  /**
+   * The lowest feature level to announce: 1 for ApiVersions version 3, and otherwise 0. Features
+   * exist from version 3 on, but level 0 is allowed only from version 4 on.
+   */
+  featureLevelMin({ version }: KafkaCall): number {
+    if (version !== 3) return 0;
+    this.count('feature_level');
+    return 1;
+  }
+
+  /**
+   * The error for used sequence numbers that match no remembered batch. Clients take
+   * DUPLICATE_SEQUENCE_NUMBER for success, so only Java gets it, which never gives them to new
+   * records. The others get Kafka's answer.
+   */
+  oldSequenceError({ client }: KafkaCall): ErrorCode {
+    if (client.isJava !== true) return 'OUT_OF_ORDER_SEQUENCE_NUMBER';
+    this.count('overtaken_retry');
+    return 'DUPLICATE_SEQUENCE_NUMBER';
+  }
+
+  /** Whether this broker answers an OffsetFetch even if another one is the coordinator. */
+  forwardsOffsetFetch({ client }: KafkaCall): boolean {
+    if (client.isLibrdkafka === true) this.count('offset_fetch_anywhere');
+    return client.isLibrdkafka === true;
+  }
+
+  /** Replaces the errors for a missing coordinator with one that the client retries. */
+  offsetFetchError(code: number, { client }: KafkaCall): number {
+    const isUnavailable = code === errorNumber('COORDINATOR_NOT_AVAILABLE');
+    if (!isUnavailable && code !== errorNumber('NOT_COORDINATOR')) return code;
+    if (client.isLibrdkafka === true) return errorNumber('COORDINATOR_LOAD_IN_PROGRESS');
+    if (isUnavailable) this.count('offset_fetch_error');
+    return errorNumber('NOT_COORDINATOR');
+  }
+
+  /**
+   * Decides which empty batches a Fetch response omits. The last empty batch is kept only above
+   * Fetch version 10, because kafka-go, which uses at most version 10, cannot read any empty batch.
+   */
+  skippedEmpty({ version }: KafkaCall): SkippedEmpty {
+    return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
+  }
+
+  /**
+   * Whether a login that cannot be checked must end at its handshake. The user is not known by
+   * then, and the admin can always log in. So if the login `mayBeAdmin`, it ends only if the earlier
+   * logins with its client id were those of other users.
+   */
+  needsEarlyDisconnect({ client, caller }: KafkaCall, mayBeAdmin: boolean): boolean {
+    if (!mayBeKafkaJs(client)) return false;
+    if (caller.principal.kind === 'user') return caller.principal.isAdmin !== true;
+    const { onHost, anywhere } = loginKeys(caller);
+    return !mayBeAdmin || (this.#logins.get(onHost) ?? this.#logins.get(anywhere)) === 'user';
+  }
+
+  /** Notes who has logged in, for `needsEarlyDisconnect`. */
+  observeLogin({ client, caller }: KafkaCall): void {
+    const principal = client.login?.principal;
+    if (principal?.kind !== 'user' || !mayBeKafkaJs(client)) return;
+    const { onHost, anywhere } = loginKeys(caller);
+    const isAdmin = principal.isAdmin === true;
+    const key = isAdmin ? onHost : anywhere;
+    this.#logins.delete(onHost);
+    this.#logins.delete(key);
+    this.#logins.set(key, isAdmin ? 'admin' : 'user');
+    const [oldest = ''] = this.#logins.keys();
+    if (this.#logins.size > LOGINS_MAX) this.#logins.delete(oldest);
+  }
+
+  observeBatch(batch: Uint8Array): void {
+    if (maxTimestampAt(batch) === NO_TIMESTAMP) this.count('max_timestamp');
+  }
+
+  observeCommit({ topics }: OffsetCommitRequest): void {
+    if (topics.some(({ partitions }) => partitions.some((one) => one.committedOffset < 0)))
+      this.count('negative_offset');
+  }
+
+  observeJoin({ protocolType, protocols: [first] }: JoinGroupRequest): void {
+    if (protocolType !== 'consumer' || first === undefined) return;
+    try {
+      if (decodeSubscription(first.metadata).rackId === '') this.count('empty_rack');
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      this.count('short_subscription');
+    }
+  }
+
+  brokerFenced(): void {
+    this.#fencedMs = this.#clock.monotonicMs();
+  }
+
+  /**
+   * Closes the connection of a librdkafka producer that stays silent after AddOffsetsToTxn. The
+   * producer reconnects, and its transaction stays open. librdkafka is recognized by using version
+   * 0 and giving any software name; aiokafka also uses version 0, but gives no name.
+   */
+  wakeIfStalled({ client, version }: KafkaCall): void {
+    if (version > 0 || client.hasSoftwareName !== true || client.onlyBroker !== undefined) return;
+    client.onSilence(SILENCE_MS, () => {
+      if (this.#clock.monotonicMs() - this.#fencedMs >= COORDINATOR_CACHE_MS) return;
+      this.count('stalled_producer');
+      client.close();
+    });
+  }
+}
+
+const mayBeKafkaJs = ({
+  apiVersionsVersion = KAFKAJS_API_VERSIONS,
+}: KafkaCall['client']): boolean => apiVersionsVersion === KAFKAJS_API_VERSIONS;
+
+/** A user's client id counts on all hosts, because not each instance of a service talks to each broker. */
+function loginKeys({ clientId, host }: KafkaCall['caller']): { onHost: string; anywhere: string } {
+  const id = clientId.slice(0, CLIENT_ID_CHARS);
+  return { onHost: JSON.stringify([id, host]), anywhere: JSON.stringify([id]) };
+}

@@ -1,0 +1,98 @@
+/**
+ * Closes a connection whose client takes this broker for another one. That happens when brokers swap their IP addresses and
+ * DNS lags. No response says which broker has sent it, so the client would ask for metadata, find nothing new, and retry on
+ * the same connection for ever. Only a new connection resolves the name again.
+ *
+ * A client that has merely missed a change of leader or coordinator goes elsewhere after an error or two.
+ */
+import type { Clock } from '@relevo/base/ports';
+import { FetchApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
+import type { FetchResponse } from '@relevo/kafka-protocol/gen/fetch-response';
+import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
+import type { KafkaApi, KafkaClient } from './api.ts';
+import { eachError } from './door-metrics.ts';
+import { errorNumber } from './error-numbers.ts';
+
+/** A client is at the wrong broker if this many of its requests in a row, over this time, belong elsewhere. */
+const REDIRECTS_MAX = 4;
+const REDIRECTED_MS_MAX = 2_000;
+/** A request that comes this long after the last one is no retry of it. */
+const RETRY_GAP_MS_MAX = 15_000;
+const REDIRECTING = new Set(
+  (['NOT_LEADER_OR_FOLLOWER', 'NOT_COORDINATOR'] as const).map(errorNumber),
+);
+const REASON =
+  'it keeps sending requests that are meant for another broker; if this repeats, check that each advertised address leads to its own broker';
+
+interface WrongBrokerDeps {
+  readonly clock: Clock;
+  readonly brokerId: number;
+}
+
+/** The requests of one API on one connection. */
+interface Requests {
+  unanswered: number;
+  /** The latest responses, if they have all sent the client elsewhere. */
+  redirects?:
+    | { readonly count: number; readonly firstMs: number; readonly lastMs: number }
+    | undefined;
+}
+
+export const closingAtWrongBroker = (
+  apis: ReadonlyMap<number, KafkaApi>,
+  deps: WrongBrokerDeps,
+): ReadonlyMap<number, KafkaApi> =>
+  new Map([...apis].map(([key, api]) => [key, watched(api, deps)]));
+
+function watched(api: KafkaApi, { clock, brokerId }: WrongBrokerDeps): KafkaApi {
+  const byClient = new WeakMap<KafkaClient, Requests>();
+  return {
+    ...api,
+    serve(request, call, respond) {
+      const requests = byClient.get(call.client) ?? { unanswered: 0 };
+      byClient.set(call.client, requests);
+      requests.unanswered += 1;
+      api.serve(request, call, (response, onSent) => {
+        requests.unanswered -= 1;
+        if (!isRedirect(api.key, response, brokerId)) requests.redirects = undefined;
+        else if (countRedirect(requests, clock.monotonicMs())) call.client.close(REASON);
+        respond(response, onSent);
+      });
+    },
+  };
+}
+
+/** Returns whether to close the connection. That must not take the answer to a write, which the client would repeat. */
+function countRedirect(requests: Requests, nowMs: number): boolean {
+  const { redirects: earlier, unanswered } = requests;
+  const isRetry = earlier !== undefined && nowMs - earlier.lastMs <= RETRY_GAP_MS_MAX;
+  const [count, firstMs] = isRetry ? [earlier.count + 1, earlier.firstMs] : [1, nowMs];
+  requests.redirects = { count, firstMs, lastMs: nowMs };
+  return count >= REDIRECTS_MAX && nowMs - firstMs >= REDIRECTED_MS_MAX && unanswered === 0;
+}
+
+/** The casts are safe, because the key decides the type of the response. */
+function isRedirect(key: number, response: unknown, brokerId: number): boolean {
+  if (response === undefined) return false;
+  const isOther = (id: number): boolean => id >= 0 && id !== brokerId;
+  if (key === ProduceApi.key) {
+    const { responses } = response as ProduceResponse;
+    return (
+      responses.length > 0 &&
+      responses.every(({ partitionResponses }) =>
+        partitionResponses.every(({ currentLeader }) => isOther(currentLeader.leaderId)),
+      )
+    );
+  }
+  if (key === FetchApi.key) {
+    // The wrong broker may serve some of the partitions, as their follower.
+    return (response as FetchResponse).responses.some(({ partitions }) =>
+      partitions.some(
+        (one) => isOther(one.currentLeader.leaderId) || isOther(one.preferredReadReplica),
+      ),
+    );
+  }
+  let isFound = false;
+  eachError(key, response, (error) => (isFound ||= REDIRECTING.has(error)));
+  return isFound;
+}

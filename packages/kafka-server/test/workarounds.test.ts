@@ -1,0 +1,51 @@
+import { readFileSync } from 'node:fs';
+import { errorNumber } from '#compiled/error-numbers';
+import { WORKAROUNDS, Workarounds } from '#compiled/workarounds';
+import { expect, test } from 'vitest';
+
+function counting(monotonicMs = () => 0) {
+  const used: string[] = [];
+  const counter = (_name, _help, { workaround }) => ({ add: () => used.push(workaround) });
+  return { used, workarounds: new Workarounds({ clock: { monotonicMs }, metrics: { counter } }) };
+}
+
+test('a silent producer is woken only for 15 minutes after a start or a fencing', () => {
+  let minutes = 0;
+  const { workarounds, used } = counting(() => minutes * 60_000);
+  const isWoken = (atMinute: number, version = 0, clientSoftwareName = 'any-binding') => {
+    let isClosed = false;
+    minutes = atMinute;
+    const client = { onSilence: (_, then) => then(), close: () => (isClosed = true) };
+    workarounds.identify({ clientSoftwareName, clientSoftwareVersion: '' }, { client });
+    workarounds.wakeIfStalled({ client, version });
+    return isClosed;
+  };
+  expect([isWoken(14), isWoken(14, 1), isWoken(15)]).toEqual([true, false, false]);
+  workarounds.brokerFenced();
+  expect(isWoken(16, 0, ''), 'aiokafka, which gives no name').toBe(false);
+  expect([isWoken(29), isWoken(30)]).toEqual([true, false]);
+  expect(used).toEqual(['stalled_producer', 'stalled_producer']);
+});
+
+test.each([
+  ['COORDINATOR_NOT_AVAILABLE', false, 'NOT_COORDINATOR', ['offset_fetch_error']],
+  ['NOT_COORDINATOR', false, 'NOT_COORDINATOR', []],
+  ['COORDINATOR_NOT_AVAILABLE', true, 'COORDINATOR_LOAD_IN_PROGRESS', []],
+  ['NOT_COORDINATOR', true, 'COORDINATOR_LOAD_IN_PROGRESS', []],
+  ['INVALID_GROUP_ID', true, 'INVALID_GROUP_ID', []],
+] as const)('OffsetFetch: %s (librdkafka: %s) is sent as %s', (code, isLibrdkafka, sent, uses) => {
+  const { workarounds, used } = counting();
+  const call = { client: { isLibrdkafka } };
+  expect(workarounds.offsetFetchError(errorNumber(code), call)).toBe(errorNumber(sent));
+  expect(used).toEqual(uses);
+});
+
+test('the manual lists each workaround with its clients and its upstream issue', () => {
+  const page = readFileSync(new URL('../../../docs/coming-from-kafka.md', import.meta.url), 'utf8');
+  const table = page.slice(page.indexOf('### Workarounds'), page.indexOf('## APIs'));
+  const rows = [...table.matchAll(/^\| `(\w+)` +\| (.*?) +\|.*/gm)].map(([row, name, clients]) => {
+    const upstream = /github\.com\/(.*)\)/.exec(row)?.[1].replace('/issues/', '#');
+    return [name, { clients, upstream }];
+  });
+  expect(Object.fromEntries(rows)).toEqual(WORKAROUNDS);
+});

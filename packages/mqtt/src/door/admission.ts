@@ -1,0 +1,91 @@
+/**
+ * Handles an MQTT CONNECT: determines the client id, authenticates the client, and negotiates the
+ * session's parameters. The functions throw to refuse the connection.
+ */
+import { Buffer } from 'node:buffer';
+import { ApiError } from '@relevo/base/errors';
+import type { Random } from '@relevo/base/ports';
+import type { MqttConfig } from '@relevo/node/config/mqtt-config';
+import { loginRefusal } from '@relevo/services/security/logins';
+import type { Applicant, Logins } from '@relevo/services/security/logins';
+import type { Login } from '@relevo/services/security/sessions';
+import { clientIdProblem } from '../services/connections.ts';
+import type { ConnectRequest } from '../services/device.ts';
+import type { Connect } from './decode.ts';
+import { Refusal } from './reasons.ts';
+import { REQUESTS_MAX } from './request-budget.ts';
+import { ALIASES_MAX } from './topic-aliases.ts';
+import type { Properties } from './wire.ts';
+
+const JWT = /^ey[\w-]+\.[\w-]+\.[\w-]*$/;
+
+export function clientIdOf({ clientId, version, cleanStart }: Connect, random: Random): string {
+  const problem = clientIdProblem(clientId);
+  if (problem !== undefined) throw new Refusal('clientIdInvalid', problem);
+  if (clientId !== '') return clientId;
+  if (version === '3.1') throw new Refusal('clientIdInvalid', 'MQTT 3.1 needs a client id');
+  if (version === '3.1.1' && !cleanStart)
+    throw new Refusal('clientIdInvalid', 'a persistent session needs a client id');
+  return `auto-${Buffer.from(random.bytes(9)).toString('hex')}`;
+}
+
+/** Authenticates a CONNECT packet. A listener without SASL ignores user and password. */
+export async function logIn(
+  logins: Logins,
+  applicant: Applicant,
+  { user = '', password, properties }: Connect,
+): Promise<Login> {
+  const refused = (why: string): ApiError => logins.refused(applicant, 'PLAIN', loginRefusal(why));
+  if (properties.authenticationMethod !== undefined) {
+    const { message } = refused(
+      'enhanced authentication is not supported: send a password, or a token as the password',
+    );
+    throw new Refusal('badAuthenticationMethod', message);
+  }
+  if (password === undefined || applicant.security.login !== 'sasl')
+    return logins.implicit(applicant);
+  if (!logins.acceptsSecrets(applicant))
+    throw refused(
+      'passwords and tokens need TLS: turn it on, or set sasl.plaintext.secrets.allowed',
+    );
+  const secret = Buffer.from(password).toString();
+  const mechanisms = logins.mechanisms(applicant);
+  const isToken =
+    mechanisms.includes('OAUTHBEARER') &&
+    (JWT.test(secret) || mechanisms.every((name) => name === 'OAUTHBEARER'));
+  try {
+    return await (isToken
+      ? logins.withToken(applicant, secret)
+      : logins.withPassword(applicant, user, secret));
+  } catch (error) {
+    throw error instanceof ApiError && !error.retriable
+      ? new Refusal('badUserOrPassword', error.message)
+      : error;
+  }
+}
+
+export const limitedExpiry = (seconds: number, config: MqttConfig): number =>
+  Math.min(seconds, Math.floor(config['mqtt.session.expiry.max.ms'] / 1000));
+
+/** Derives the session's parameters from CONNECT (`request`), and CONNACK's properties (`told`). */
+export function termsOf(
+  connect: Connect,
+  clientId: string,
+  config: MqttConfig,
+): { readonly request: ConnectRequest; readonly told: Properties } {
+  const { version, cleanStart, will } = connect;
+  const unstated = version === '5' ? 0xffff : config['mqtt.inflight.max'];
+  const { sessionExpirySeconds = 0, receiveMaximum = unstated } = connect.properties;
+  const asked = version !== '5' && !cleanStart ? Infinity : sessionExpirySeconds;
+  const expirySeconds = limitedExpiry(asked, config);
+  return {
+    request: { version, cleanStart, expirySeconds, receiveMaximum, will },
+    told: {
+      assignedClientId: clientId === connect.clientId ? undefined : clientId,
+      sessionExpirySeconds: expirySeconds === asked ? undefined : expirySeconds,
+      receiveMaximum: REQUESTS_MAX,
+      topicAliasMaximum: ALIASES_MAX,
+      maximumPacketSize: config['mqtt.packet.max.bytes'],
+    },
+  };
+}

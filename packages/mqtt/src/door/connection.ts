@@ -1,0 +1,375 @@
+/**
+ * The state machine of one MQTT connection.
+ *
+ *     new ──CONNECT──> connecting ──login and session──> open ──DISCONNECT──> closed
+ *     any ──a refusal, a deadline, or the socket has ended and its last packet is handled──> closed
+ *
+ * Packets that cannot be handled yet stay buffered in the `Framer`, even after the socket has
+ * closed.
+ */
+import type { Buffer } from 'node:buffer';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { HeldBytes } from '@relevo/base/held-bytes';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
+import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
+import type { ThreadClient } from '@relevo/base/thread-usage';
+import type { ListenerSecurity } from '@relevo/node/config/listener-security';
+import { canonicalHost, userOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/logins';
+import type { Logins } from '@relevo/services/security/logins';
+import type { Session, Sessions } from '@relevo/services/security/sessions';
+import type { MqttServices } from '../services/create-mqtt.ts';
+import type { Farewell } from '../services/device.ts';
+import { SUBSCRIBE_BYTES_MAX } from '../services/subscriptions.ts';
+import { clientIdOf, logIn, termsOf } from './admission.ts';
+import { Conversation } from './conversation.ts';
+import type { ConversationDeps } from './conversation.ts';
+import { decodeConnect } from './decode.ts';
+import type { Connect } from './decode.ts';
+import { Encoder } from './encode.ts';
+import { Framer } from './framer.ts';
+import { Outbound } from './outbound.ts';
+import type { OutboundDeps, OutboundEvents } from './outbound.ts';
+import { Refusal, TRANSIENT, reasonOf } from './reasons.ts';
+import type { Reason } from './reasons.ts';
+import { DUP, FIRST_BYTE, requestName } from './wire.ts';
+
+export const REVIEW_EVERY_MS = 250;
+const CONNECT_TIMEOUT_MS = 10_000;
+/** Size limit for a CONNECT packet: enough for the largest payload of a will, and a token. */
+const CONNECT_BYTES_MAX = 128 * 1024;
+/** The socket is paused when this many received bytes wait to be handled. */
+const READ_AHEAD_BYTES = 32 * 1024;
+/** How long a client has to read the broker's last packet and close its side of the connection. */
+const LINGER_MS = 2000;
+/** How long buffered packets and open requests are still handled after the socket has ended. */
+const LEFTOVERS_MS = 30_000;
+const LOST: Farewell = { reason: 'connection lost', sendsWill: true };
+const TLS_HANDSHAKE = 0x16;
+
+export interface ConnectionDeps extends ConversationDeps, OutboundDeps, Pick<MqttServices, 'mqtt'> {
+  readonly listener: string;
+  readonly security: ListenerSecurity;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly threadBudget: ThreadBudget;
+  readonly logger: Logger;
+  readonly logins: Logins;
+  readonly sessions: Sessions;
+  /** Counts the bytes that all connections have received but not handled yet. */
+  readonly unhandled: HeldBytes;
+  readonly isStopping: () => boolean;
+}
+
+export class Connection implements SocketEvents, OutboundEvents {
+  readonly #socket: Socket;
+  readonly #deps: ConnectionDeps;
+  readonly #framer = new Framer();
+  readonly #outbound: Outbound;
+  readonly #turnstile: Turnstile;
+  #client: ThreadClient;
+  #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
+  #flow: 'reading' | 'paused' | 'ended' = 'reading';
+  /**
+   * Whether incoming packets are being handled. `held`: the next packet waits for `wake`. `woken`:
+   * handling is scheduled to resume. `queued`: the next packet waits for the thread.
+   */
+  #input: 'free' | 'held' | 'woken' | 'queued' = 'free';
+  /** When the CONNECT was read from the socket, which can be long before its turn. */
+  #connectReadMs = 0;
+  #encoder = new Encoder('3.1.1');
+  #clientId = '';
+  #login: Session | undefined;
+  #conversation: Conversation | undefined;
+  /**
+   * Time elapsed towards the current timeout, such as the keep-alive. It advances with each
+   * periodic check (`review`) instead of the clock, so a stall of the broker does not time clients
+   * out.
+   */
+  #waitedMs = 0;
+  #waitLimitMs = CONNECT_TIMEOUT_MS;
+
+  constructor(socket: Socket, deps: ConnectionDeps) {
+    this.#socket = socket;
+    this.#deps = deps;
+    this.#outbound = new Outbound(socket, this, deps);
+    this.#turnstile = deps.threadBudget.turnstile(() => this.#read());
+    this.#client = { ...NO_CLIENT, host: socket.origin.host };
+  }
+
+  onBytes(bytes: Uint8Array): void {
+    if (this.#state === 'closed') return;
+    if (this.#state === 'new' && this.#input === 'free')
+      this.#connectReadMs = this.#deps.clock.monotonicMs();
+    this.onProgress();
+    this.#framer.push(bytes);
+    this.#read();
+  }
+
+  /**
+   * Restarts the keep-alive whenever part of a packet arrives. On a slow link, one packet may take
+   * longer than the keep-alive, and no PINGREQ can overtake it.
+   */
+  onProgress(): void {
+    if (this.#state === 'open') this.#waitedMs = 0;
+  }
+
+  onDrain(): void {
+    this.#outbound.drained();
+    this.#conversation?.resume();
+  }
+
+  onEnd(): void {
+    this.#flow = 'ended';
+    this.#outbound.socketEnded();
+    this.#wait(LEFTOVERS_MS);
+    this.#read();
+  }
+
+  onDelivered(bytes: number): void {
+    this.#conversation?.charge('consumer_byte_rate', bytes);
+  }
+
+  catchUp(): void {
+    if (this.#input === 'queued') this.#read(() => true);
+  }
+
+  wake(): void {
+    if (this.#input !== 'held') return;
+    this.#input = 'woken';
+    this.#deps.timers.soon(() => this.#read());
+  }
+
+  /**
+   * Disconnects the client to free memory. This is deferred, because a session may be in the middle
+   * of a delivery.
+   */
+  close(): void {
+    this.#deps.timers.soon(() => {
+      this.refuse(
+        'busy',
+        'the broker is short of memory, and this client has held some for the longest time',
+      );
+      this.#socket.destroy();
+    });
+  }
+
+  /**
+   * Checks the connection's timeouts; call it every REVIEW_EVERY_MS. Returns false once the
+   * connection has ended and has no open requests, so that it can be forgotten.
+   */
+  review(): boolean {
+    const isLate = this.#waitedMs >= this.#waitLimitMs;
+    if (this.#input !== 'queued') this.#waitedMs += REVIEW_EVERY_MS;
+    if (this.#state === 'closed' && this.#flow === 'ended') {
+      if (isLate) this.#deps.budget.forget(this);
+      return this.#deps.budget.has(this);
+    }
+    const isKeptWaiting =
+      this.#state === 'open' && this.#input !== 'free' && !this.#outbound.isClogged;
+    if (isKeptWaiting && this.#flow !== 'ended') this.#waitedMs = 0;
+    else if (isLate) this.#expire();
+    return true;
+  }
+
+  /** Closes the connection, and tells the client why if its MQTT version allows that. */
+  refuse(reason: Reason, why: string): void {
+    if (this.#state === 'closed') return;
+    const { counters, logger } = this.#deps;
+    counters.errors(reason).add(1);
+    const isRoutine = ['shuttingDown', 'keepAliveTimeout', 'takenOver'].includes(reason);
+    logger[isRoutine ? 'debug' : 'warn'](`an MQTT connection was closed (${reason})`, {
+      peer: this.#socket.peer,
+      clientId: this.#clientId,
+      why,
+    });
+    if (this.#state === 'open') this.#outbound.answer(this.#encoder.disconnect(reason, why));
+    else if (!TRANSIENT.includes(reason)) this.#outbound.answer(this.#encoder.refuse(reason, why));
+    this.leave({ reason: why, sendsWill: true });
+  }
+
+  leave(farewell: Farewell): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#wait(this.#flow === 'ended' ? LEFTOVERS_MS : LINGER_MS);
+    this.#framer.clear();
+    this.#deps.unhandled.remove(this);
+    // Keep reading: unread bytes would cause a TCP reset, and the client might miss the last
+    // packet.
+    this.#setFlow('reading');
+    this.#outbound.end();
+    this.#conversation?.close(farewell);
+    this.#login?.close();
+  }
+
+  #read(turnstile: Turnstile = this.#turnstile): void {
+    const framer = this.#framer;
+    try {
+      this.#input = this.#handlePackets(turnstile);
+    } catch (error) {
+      this.#fail(error);
+    }
+    if (this.#flow === 'ended' && this.#input === 'free') this.leave(LOST);
+    this.#setFlow(
+      this.#input !== 'free' && framer.bytes >= READ_AHEAD_BYTES ? 'paused' : 'reading',
+    );
+    this.#deps.unhandled.set(this, framer.bytes);
+  }
+
+  #handlePackets(turnstile: Turnstile): 'free' | 'held' | 'queued' {
+    const { traffic, unhandled, isStopping } = this.#deps;
+    for (let first; (first = this.#framer.firstByte) !== undefined;) {
+      const conversation = this.#conversation;
+      if (this.#state === 'new') checkOpening(first);
+      else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
+      if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
+      if (!turnstile(this.#client, requestName(first))) return 'queued';
+      const packet = this.#framer.next(this.#bytesMax(first));
+      if (packet === undefined) break;
+      traffic['messages/received']++;
+      traffic['bytes/received'] += packet.length;
+      unhandled.remove(this);
+      if (conversation === undefined) this.#connect(packet);
+      else conversation.handle(packet);
+    }
+    return 'free';
+  }
+
+  #bytesMax(firstByte: number): number {
+    const bytesMax = this.#deps.config['mqtt.packet.max.bytes'];
+    if (this.#conversation === undefined) return Math.min(bytesMax, CONNECT_BYTES_MAX);
+    const kind = firstByte & ~DUP;
+    // Before MQTT 5, (UN)SUBSCRIBE may exceed the packet size limit: those clients are not told the
+    // limit, and repeat all their filters in one packet when they reconnect.
+    const hasFilters = kind === FIRST_BYTE.subscribe || kind === FIRST_BYTE.unsubscribe;
+    return hasFilters && this.#encoder.version !== '5'
+      ? Math.max(bytesMax, SUBSCRIBE_BYTES_MAX)
+      : bytesMax;
+  }
+
+  #connect(packet: Buffer): void {
+    const connect = decodeConnect(packet, (version) => (this.#encoder = new Encoder(version)));
+    this.#encoder = new Encoder(connect.version, connect.properties);
+    this.#clientId = clientIdOf(connect, this.#deps.random);
+    this.#state = 'connecting';
+    this.#wait(LOGIN_TIMEOUT_MS);
+    this.#open(connect).catch((error: unknown) => this.#fail(error));
+  }
+
+  async #open(connect: Connect): Promise<void> {
+    const { mqtt, config, logins } = this.#deps;
+    const arrival = {
+      readMs: this.#connectReadMs,
+      isAbandoned: () => this.#flow === 'ended' || this.#state === 'closed',
+    };
+    const caller = await this.#admit(connect);
+    if (caller === undefined) return;
+    this.#client = caller;
+    const { request, told } = termsOf(connect, caller.clientId, config);
+    const session = await mqtt.connect(caller, request, arrival).catch((error: unknown) => {
+      const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';
+      throw isForeign
+        ? logins.refused({ caller }, 'session', error, userOf(caller.principal))
+        : error;
+    });
+    if (this.#state === 'closed') {
+      session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
+      return;
+    }
+    this.#state = 'open';
+    if (this.#flow !== 'ended') this.#wait(1500 * connect.keepAliveSeconds || Infinity);
+    this.#outbound.answer(this.#encoder.accept(session.isResumed, told));
+    this.#conversation = new Conversation(
+      {
+        connection: this,
+        caller,
+        session,
+        isPersistent: request.expirySeconds > 0,
+        isBridge: connect.isBridge,
+        encoder: this.#encoder,
+        outbound: this.#outbound,
+      },
+      this.#deps,
+    );
+    session.start(this.#conversation);
+    this.#read();
+  }
+
+  /**
+   * Authenticates the client and waits for its connection quota. Returns the caller, or undefined
+   * if the connection was closed meanwhile.
+   */
+  async #admit(connect: Connect): Promise<Caller | undefined> {
+    const { listener, security, logins, sessions, quotas, timers } = this.#deps;
+    const { peer, origin } = this.#socket;
+    const callerOf = (principal: Caller['principal']): Caller => ({
+      principal,
+      listener,
+      address: peer,
+      host: canonicalHost(origin.host),
+      clientId: this.#clientId,
+      protocol: 'mqtt',
+    });
+    sessions.checkServesClients();
+    const login = await logIn(
+      logins,
+      { caller: callerOf(ANONYMOUS), security, tls: origin.tls },
+      connect,
+    );
+    const delayMs = quotas.connect(callerOf(login.principal));
+    if (delayMs > 0) await sleep(timers, delayMs);
+    if (this.#state === 'closed') return undefined;
+    this.#login = sessions.open(login, (revocation) => this.#fail(revocation));
+    return callerOf(this.#login.principal);
+  }
+
+  #fail(error: unknown): void {
+    if (error instanceof Refusal) this.refuse(error.reason, error.message);
+    else if (error instanceof ApiError) {
+      this.refuse(error.retriable ? 'unavailable' : reasonOf(error), error.message);
+    } else {
+      this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
+      this.refuse('unspecified', 'internal error: see the log of the broker');
+    }
+  }
+
+  #expire(): void {
+    if (this.#flow === 'ended') return this.leave(LOST);
+    switch (this.#state) {
+      case 'new':
+        return this.refuse('protocolError', `no CONNECT within ${CONNECT_TIMEOUT_MS} ms`);
+      case 'connecting':
+        return this.refuse('unavailable', 'the session could not be opened in time: try again');
+      case 'open':
+        return this.refuse('keepAliveTimeout', 'keep-alive expired');
+      case 'closed':
+        return this.#socket.destroy();
+    }
+  }
+
+  #wait(waitLimitMs: number): void {
+    this.#waitedMs = 0;
+    this.#waitLimitMs = waitLimitMs;
+  }
+
+  #setFlow(flow: 'reading' | 'paused'): void {
+    if (this.#flow === flow || this.#flow === 'ended') return;
+    this.#flow = flow;
+    if (flow === 'paused') this.#socket.pause();
+    else this.#socket.resume();
+  }
+}
+
+function checkOpening(firstByte: number): void {
+  if (firstByte === FIRST_BYTE.connect) return;
+  throw new Refusal(
+    'protocolError',
+    firstByte === TLS_HANDSHAKE
+      ? 'the client speaks TLS, which this listener does not: use mqtt:// or ws://'
+      : 'the first packet is not CONNECT: this port is for MQTT clients',
+  );
+}

@@ -1,0 +1,298 @@
+/**
+ * Decodes MQTT packets from clients. A packet that by itself violates the standard throws a
+ * `Refusal`, which closes the connection.
+ */
+import type { Buffer } from 'node:buffer';
+import { MQTT_LEVELS_MAX, isMqttName, parseSubscription } from '@relevo/domain/mqtt-names';
+import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
+import type { ConnectRequest, SubscribeRequest } from '../services/device.ts';
+import { SUBSCRIPTIONS_MAX } from '../services/subscriptions.ts';
+import { FieldReader, malformed } from './field-reader.ts';
+import { REASONS, Refusal } from './reasons.ts';
+import { DUP, FIRST_BYTE, MESSAGE_PROPERTIES, isPublish } from './wire.ts';
+import type { Properties, PropertyName, Version } from './wire.ts';
+
+export interface Connect extends Pick<ConnectRequest, 'version' | 'cleanStart' | 'will'> {
+  readonly isBridge: boolean;
+  readonly keepAliveSeconds: number;
+  readonly clientId: string;
+  readonly user: string | undefined;
+  readonly password: Uint8Array | undefined;
+  readonly properties: Properties;
+}
+
+export interface Publish {
+  readonly kind: 'publish';
+  readonly packetId: number;
+  /** The published message. Its topic name may be empty if `alias` is set. */
+  readonly message: Message;
+  readonly alias: number | undefined;
+}
+
+type Acknowledgement = 'puback' | 'pubrec' | 'pubrel' | 'pubcomp';
+
+export type Packet =
+  | Publish
+  | { readonly kind: Acknowledgement; readonly packetId: number; readonly isRefusal: boolean }
+  | {
+      readonly kind: 'subscribe';
+      readonly packetId: number;
+      readonly requests: readonly SubscribeRequest[];
+    }
+  | { readonly kind: 'unsubscribe'; readonly packetId: number; readonly filters: readonly string[] }
+  | { readonly kind: 'pingreq' }
+  | {
+      readonly kind: 'disconnect';
+      readonly code: number;
+      readonly expirySeconds: number | undefined;
+    };
+
+const OF_CONNECT: readonly PropertyName[] = [
+  'sessionExpirySeconds',
+  'receiveMaximum',
+  'maximumPacketSize',
+  'topicAliasMaximum',
+  'wantsResponseInformation',
+  'wantsProblems',
+  'authenticationMethod',
+  'authenticationData',
+];
+const OF_PUBLISH: readonly PropertyName[] = [...MESSAGE_PROPERTIES, 'topicAlias'];
+const OF_WILL: readonly PropertyName[] = [...MESSAGE_PROPERTIES, 'willDelaySeconds'];
+const OF_DISCONNECT: readonly PropertyName[] = [
+  'sessionExpirySeconds',
+  'reasonString',
+  'serverReference',
+];
+const CONNECT_FLAGS = {
+  reserved: 0x01,
+  cleanStart: 0x02,
+  will: 0x04,
+  willQos: 0x18,
+  willRetain: 0x20,
+  password: 0x40,
+  user: 0x80,
+};
+const QUOTED_MAX = 100;
+/** The bit that a Mosquitto bridge sets in the protocol level of CONNECT (`try_private`). */
+const BRIDGE_FLAG = 0x80;
+/**
+ * Limit for topic filters in one packet. It is above the limit for a session's subscriptions, so
+ * that a client with too many learns which ones are refused.
+ */
+const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
+
+/**
+ * Decodes a CONNECT packet. `onVersion` is called as soon as the MQTT version is known, because the
+ * version decides how errors in the rest of the packet are reported.
+ */
+export function decodeConnect(packet: Buffer, onVersion: (version: Version) => void): Connect {
+  const reader = bodyOf(packet);
+  const [name, level] = [reader.text(), reader.uint8()];
+  const version = versionOf(name, level & ~BRIDGE_FLAG);
+  onVersion(version);
+  const flags = reader.uint8();
+  const has = (flag: keyof typeof CONNECT_FLAGS): boolean => (flags & CONNECT_FLAGS[flag]) !== 0;
+  if (has('reserved')) throw malformed('the reserved flag of CONNECT is set');
+  if (!has('will') && (has('willQos') || has('willRetain')))
+    throw malformed('CONNECT has the flags of a will, but no will');
+  if (version === '3.1.1' && has('password') && !has('user'))
+    throw malformed('a password needs a user name');
+  const keepAliveSeconds = reader.uint16();
+  const properties = readProperties(reader, version, OF_CONNECT);
+  if (properties.receiveMaximum === 0 || properties.maximumPacketSize === 0)
+    throw forbidden('Receive Maximum and Maximum Packet Size must not be 0');
+  if (properties.authenticationData !== undefined && properties.authenticationMethod === undefined)
+    throw forbidden('Authentication Data needs an Authentication Method');
+  // In MQTT 3.1, the packet may end before a user or password that its flags announce.
+  const follows = (flag: 'user' | 'password'): boolean =>
+    has(flag) && (version !== '3.1' || reader.hasMore);
+  return complete(reader, {
+    version,
+    isBridge: level >= BRIDGE_FLAG && version !== '5',
+    cleanStart: has('cleanStart'),
+    keepAliveSeconds,
+    properties,
+    clientId: reader.text(),
+    will: has('will')
+      ? readWill(reader, version, twoBits(flags >> 3, 'QoS'), has('willRetain'))
+      : undefined,
+    user: follows('user') ? reader.text() : undefined,
+    password: follows('password') ? reader.binary() : undefined,
+  });
+}
+
+/** Decodes any packet that follows CONNECT. A payload is a view of `packet`, not a copy. */
+export function decode(packet: Buffer, version: Version): Packet {
+  const reader = bodyOf(packet);
+  return complete(reader, readBody(reader, version, packet.readUInt8(0)));
+}
+
+function readBody(reader: FieldReader, version: Version, firstByte: number): Packet {
+  if (isPublish(firstByte)) return readPublish(reader, version, firstByte);
+  switch (version === '3.1' ? firstByte & ~DUP : firstByte) {
+    case FIRST_BYTE.puback:
+      return readAcknowledgement(reader, version, 'puback');
+    case FIRST_BYTE.pubrec:
+      return readAcknowledgement(reader, version, 'pubrec');
+    case FIRST_BYTE.pubrel:
+      return readAcknowledgement(reader, version, 'pubrel');
+    case FIRST_BYTE.pubcomp:
+      return readAcknowledgement(reader, version, 'pubcomp');
+    case FIRST_BYTE.subscribe:
+      return readSubscribe(reader, version);
+    case FIRST_BYTE.unsubscribe: {
+      const packetId = readPacketId(reader);
+      readProperties(reader, version, []);
+      return { kind: 'unsubscribe', packetId, filters: readFilters(reader, (filter) => filter) };
+    }
+    case FIRST_BYTE.pingreq:
+      return { kind: 'pingreq' };
+    case FIRST_BYTE.disconnect: {
+      const code = readCode(reader, version);
+      const properties = reader.hasMore ? readProperties(reader, version, OF_DISCONNECT) : {};
+      return { kind: 'disconnect', code, expirySeconds: properties.sessionExpirySeconds };
+    }
+    case FIRST_BYTE.connect:
+      throw forbidden('a connection may send only one CONNECT');
+    default:
+      throw malformed(`no packet that a client may send starts with 0x${firstByte.toString(16)}`);
+  }
+}
+
+function versionOf(name: string, level: number): Version {
+  if (name === 'MQIsdp' && level === 3) return '3.1';
+  if (name === 'MQTT' && level === 4) return '3.1.1';
+  if (name === 'MQTT' && level === 5) return '5';
+  if (name !== 'MQTT' && name !== 'MQIsdp') throw malformed('the protocol name is not MQTT');
+  throw new Refusal(
+    'unsupportedVersion',
+    `protocol level ${level} of ${name} is not supported: set the client to MQTT 3.1, 3.1.1 or 5`,
+  );
+}
+
+function readWill(
+  reader: FieldReader,
+  version: Version,
+  qos: Qos,
+  retain: boolean,
+): Connect['will'] {
+  const properties = readProperties(reader, version, OF_WILL);
+  const name = reader.plainText();
+  const message = messageOf({ name, payload: reader.binary(), qos, retain }, properties);
+  return { message, delaySeconds: properties.willDelaySeconds ?? 0 };
+}
+
+function readPublish(reader: FieldReader, version: Version, flags: number): Publish {
+  const qos = twoBits(flags >> 1, 'QoS');
+  if (qos === 0 && (flags & DUP) !== 0) throw malformed('DUP is set with QoS 0');
+  const name = reader.plainText();
+  const packetId = qos === 0 ? 0 : readPacketId(reader);
+  const properties = readProperties(reader, version, OF_PUBLISH);
+  const message = messageOf(
+    { name, payload: reader.rest(), qos, retain: (flags & 1) !== 0 },
+    properties,
+  );
+  return { kind: 'publish', packetId, message, alias: properties.topicAlias };
+}
+
+function messageOf(plain: Message, properties: Properties): Message {
+  const { topicAlias, willDelaySeconds: _, ...own } = properties;
+  if (plain.name !== '' || topicAlias === undefined) checkName(plain.name);
+  if (own.responseTopic !== undefined) checkName(own.responseTopic);
+  return Object.assign(plain, own);
+}
+
+function checkName(name: string): void {
+  if (isMqttName(name)) return;
+  throw new Refusal(
+    'nameInvalid',
+    `${quoted(name)} is no topic name: it must not be empty, have + or #, or more than ${MQTT_LEVELS_MAX} levels`,
+  );
+}
+
+function readAcknowledgement(reader: FieldReader, version: Version, kind: Acknowledgement): Packet {
+  const packetId = readPacketId(reader);
+  const isRefusal = readCode(reader, version) >= REASONS.unspecified;
+  if (reader.hasMore) readProperties(reader, version, ['reasonString']);
+  return { kind, packetId, isRefusal };
+}
+
+function readSubscribe(reader: FieldReader, version: Version): Packet {
+  const packetId = readPacketId(reader);
+  const identifier = readProperties(reader, version, ['subscriptionId']).subscriptionId;
+  if (identifier === 0) throw forbidden('a Subscription Identifier must not be 0');
+  const requests = readFilters(reader, (filter, isShared): SubscribeRequest => {
+    const options = reader.uint8();
+    if (options > (version === '5' ? 0x3f : 0x03))
+      throw malformed('a reserved option of SUBSCRIBE is set');
+    const noLocal = (options & 0x04) !== 0;
+    if (noLocal && isShared) throw forbidden('a shared subscription cannot have No Local');
+    return {
+      filter,
+      qos: twoBits(options, 'QoS'),
+      noLocal,
+      retainAsPublished: (options & 0x08) !== 0,
+      retainHandling: twoBits(options >> 4, 'Retain Handling'),
+      identifier,
+    };
+  });
+  return { kind: 'subscribe', packetId, requests };
+}
+
+function readFilters<Item>(
+  reader: FieldReader,
+  itemOf: (filter: string, isShared: boolean) => Item,
+): Item[] {
+  if (!reader.hasMore) throw forbidden('the packet needs at least one filter');
+  const items: Item[] = [];
+  while (reader.hasMore) {
+    const filter = reader.text();
+    const parsed = parseSubscription(filter);
+    if (parsed === undefined) {
+      throw new Refusal(
+        'filterInvalid',
+        `${quoted(filter)} is no filter: + must be a whole level, # the last of at most ${MQTT_LEVELS_MAX}, and a shared one is $share/GROUP/filter`,
+      );
+    }
+    if (items.push(itemOf(filter, parsed.group !== undefined)) > FILTERS_MAX)
+      throw new Refusal('quotaExceeded', `a packet may have ${FILTERS_MAX} filters`);
+  }
+  return items;
+}
+
+function readPacketId(reader: FieldReader): number {
+  const packetId = reader.uint16();
+  if (packetId === 0) throw forbidden('a packet id must not be 0');
+  return packetId;
+}
+
+const readCode = (reader: FieldReader, version: Version): number =>
+  version === '5' && reader.hasMore ? reader.uint8() : REASONS.success;
+
+const readProperties = (
+  reader: FieldReader,
+  version: Version,
+  allowed: readonly PropertyName[],
+): Properties => (version === '5' ? reader.properties(allowed) : {});
+
+function twoBits(bits: number, field: string): 0 | 1 | 2 {
+  const value = bits & 3;
+  if (value === 0 || value === 1 || value === 2) return value;
+  throw malformed(`${field} is 3`);
+}
+
+function bodyOf(packet: Buffer): FieldReader {
+  const reader = new FieldReader(packet);
+  reader.uint8();
+  reader.varint();
+  return reader;
+}
+
+function complete<Decoded>(reader: FieldReader, decoded: Decoded): Decoded {
+  if (reader.hasMore) throw malformed('it has bytes after its last field');
+  return decoded;
+}
+
+const forbidden = (what: string): Refusal => new Refusal('protocolError', what);
+const quoted = (text: string): string => JSON.stringify(text.slice(0, QUOTED_MAX));

@@ -1,0 +1,119 @@
+/** The listeners for MQTT clients and their connections, as a component of a broker. */
+import { HeldBytes } from '@relevo/base/held-bytes';
+import type { Listener, Ports, Socket, TimerHandle, WebSocketOptions } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
+import type { Component } from '@relevo/node/component';
+import { securityOf } from '@relevo/node/config/listener-security';
+import type { ListenerSecurity } from '@relevo/node/config/listener-security';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Produces } from '@relevo/services/core/produces';
+import { Connection, REVIEW_EVERY_MS } from './connection.ts';
+import type { ConnectionDeps } from './connection.ts';
+import { DoorMetrics } from './door-metrics.ts';
+import { startsWithConnect } from './framer.ts';
+import { RequestBudget } from './request-budget.ts';
+import { siteRefusal } from './sites.ts';
+import { UnreadParts } from './unread-parts.ts';
+
+/** How long open requests may take when the broker stops. Clients then have as long to close their side. */
+const GRACE_MS = 500;
+const GRACE_CHECK_EVERY_MS = 10;
+/** Size limit for a WebSocket message, into which clients may join many MQTT packets. */
+const JOINED_BYTES_MAX = 16 * 1024 * 1024;
+
+export type MqttDoorDeps = Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets' | 'threadBudget'
+> &
+  Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
+    readonly fetchBudget: FetchBudget;
+    readonly produces: Pick<Produces, 'pool'>;
+  };
+
+export class MqttDoor implements Component {
+  readonly name = 'the MQTT protocol';
+  readonly #config: NodeConfig;
+  readonly #deps: MqttDoorDeps;
+  readonly #listeners: Listener[] = [];
+  readonly #connections = new Set<Connection>();
+  readonly #budget: RequestBudget;
+  #review: TimerHandle | undefined;
+  #isStopping = false;
+
+  constructor(config: NodeConfig, deps: MqttDoorDeps) {
+    this.#config = config;
+    this.#deps = deps;
+    this.#budget = new RequestBudget(deps.produces);
+  }
+
+  async start(): Promise<void> {
+    const { sockets, logger, metrics } = this.#deps;
+    const config = this.#config;
+    const shared = {
+      config,
+      budget: this.#budget,
+      unread: new UnreadParts(this.#deps.fetchBudget.responses),
+      unhandled: new HeldBytes(),
+      counters: new DoorMetrics(metrics, () => this.#connections.size),
+      isStopping: () => this.#isStopping,
+    };
+    for (const { listener, address } of config['listener.mqtt']) {
+      const security = securityOf(config, listener);
+      const deps = { ...this.#deps, ...shared, listener, security };
+      const accept = (socket: Socket): Connection => {
+        const connection = new Connection(socket, deps);
+        this.#connections.add(connection);
+        return connection;
+      };
+      const opened = await sockets.listen(
+        address,
+        accept,
+        startsWithConnect,
+        this.#webSocket(security),
+      );
+      this.#listeners.push(opened);
+      logger.info('listening for MQTT clients', { listener, address: opened.address });
+    }
+    if (this.#listeners.length > 0) this.#reviewLater();
+  }
+
+  async stop(isAbrupt: boolean): Promise<void> {
+    this.#isStopping = true;
+    this.#review?.cancel();
+    const closed = Promise.all(this.#listeners.map((listener) => listener.close(2 * GRACE_MS)));
+    // Let open requests finish: clients would publish a stored but unacknowledged message again.
+    for (
+      let leftMs = isAbrupt ? 0 : GRACE_MS;
+      leftMs > 0 && !this.#budget.isEmpty;
+      leftMs -= GRACE_CHECK_EVERY_MS
+    ) {
+      await sleep(this.#deps.timers, GRACE_CHECK_EVERY_MS);
+    }
+    for (const connection of this.#connections)
+      connection.refuse('shuttingDown', 'the broker was shut down');
+    await closed;
+  }
+
+  #webSocket(security: ListenerSecurity): WebSocketOptions {
+    const refusalOf = siteRefusal(this.#config, security);
+    return {
+      subprotocols: ['mqtt', 'mqttv3.1'],
+      messageBytesMax: JOINED_BYTES_MAX,
+      refusal: (headers) => {
+        const why = refusalOf(headers);
+        // Log the reason, because a browser does not show the response to a refused WebSocket.
+        if (why !== undefined) this.#deps.logger.warn('a WebSocket was refused', { why });
+        return why;
+      },
+    };
+  }
+
+  #reviewLater(): void {
+    this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
+      for (const connection of this.#connections)
+        if (!connection.review()) this.#connections.delete(connection);
+      this.#reviewLater();
+    });
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * Limits unanswered MQTT requests, both per connection and for the whole broker. While the `ProducerGate` pauses heavy
+ * producers, a connection may only have as many bytes as a light one.
+ */
+import { LIGHT_BYTES_MAX } from '@relevo/services/core/producer-gate';
+import type { ProducerPool } from '@relevo/services/core/producer-gate';
+import type { Produces } from '@relevo/services/core/produces';
+
+/** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
+export const REQUESTS_MAX = 1024;
+const CONNECTION_BYTES_MAX = 4 * 1024 * 1024;
+const BYTES_MAX = 64 * 1024 * 1024;
+/** The memory that is counted for each request in addition to its packet's bytes. */
+const OVERHEAD_BYTES = 1024;
+
+const heavyPart = (bytes: number): number => Math.max(0, bytes - LIGHT_BYTES_MAX);
+
+export interface Requester {
+  /** Called when the limits on unanswered requests may allow another, so the connection retries. */
+  wake(): void;
+}
+
+export class RequestBudget {
+  readonly #open = new Map<Requester, { count: number; bytes: number }>();
+  /** Connections that wait for room under the limit for all connections, longest waiting first. */
+  readonly #waiting = new Set<Requester>();
+  readonly #heavy: ProducerPool;
+  #bytes = 0;
+
+  constructor(produces: Pick<Produces, 'pool'>) {
+    // A heavy connection has unanswered requests, and each answer wakes it.
+    this.#heavy = produces.pool(() => undefined);
+  }
+
+  get isEmpty(): boolean {
+    return this.#open.size === 0;
+  }
+
+  has(requester: Requester): boolean {
+    return this.#open.has(requester);
+  }
+
+  /** Whether a connection may start another request. If not, its `wake` is called later. */
+  admits(requester: Requester): boolean {
+    const own = this.#open.get(requester);
+    if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))
+      return false;
+    if (this.#heavy.isHeld && heavyPart(own?.bytes ?? 0) > 0) return false;
+    if (this.#bytes < BYTES_MAX) return true;
+    this.#waiting.add(requester);
+    return false;
+  }
+
+  take(requester: Requester, bytes: number): void {
+    const own = this.#open.get(requester) ?? { count: 0, bytes: 0 };
+    if (own.count++ === 0) this.#open.set(requester, own);
+    this.#count(own, bytes + OVERHEAD_BYTES);
+    this.#bytes += bytes + OVERHEAD_BYTES;
+  }
+
+  give(requester: Requester, bytes: number): void {
+    const own = this.#open.get(requester);
+    if (own === undefined) return;
+    if (--own.count === 0) this.#open.delete(requester);
+    this.#count(own, -(bytes + OVERHEAD_BYTES));
+    this.#free(bytes + OVERHEAD_BYTES);
+    requester.wake();
+  }
+
+  /** Frees the budget held by a connection whose open requests will never be answered. */
+  forget(requester: Requester): void {
+    const bytes = this.#open.get(requester)?.bytes ?? 0;
+    this.#heavy.add(-heavyPart(bytes));
+    this.#free(bytes);
+    this.#open.delete(requester);
+  }
+
+  #count(own: { bytes: number }, bytes: number): void {
+    const before = heavyPart(own.bytes);
+    own.bytes += bytes;
+    this.#heavy.add(heavyPart(own.bytes) - before);
+  }
+
+  #free(bytes: number): void {
+    this.#bytes -= bytes;
+    if (this.#waiting.size === 0) return;
+    const waiting = [...this.#waiting];
+    this.#waiting.clear();
+    // First wake the connections that have no unanswered requests, or busy connections would take
+    // all the freed memory again.
+    for (const requester of waiting) if (!this.has(requester)) requester.wake();
+    for (const requester of waiting) if (this.has(requester)) requester.wake();
+  }
+}

@@ -1,0 +1,140 @@
+/** The values below `$SYS/broker/`, with Mosquitto's names. They are in no log, so they are sent with QoS 0. */
+import { utf8Encode } from '@relevo/base/bytes';
+import type { TimerHandle } from '@relevo/base/ports';
+import { VERSION } from '@relevo/base/version';
+import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import { overlap } from '@relevo/domain/mqtt-names';
+import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import type { Mapping } from './mapping.ts';
+import { messageIn, recordOf } from './messages.ts';
+import { hasEpochs } from './session-store.ts';
+import type { SessionStoreDeps } from './session-store.ts';
+
+const PREFIX = '$SYS/broker/';
+const INTERVAL_MS = 10_000;
+/** How long one measurement of the `$SYS` values is reused for further subscribers. */
+const FRESH_MS = 1_000;
+
+/**
+ * Traffic counters for `$SYS`, which the MQTT door updates. The `messages/…` counters count MQTT
+ * packets of all kinds.
+ */
+export type Traffic = Record<
+  `${'bytes' | 'messages' | 'publish/messages'}/${'received' | 'sent'}`,
+  number
+>;
+
+export interface BrokerStatusDeps extends SessionStoreDeps {
+  readonly nodeId: number;
+  readonly retained: Coordinators<RetainedCalls, Followed>;
+  readonly mapping: Mapping;
+  readonly devices: () => readonly { readonly subscriptionCount: number }[];
+}
+
+export interface StatusWatcher {
+  statusMeasured(messages: readonly LoggedMessage[]): void;
+}
+
+export const asksForStatus = ({ filter }: { readonly filter: string }): boolean =>
+  filter.startsWith('$SYS/') && overlap(filter, `${PREFIX}#`);
+
+export class BrokerStatus {
+  readonly traffic: Traffic = {
+    'bytes/received': 0,
+    'bytes/sent': 0,
+    'messages/received': 0,
+    'messages/sent': 0,
+    'publish/messages/received': 0,
+    'publish/messages/sent': 0,
+  };
+  readonly #deps: BrokerStatusDeps;
+  readonly #startMs: number;
+  readonly #watchers = new Set<StatusWatcher>();
+  #latest: { readonly atMs: number; readonly messages: Promise<LoggedMessage[]> } | undefined;
+  #timer: TimerHandle | undefined;
+
+  constructor(deps: BrokerStatusDeps) {
+    this.#deps = deps;
+    this.#startMs = deps.clock.monotonicMs();
+  }
+
+  current(): Promise<readonly LoggedMessage[]> {
+    const atMs = this.#deps.clock.monotonicMs();
+    if (this.#latest === undefined || atMs - this.#latest.atMs > FRESH_MS)
+      this.#latest = { atMs, messages: this.#measure() };
+    return this.#latest.messages;
+  }
+
+  watch(watcher: StatusWatcher): void {
+    this.#watchers.add(watcher);
+    this.#reportLater();
+  }
+
+  unwatch(watcher: StatusWatcher): void {
+    this.#watchers.delete(watcher);
+  }
+
+  stop(): void {
+    this.#watchers.clear();
+    this.#timer?.cancel();
+  }
+
+  #reportLater(): void {
+    this.#timer ??= this.#deps.timers.after(INTERVAL_MS, () => void this.#report());
+  }
+
+  async #report(): Promise<void> {
+    const messages = await this.current();
+    this.#timer = undefined;
+    for (const watcher of this.#watchers) {
+      watcher.statusMeasured(messages);
+    }
+    if (this.#watchers.size > 0) this.#reportLater();
+  }
+
+  async #measure(): Promise<LoggedMessage[]> {
+    const { clock, coordinators, retained, mapping, nodeId: broker } = this.#deps;
+    const [offline, kept] = await Promise.all([
+      this.#sum(() => coordinators.callEach('countOffline', { broker }, FRESH_MS)),
+      this.#sum(() => retained.callEach('count', null, FRESH_MS)),
+    ]);
+    const devices = this.#deps.devices();
+    const values = {
+      version: `relevo version ${VERSION}`,
+      uptime: `${Math.floor((clock.monotonicMs() - this.#startMs) / 1000)} seconds`,
+      'clients/connected': devices.length,
+      'clients/active': devices.length,
+      'clients/disconnected': offline,
+      'clients/total': offline === undefined ? undefined : devices.length + offline,
+      'subscriptions/count': devices.reduce((sum, device) => sum + device.subscriptionCount, 0),
+      'retained messages/count': kept,
+      ...this.traffic,
+    };
+    return Object.entries(values).flatMap(([key, value]) => {
+      if (value === undefined) return [];
+      const name = PREFIX + key;
+      const record = recordOf(
+        { name, payload: utf8Encode(String(value)), qos: 0, retain: true },
+        new Uint8Array(),
+      );
+      return messageIn(record, name, {
+        topic: mapping.topicOf(name),
+        partition: '',
+        offset: 0,
+        timestampMs: clock.wallMs(),
+      });
+    });
+  }
+
+  /**
+   * Adds up a count that each coordinator reports, such as its offline sessions. Returns undefined
+   * if one of them cannot answer.
+   */
+  async #sum(ask: () => Promise<number>[]): Promise<number | undefined> {
+    const counts = hasEpochs(this.#deps)
+      ? await Promise.all(ask()).catch(() => undefined)
+      : undefined;
+    return counts?.reduce((sum, count) => sum + count, 0);
+  }
+}

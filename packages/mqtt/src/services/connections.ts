@@ -1,0 +1,340 @@
+/**
+ * The MQTT sessions whose devices are connected to this broker. Every second, the broker sends each
+ * session coordinator a full list of its connections, and learns which of them have lost their
+ * session. So a lost message cannot leave broker and coordinator in disagreement for long.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { TimerHandle } from '@relevo/base/ports';
+import type {
+  ConnectionId,
+  OfConnection,
+  SessionState,
+  StoredClient,
+  Will,
+} from '@relevo/coordination/mqtt/session-calls';
+import { IN_FLIGHT_MAX } from '@relevo/node/config/mqtt-config';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { MQTT_INSPECT } from '@relevo/node/peers/calls/mqtt';
+import { CLUSTER } from '@relevo/services/core/access';
+import { userOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { Arrival, ConnectRequest, DeviceSession } from './device.ts';
+import { partitionAt } from './mapped-logs.ts';
+import { recordOf } from './messages.ts';
+import { Predecessors } from './predecessors.ts';
+import { outboxEntry, payloadRefusal, place } from './publisher.ts';
+import { callCoordinator, hasEpochs, sessionLost } from './session-store.ts';
+import { Session } from './session.ts';
+import type { SessionDeps } from './session.ts';
+import { isShared } from './subscriptions.ts';
+import { sessionOwner } from './users.ts';
+
+const HEARTBEAT_MS = 1_000;
+/**
+ * The shorter interval between heartbeats, while requests wait for the coordinator to confirm their
+ * session.
+ */
+const HURRIED_MS = 200;
+/**
+ * A CONNECT that has waited longer than this may be stale: its device may have given up and
+ * connected again. No device gives up sooner.
+ */
+const PROMPT_MS = 500;
+/** The time for sessions to store their state when the broker stops. */
+const STOP_MS = 2_000;
+const CLIENT_ID_LENGTH_MAX = 1_024;
+const ATTEMPTS_MAX = 5;
+
+export const clientIdProblem = (clientId: string): string | undefined =>
+  isShared(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX
+    ? `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`
+    : undefined;
+
+export interface ConnectionsDeps extends SessionDeps {
+  readonly nodeId: BrokerId;
+  readonly isIsolated: () => boolean;
+  readonly brokerCalls: BrokerCalls;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+}
+
+export interface OpenRequest extends ConnectRequest {
+  readonly clientId: string;
+  /** When the CONNECT was read, if there is one. A busy broker may open connections in another order. */
+  readonly readMs?: number | undefined;
+  /**
+   * Whether the new connection may take over from the latest connection with the same client id.
+   */
+  readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
+  /**
+   * Whether the new connection may proceed although `other` has the same will message, and so may
+   * be the same device under another client id.
+   */
+  readonly mayFollow?: (other: StoredClient) => boolean;
+}
+
+interface Slot extends Pick<OpenRequest, 'clientId' | 'readMs'> {
+  /** The connection's session, or undefined while it is still connecting. */
+  session?: Session;
+  /** The partition of the internal topic whose coordinator stores the session. */
+  shard?: number | undefined;
+}
+
+export class Connections {
+  /**
+   * Asks a broker for the present state of a connection's session. The result is undefined if the
+   * broker has no such connection.
+   */
+  readonly inspect: BrokerCall<ConnectionId, SessionState | undefined>;
+  readonly #deps: ConnectionsDeps;
+  readonly #predecessors: Predecessors;
+  /** The MQTT connections of this broker, by the number that each gets when it is opened. */
+  readonly #slots = new Map<number, Slot>();
+  #host = '';
+  #lastSerial = 0;
+  #timer: TimerHandle | undefined;
+  #beatMs = -Infinity;
+  #isStopped = false;
+
+  constructor(deps: ConnectionsDeps) {
+    this.#deps = deps;
+    const find = ({ host, serial }: ConnectionId): Slot | undefined =>
+      host === this.#host ? this.#slots.get(serial) : undefined;
+    this.#predecessors = new Predecessors(find, deps);
+    this.inspect = deps.brokerCalls.define(MQTT_INSPECT, async (id) => {
+      const session = find(id)?.session;
+      return session?.isDetached === false
+        ? { progress: session.progress, subscriptions: session.subscriptions }
+        : undefined;
+    });
+  }
+
+  /**
+   * Opens or resumes the session for a CONNECT. Rejects with an ApiError: INVALID_REQUEST for a bad
+   * client id, a refusal as in `DeviceSession` for the will or for another user's session, or a
+   * retriable error.
+   */
+  async connect(
+    caller: Caller,
+    request: ConnectRequest,
+    { readMs, isAbandoned }: Arrival,
+  ): Promise<DeviceSession> {
+    const { clientId } = caller;
+    const problem = clientIdProblem(clientId);
+    if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
+    const { clock, stalls } = this.#deps;
+    const arrivedMs = stalls.arrivalMs(readMs);
+    const waitedMs = (): number => clock.monotonicMs() - arrivedMs;
+    const lastSerial = this.#lastSerial;
+    const isLater = (serial: number): boolean =>
+      serial > lastSerial || (this.#slots.get(serial)?.readMs ?? readMs) > readMs;
+    const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
+      waitedMs() > PROMPT_MS && (host !== this.#host || isLater(serial));
+    // A delayed CONNECT must not replace a newer connection, which the device may have opened after
+    // giving up on this CONNECT. Refusing by mistake is harmless, because the device then retries.
+    const session = await this.open(caller, {
+      ...request,
+      clientId,
+      readMs,
+      mayReplace: ({ state, connection, ageMs = Infinity }) =>
+        !(mayBeNewer(connection) && ageMs >= 0 && ageMs < waitedMs()) &&
+        (!isAbandoned() || (state !== 'connected' && !(state === 'offline' && request.cleanStart))),
+      mayFollow: ({ connection }) => !(mayBeNewer(connection) && arrivedMs < stalls.lastEndMs()),
+      receiveMaximum: Math.min(request.receiveMaximum, IN_FLIGHT_MAX),
+    });
+    if (request.will === undefined || !isAbandoned() || waitedMs() <= PROMPT_MS) return session;
+    session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
+    throw new ApiError('REQUEST_TIMED_OUT', 'the client did not wait for CONNACK');
+  }
+
+  async open(caller: Caller, request: OpenRequest): Promise<Session> {
+    const { clientId, readMs } = request;
+    this.#host ||= uuidFromBytes(this.#deps.random.bytes(16));
+    const id = { clientId, connection: { host: this.#host, serial: ++this.#lastSerial } };
+    const slot: Slot = { clientId, readMs };
+    const onClosed = (): void => void this.#slots.delete(id.connection.serial);
+    this.#slots.set(id.connection.serial, slot);
+    this.#beatLater();
+    try {
+      const state = await this.#take(caller, request, id);
+      const onDoubt = (sinceMs: number): void => this.#hurry(sinceMs);
+      const session = new Session(
+        { ...request, ...state, id, caller, onDoubt, onClosed },
+        this.#deps,
+      );
+      if (state.isResumed) await session.resume(state);
+      slot.session = session;
+      if (this.#isStopped) session.fail(sessionLost());
+      return session;
+    } catch (error) {
+      onClosed();
+      throw error;
+    }
+  }
+
+  /** The sessions of connected devices, without the internal sessions of shared subscriptions. */
+  get devices(): Session[] {
+    return [...this.#slots.values()].flatMap(({ session }) =>
+      session?.isDetached === false && session.caller !== CLUSTER ? session : [],
+    );
+  }
+
+  /**
+   * Updates which partitions the sessions read. Call it when a topic that stores MQTT messages was
+   * created or deleted, or has new partitions.
+   */
+  topicsChanged(): void {
+    for (const { session } of this.#slots.values()) session?.inbox.follow();
+  }
+
+  async stop(isAbrupt: boolean): Promise<void> {
+    const sessions = [...this.#slots.values()].flatMap(({ session }) => session ?? []);
+    const closed = Promise.all(
+      sessions.map((session) => session.end('unavailable', 'its broker was stopped')),
+    );
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    if (!isAbrupt && sessions.length > 0) await this.#atMost(STOP_MS, closed);
+    for (const session of sessions) session.fail(sessionLost());
+  }
+
+  async #take(
+    caller: Caller,
+    request: OpenRequest,
+    id: OfConnection,
+  ): Promise<SessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
+    const { clock, nodeId: broker, image, freshness } = this.#deps;
+    const { clientId, cleanStart, version, expirySeconds } = request;
+    const user = caller === CLUSTER ? '' : userOf(caller.principal);
+    const owner = sessionOwner(image(), user);
+    const client = { ...id, ...owner, broker, address: caller.address, version, expirySeconds };
+    const will = request.will && (await this.#willOf(caller, request.will));
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const previous = await callCoordinator(this.#deps, 'admit', { clientId, user }, clientId);
+      if (previous !== null && !request.mayReplace(previous)) break;
+      if (previous?.state === 'connected') await this.#predecessors.evict(previous);
+      else if (will !== undefined) {
+        const others = await this.#predecessors.withWill(will);
+        if (others.some((other) => request.mayFollow?.(other) === false)) break;
+        await Promise.all(others.map((other) => this.#predecessors.settle(other)));
+      }
+      const confirmedMs = clock.monotonicMs();
+      // A new connection needs a higher fencing epoch than the client's earlier connections, even
+      // if the coordinator has forgotten them. So the epoch is at least the wall-clock time.
+      const epoch =
+        hasEpochs(this.#deps) || previous?.epoch !== undefined
+          ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
+          : 0;
+      const wanted = {
+        client: epoch > 0 ? { ...client, epoch } : client,
+        replaces: previous?.connection,
+        cleanStart,
+        // The MQTT will message gets a higher epoch than its connection. Once the will is written,
+        // the leader therefore refuses records of that connection that arrive late.
+        will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
+      };
+      const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
+      // Do not retry a refused CONNECT that has a will message. An earlier attempt may have
+      // succeeded although its answer was lost. If another connection has taken over the session
+      // since, the will is already published, and a retry could publish it twice.
+      if (state === null && will) break;
+      if (state === null) continue;
+      // First have the coordinator write the client's pending messages (its outbox), so that the
+      // previous connection's will is written before the messages of this connection.
+      if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+      // If the session has a stored offset for a partition that this broker does not know, wait for
+      // current metadata. Otherwise a new partition would be mistaken for a deleted one.
+      if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
+        await withRetries(this.#deps, () => freshness.untilCurrent());
+      return { ...state, confirmedMs, epoch };
+    }
+    throw new ApiError(
+      'COORDINATOR_NOT_AVAILABLE',
+      'other connections are using this client id or will',
+    );
+  }
+
+  async #willOf(
+    caller: Caller,
+    { message, delaySeconds }: NonNullable<ConnectRequest['will']>,
+  ): Promise<Will> {
+    const { mapping, rights, logs } = this.#deps;
+    const { name } = message;
+    const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
+    if (refusal !== undefined) throw refusal;
+    const record = recordOf(message, utf8Encode(caller.clientId));
+    const placed = place(this.#deps, record, await logs.open(mapping.topicOf(name)));
+    if (placed instanceof ApiError) throw placed;
+    const invalid = await payloadRefusal(this.#deps, caller, message, placed.topic);
+    if (invalid !== undefined) throw invalid;
+    const entry = outboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
+    return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
+  }
+
+  #beatLater(): void {
+    if (this.#isStopped) return;
+    const { timers, clock } = this.#deps;
+    this.#timer ??= timers.after(HEARTBEAT_MS, () => {
+      this.#timer = undefined;
+      const nowMs = clock.monotonicMs();
+      for (const { session } of this.#slots.values())
+        session?.review(nowMs, this.#deps.isIsolated());
+      this.#beatAll(nowMs);
+      if (this.#slots.size > 0) this.#beatLater();
+    });
+  }
+
+  #hurry(sinceMs: number): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs > sinceMs && (this.#beatMs <= sinceMs || nowMs - this.#beatMs > HURRIED_MS))
+      this.#beatAll(nowMs);
+  }
+
+  #beatAll(nowMs: number): void {
+    const { coordinators, logger } = this.#deps;
+    this.#beatMs = nowMs;
+    const byShard = new Map<number, Map<number, Slot>>();
+    for (const [serial, slot] of this.#slots) {
+      slot.shard ??= coordinators.partitionOf(slot.clientId);
+      if (slot.shard !== undefined)
+        byShard.set(
+          slot.shard,
+          (byShard.get(slot.shard) ?? new Map<number, Slot>()).set(serial, slot),
+        );
+    }
+    for (const slots of byShard.values()) {
+      this.#beat(slots, nowMs).catch((error: unknown) =>
+        logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }),
+      );
+    }
+  }
+
+  /**
+   * Sends one heartbeat for these connections, which must have the same coordinator. Fails the
+   * sessions that it reports as lost, and marks the others as confirmed.
+   */
+  async #beat(slots: ReadonlyMap<number, Slot>, nowMs: number): Promise<void> {
+    const [{ clientId } = { clientId: '' }] = slots.values();
+    // List the MQTT sessions before the heartbeat is sent. The coordinator's answer is valid only
+    // for those, not for a client that finishes connecting in the meantime.
+    const sessions = [...slots.values()].flatMap(({ session }) => session ?? []);
+    const request = { host: this.#host, serials: [...slots.keys()], lastSerial: this.#lastSerial };
+    const lost = new Set(await this.#deps.coordinators.call(clientId, 'heartbeat', request));
+    for (const session of sessions) {
+      if (lost.has(session.id.connection.serial)) session.fail(sessionLost());
+      else session.confirmedMs = Math.max(session.confirmedMs, nowMs);
+    }
+  }
+
+  /** Waits for `work` to succeed or fail, but no longer than `ms`. */
+  #atMost(ms: number, work: Promise<unknown>): Promise<void> {
+    return new Promise((resume) => {
+      const timer = this.#deps.timers.after(ms, resume);
+      void Promise.allSettled([work]).then(() => resume(timer.cancel()));
+    });
+  }
+}

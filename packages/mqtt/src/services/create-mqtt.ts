@@ -1,0 +1,176 @@
+/** The services behind the MQTT door. Every broker has them, because any may coordinate sessions. They do nothing until they are used. */
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { MQTT_LEVEL } from '@relevo/controller/features';
+import { isFrozen } from '@relevo/controller/mirror-rules';
+import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
+import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import type {
+  Lane,
+  SessionCalls,
+  StoredClient,
+  Will,
+} from '@relevo/coordination/mqtt/session-calls';
+import { SessionShard } from '@relevo/coordination/mqtt/session-shard';
+import type { Component } from '@relevo/node/component';
+import { mqttRules } from '@relevo/node/config/mqtt-config';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import { changedTopics } from '@relevo/node/coordinators/image-catalog';
+import { MQTT_SHARE, RETAINED_SHARDS, SESSION_SHARDS } from '@relevo/node/peers/calls/mqtt';
+import { BrokerStatus } from './broker-status.ts';
+import type { Traffic } from './broker-status.ts';
+import { MqttClients } from './clients.ts';
+import { Connections } from './connections.ts';
+import type { ConnectionsDeps } from './connections.ts';
+import { FilterTree } from './filter-tree.ts';
+import { JointWrites } from './joint-writes.ts';
+import type { JointWritesDeps } from './joint-writes.ts';
+import { MappedLogs } from './mapped-logs.ts';
+import type { MappedLogsDeps } from './mapped-logs.ts';
+import { Mapping } from './mapping.ts';
+import { QueueMemory } from './message-queue.ts';
+import { OutboxWriter } from './outbox-writer.ts';
+import type { OutboxWriterDeps } from './outbox-writer.ts';
+import { RetainedMessages } from './retained-messages.ts';
+import { MqttRights } from './rights.ts';
+import { sessionHold } from './session-store.ts';
+import { Shares } from './shares.ts';
+import { Stalls } from './stalls.ts';
+import { userCatalog } from './users.ts';
+
+export interface MqttServices {
+  readonly mqtt: Pick<Connections, 'connect'>;
+  readonly mqttClients: Pick<MqttClients, 'list' | 'describe' | 'delete'>;
+}
+
+type Deps = CoordinatorsDeps &
+  Omit<MappedLogsDeps, 'retained' | 'mapping'> &
+  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'freshness' | 'isIsolated'> &
+  Pick<JointWritesDeps, 'leaders'> &
+  Pick<OutboxWriterDeps, 'producerIds'>;
+
+/**
+ * The segment size of MQTT's internal topics. It is small, because a new coordinator replays the
+ * whole segment that is not compacted yet.
+ */
+const SEGMENT_BYTES = 32 * 1024 * 1024;
+
+export function createMqtt(
+  config: NodeConfig,
+  node: Deps,
+): MqttServices & { readonly traffic: Traffic; readonly component: Component } {
+  const replicationSetting = 'offsets.topic.replication.factor';
+  const internal = {
+    brokerId: node.nodeId,
+    level: MQTT_LEVEL,
+    replicationFactor: config[replicationSetting],
+    segmentBytes: SEGMENT_BYTES,
+    topicConfig: { 'max.message.bytes': String(BATCH_BYTES_MAX) },
+  };
+  const coordinators = new Coordinators<SessionCalls, Lane>(node, {
+    ...internal,
+    call: SESSION_SHARDS,
+    partitions: 6,
+    names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
+    newShard: () =>
+      new SessionShard(
+        (will, client) => placeWill(deps, will, client),
+        userCatalog(node.image),
+        (topic) => sessionHold(node.image(), topic),
+        mapping.topics,
+        node.stateBudgets,
+      ),
+    notify: (lane, shard): void => outbox.wake(lane, shard),
+  });
+  const retained = new Coordinators<RetainedCalls, Followed>(node, {
+    ...internal,
+    call: RETAINED_SHARDS,
+    partitions: 1,
+    names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
+    newShard: (): RetainedShard => {
+      retainedMessages.stop();
+      return new RetainedShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
+    },
+    notify: (followed): void => retainedMessages.follow(followed),
+    adopted: (): void => retainedMessages.stop(),
+    lost: (): void => retainedMessages.stop(),
+  });
+  const mapping = new Mapping(mqttRules(config));
+  const logs = new MappedLogs({ ...node, retained, mapping });
+  const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
+  const status: BrokerStatus = new BrokerStatus({
+    ...node,
+    coordinators,
+    retained,
+    mapping,
+    devices: () => connections.devices,
+  });
+  const deps: Deps & ConnectionsDeps = {
+    ...node,
+    coordinators,
+    mapping,
+    logs,
+    retainedMessages,
+    status,
+    writes: new JointWrites(node),
+    stalls: new Stalls(node),
+    rights: new MqttRights(node),
+    subscriptions: new FilterTree(),
+    feeds: new Map(),
+    queueMemory: new QueueMemory(),
+    missedRecords: node.metrics.counter(
+      'relevo_mqtt_missed_records_total',
+      'Records that were deleted before an MQTT session had read them.',
+    ),
+    joinShare: node.brokerCalls.defineStream(MQTT_SHARE, (head, stream) =>
+      shares.serve(head, stream),
+    ),
+  };
+  const outbox = new OutboxWriter(deps);
+  const connections = new Connections(deps);
+  const expirySeconds = Math.floor(config['mqtt.session.expiry.max.ms'] / 1000);
+  const shares: Shares = new Shares({
+    ...deps,
+    connections,
+    expirySeconds,
+    memberInFlightMax: config['mqtt.inflight.max'],
+  });
+  const component: Component = {
+    name: 'MQTT services',
+    start: () => {
+      if (config['listener.mqtt'].length > 0) deps.stalls.watch();
+    },
+    imageChanged: (delta) => {
+      shares.dropFenced();
+      if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
+        connections.topicsChanged();
+      // An idle device would not notice a freeze, and would take its DISCONNECT for accepted.
+      if (delta.reconfiguredTopics.some(({ id }) => isFrozen(node.image(), id)))
+        for (const session of connections.devices) session.checkHolds();
+    },
+    stop: async (isAbrupt) => {
+      await connections.stop(isAbrupt);
+      for (const part of [coordinators, retained, retainedMessages, deps.stalls, status])
+        part.stop();
+    },
+  };
+  return {
+    mqtt: connections,
+    traffic: status.traffic,
+    mqttClients: new MqttClients({ ...deps, connections }),
+    component,
+  };
+}
+
+function placeWill(
+  { rights, image, mapping }: ConnectionsDeps,
+  will: Will,
+  { address }: StoredClient,
+): number | undefined {
+  const { principal, clientId, host = '', name, topic } = will;
+  const caller = { principal, clientId, host, address, listener: '', protocol: 'mqtt' };
+  if (rights.publishRefusal(caller, name, topic) !== undefined) return undefined;
+  const partitions = image().topicsByName.get(topic)?.partitions.length;
+  return partitions === undefined ? will.partition : mapping.partitionOf(name, partitions);
+}

@@ -1,0 +1,107 @@
+/**
+ * The interface between the MQTT door and the services. The door has already validated all requests
+ * against the MQTT standard.
+ */
+import type { ApiError } from '@relevo/base/errors';
+import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
+
+/** The fields of an MQTT CONNECT. The client id is in the `Caller`, and is not empty. */
+export interface ConnectRequest {
+  readonly version: '3.1' | '3.1.1' | '5';
+  readonly cleanStart: boolean;
+  /** How long the session outlives the connection. The door has applied the broker's limit. */
+  readonly expirySeconds: number;
+  readonly receiveMaximum: number;
+  readonly will?: { readonly message: Message; readonly delaySeconds: number } | undefined;
+}
+
+/**
+ * Describes the arrival of a CONNECT. It is used to detect a stale one, whose device may have given
+ * up and connected again.
+ */
+export interface Arrival {
+  /** When the CONNECT was read from the socket, by the monotonic clock. */
+  readonly readMs: number;
+  readonly isAbandoned: () => boolean;
+}
+
+export interface SubscribeRequest {
+  /** The topic filter as the client has written it, with any `$share/GROUP/`. */
+  readonly filter: string;
+  readonly qos: Qos;
+  readonly noLocal: boolean;
+  readonly retainAsPublished: boolean;
+  /** Retained messages are sent: 0 always, 1 if the subscription is new, 2 never. */
+  readonly retainHandling: 0 | 1 | 2;
+  readonly identifier?: number | undefined;
+}
+
+/** A PUBLISH for the device. Its fields replace those of `message`, which all receivers share. */
+export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySeconds'> {
+  readonly message: Message;
+  /** The MQTT packet identifier, or 0 with QoS 0. */
+  readonly packetId: number;
+  readonly isDuplicate: boolean;
+  readonly identifiers: readonly number[];
+}
+
+/**
+ * A device's connection, as the MQTT protocol handler offers it to the session. It is called only
+ * between `DeviceSession.start` and `DeviceSession.close`.
+ */
+export interface Device {
+  /**
+   * Whether the connection has room for more. If not, deliver nothing until
+   * `DeviceSession.drained`.
+   */
+  readonly hasRoom: boolean;
+  /** Sends a PUBLISH. Returns false, and sends nothing, if it is larger than the device accepts. */
+  deliver(delivery: Delivery): boolean;
+  /** Sends PUBREL. */
+  release(packetId: number): void;
+  /** Handles the packets that only wait for the broker's thread, out of turn. That may close the session. */
+  catchUp?(): void;
+  /** Closes the client's network connection. Called when its MQTT session has closed itself. */
+  end(cause: 'takenOver' | 'unavailable', reason: string): void;
+}
+
+export interface Farewell {
+  /** Why the connection has ended, as shown to operators, such as "keep-alive expired". */
+  readonly reason: string;
+  readonly sendsWill: boolean;
+  /** A new session expiry interval, which replaces that of the `ConnectRequest`. */
+  readonly expirySeconds?: number | undefined;
+}
+
+/**
+ * A connected device's session, as the MQTT protocol handler (door) uses it. Requests take effect,
+ * and are answered, in the order of the calls; the door limits how many wait. A refusal is final:
+ * TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED, MESSAGE_TOO_LARGE, POLICY_VIOLATION for a
+ * limit, or the error of the log append. After a retriable error, the session ends the connection
+ * instead of refusing the request.
+ */
+export interface DeviceSession {
+  readonly isResumed: boolean;
+  /** Starts the deliveries to the device. Call it when CONNACK is sent. */
+  start(device: Device): void;
+  /**
+   * Writes a PUBLISH, and calls `done` when the record is on all in-sync replicas or refused. The
+   * session keeps the message's bytes, so the caller must not reuse them.
+   */
+  publish(message: Message, packetId: number, done: (refusal?: ApiError) => void): void;
+  /** Handles a PUBREL from the device, which frees the packet id of a QoS 2 message. */
+  release(packetId: number, done: () => void): void;
+  subscribe(
+    requests: readonly SubscribeRequest[],
+    done: (granted: readonly (Qos | ApiError)[]) => void,
+  ): void;
+  unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void;
+  /** Handles the device's answer to a delivery. `isRefusal` means a reason code of 0x80 or more. */
+  acknowledge(kind: 'puback' | 'pubrec' | 'pubcomp', packetId: number, isRefusal: boolean): void;
+  drained(): void;
+  /**
+   * Detaches the session from its connection; call it even if `start` was not called. Earlier
+   * requests are still carried out and answered. Further calls do nothing.
+   */
+  close(farewell: Farewell): void;
+}

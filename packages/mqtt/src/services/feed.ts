@@ -1,0 +1,217 @@
+/**
+ * Reads one partition for all sessions of this broker. It has two readers, however many sessions there are:
+ *
+ *     live ──(its inbox refuses a message)──> behind ──(reaches the live reader)──> live
+ *
+ * The live reader follows the log's end and waits for nobody, and a session costs it nothing until
+ * a message matches. The catch-up reader reads for the sessions that are behind and have room
+ * again, and each read serves all sessions whose position it covers.
+ */
+import type { Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
+import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import { FilterTree } from './filter-tree.ts';
+import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
+import type { Mapping } from './mapping.ts';
+import { messageIn } from './messages.ts';
+import type { Subscriber, Subscription } from './subscription.ts';
+
+/**
+ * After this many records and subscription matches, a reader yields to the event loop, so that
+ * other work such as the broker's heartbeat can run.
+ */
+const MATCHES_PER_TURN = 20_000;
+
+export interface FeedDeps {
+  readonly timers: Timers;
+  readonly logs: MappedLogs;
+  readonly mapping: Mapping;
+  /** The subscriptions of all sessions on this broker. */
+  readonly subscriptions: FilterTree<Subscription>;
+}
+
+interface Cursor {
+  readonly subscriber: Subscriber;
+  /**
+   * The lowest offset that the subscriber may still get. It is not advanced while the subscriber
+   * keeps up with the shared reader at the log's end.
+   */
+  next: number;
+  reader: 'live' | 'waiting' | 'catchingUp';
+}
+
+export class Feed {
+  readonly partition: Partition;
+  readonly #deps: FeedDeps;
+  readonly #cursors = new Map<Subscriber, Cursor>();
+  /**
+   * The positions of the subscribers that lag behind the shared reader at the log's end. The one
+   * that has waited longest comes first.
+   */
+  readonly #behind = new Set<Cursor>();
+  readonly #stop = new AbortController();
+  #next: number;
+  #isCatchingUp = false;
+
+  /** Starts reading the partition's new records, from its end offset `end`. */
+  constructor(partition: Partition, end: number, deps: FeedDeps) {
+    this.partition = partition;
+    this.#next = end;
+    this.#deps = deps;
+    void this.#follow();
+  }
+
+  get isStopped(): boolean {
+    return this.#stop.signal.aborted;
+  }
+
+  join(subscriber: Subscriber, next: number): void {
+    const cursor: Cursor = { subscriber, next, reader: 'live' };
+    this.#cursors.set(subscriber, cursor);
+    this.#place(cursor, next);
+    this.wake(subscriber);
+  }
+
+  /** Removes a subscriber. The feed stops when its last subscriber leaves. */
+  leave(subscriber: Subscriber): void {
+    const cursor = this.#cursors.get(subscriber);
+    if (cursor !== undefined) this.#behind.delete(cursor);
+    this.#cursors.delete(subscriber);
+    if (this.#cursors.size === 0) this.#stop.abort();
+  }
+
+  /**
+   * Returns the offset below which all records were offered to the subscriber. For an unknown
+   * subscriber, returns the position of the shared reader that follows the log's end.
+   */
+  positionOf(subscriber: Subscriber): number {
+    const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
+    return reader === 'live' ? Math.max(next, this.#next) : next;
+  }
+
+  /** Resumes reading for a subscriber that is behind, and may have room again. */
+  wake(subscriber: Subscriber): void {
+    if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting')
+      void this.#catchUp();
+  }
+
+  async #follow(): Promise<void> {
+    const { logs, timers, subscriptions } = this.#deps;
+    for (let chunk; (chunk = await logs.read(this.partition, this.#next, this.#stop.signal));) {
+      if (chunk.next < this.#next) this.#truncate(chunk.next);
+      if (chunk.isGap)
+        this.#reportGap(
+          [...this.#cursors.values()].filter(({ reader }) => reader === 'live'),
+          chunk,
+        );
+      for (let { records } = chunk; ; await nextTurn(timers)) {
+        records = this.#offer(records, subscriptions, 'live');
+        this.#next = records[0]?.offset ?? chunk.next;
+        if (records.length === 0) break;
+      }
+    }
+  }
+
+  async #catchUp(): Promise<void> {
+    const { logs, timers } = this.#deps;
+    this.#isCatchingUp = true;
+    for (let turn = 0; ; turn++) {
+      const wanted = this.#wanting().map(({ next }) => next);
+      if (wanted[0] === undefined) break;
+      // Reads for lagging subscribers alternate between two start offsets. Odd turns start at the
+      // lowest offset that any of them needs, so that more and more of them share one read. Even
+      // turns serve the subscriber that has waited longest, so that it does not starve.
+      let from = turn % 2 === 0 ? wanted[0] : wanted.reduce((a, b) => Math.min(a, b));
+      const chunk = await logs.read(this.partition, from, this.#stop.signal);
+      if (chunk === undefined) break;
+      if (chunk.next < from) this.#truncate(chunk.next);
+      for (let { records } = chunk; from < chunk.next; await nextTurn(timers)) {
+        records = this.#serveBehind({ ...chunk, records }, from);
+        from = records[0]?.offset ?? chunk.next;
+      }
+    }
+    this.#isCatchingUp = false;
+  }
+
+  /**
+   * Offers `chunk`, which was read from the log at the offset `from`, to the lagging subscribers
+   * whose next offset lies within the chunk. Returns the records that are left for the next turn of
+   * the event loop.
+   */
+  #serveBehind(chunk: Chunk, from: number): readonly ConsumedRecord[] {
+    const served = this.#wanting().filter(({ next }) => next >= from && next < chunk.next);
+    const tree = new FilterTree<Subscription>();
+    for (const cursor of served) {
+      cursor.reader = 'catchingUp';
+      for (const subscription of cursor.subscriber.subscriptions.values()) tree.add(subscription);
+    }
+    if (chunk.isGap) this.#reportGap(served, chunk);
+    const rest = this.#offer(chunk.records, tree, 'catchingUp');
+    for (const cursor of served) {
+      const reached = cursor.reader === 'catchingUp' ? (rest[0]?.offset ?? chunk.next) : 0;
+      this.#place(cursor, Math.max(cursor.next, reached));
+    }
+    return rest;
+  }
+
+  /**
+   * Offers records to the matching subscribers that `reader` serves. A subscriber that refuses a
+   * record is treated as lagging. Returns the records that are left for the next turn of the event
+   * loop.
+   */
+  #offer(
+    records: readonly ConsumedRecord[],
+    tree: FilterTree<Subscription>,
+    reader: Cursor['reader'],
+  ): readonly ConsumedRecord[] {
+    const { topic, key: partition } = this.partition;
+    let matches = 0;
+    for (const [at, record] of records.entries()) {
+      if (++matches > MATCHES_PER_TURN) return records.slice(at);
+      const { offset, timestampMs } = record;
+      const name = this.#deps.mapping.nameOf(topic, record);
+      if (name === undefined) continue;
+      let message: LoggedMessage | undefined;
+      tree.match(name, (subscription) => {
+        matches++;
+        const cursor = this.#cursors.get(subscription.subscriber);
+        if (cursor?.reader !== reader || offset < cursor.next) return;
+        message ??= messageIn(record, name, { topic, partition, offset, timestampMs });
+        if (cursor.subscriber.offer(message, subscription)) return;
+        cursor.next = offset;
+        cursor.reader = 'waiting';
+        this.#behind.add(cursor);
+      });
+    }
+    return [];
+  }
+
+  #wanting(): Cursor[] {
+    return [...this.#behind].filter(({ subscriber, next }) =>
+      subscriber.wants(this.partition.key, next),
+    );
+  }
+
+  #place(cursor: Cursor, next: number): void {
+    cursor.next = next;
+    cursor.reader = next >= this.#next ? 'live' : 'waiting';
+    this.#behind.delete(cursor);
+    if (cursor.reader === 'waiting') this.#behind.add(cursor);
+  }
+
+  #reportGap(cursors: readonly Cursor[], { next }: Chunk): void {
+    for (const { subscriber } of cursors) {
+      const count = next - this.positionOf(subscriber);
+      if (count > 0) subscriber.missed(this.partition, count);
+    }
+  }
+
+  #truncate(end: number): void {
+    for (const cursor of this.#cursors.values()) {
+      this.#place(cursor, Math.min(end, this.positionOf(cursor.subscriber)));
+      cursor.subscriber.truncated(this.partition.key, end);
+      this.wake(cursor.subscriber);
+    }
+  }
+}

@@ -1,0 +1,408 @@
+/**
+ * A session's subscriptions, its position in each partition, and the messages that it has read there.
+ *
+ * A new MQTT subscription starts at each partition's end offset, and gets the messages that were
+ * retained as of that offset. A retained message is delivered after all earlier records, and before
+ * all later records with its MQTT topic name. So a device never gets an old value after a newer
+ * one.
+ */
+import { partitionName } from '@relevo/base/ids';
+import type { Counter, Logger } from '@relevo/base/ports';
+import { sleepOrYield } from '@relevo/base/sleep';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  Offsets,
+  Progress,
+  SessionState,
+  StoredSubscription,
+} from '@relevo/coordination/mqtt/session-calls';
+import { covers } from '@relevo/domain/mqtt-names';
+import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import { asksForStatus } from './broker-status.ts';
+import type { BrokerStatus } from './broker-status.ts';
+import type { SubscribeRequest } from './device.ts';
+import { Feed } from './feed.ts';
+import type { FeedDeps } from './feed.ts';
+import type { Partition } from './mapped-logs.ts';
+import { MessageQueue } from './message-queue.ts';
+import type { QueueMemory, Queued } from './message-queue.ts';
+import { mayReturn, offsetIn, topicAt } from './restored-topics.ts';
+import { RetainedBacklog } from './retained-backlog.ts';
+import type { Query } from './retained-backlog.ts';
+import type { RetainedMessages } from './retained-messages.ts';
+import { hasEpochs } from './session-store.ts';
+import type { Subscriber, Subscription } from './subscription.ts';
+
+/**
+ * An MQTT session that lags behind reads from the log again once its delivery queue is filled to
+ * less than this fraction. A fuller queue has too little room to be worth a read.
+ */
+const WANTS_BELOW_LOAD = 0.25;
+const POLL_MAX_MS = 200;
+
+export interface InboxDeps extends FeedDeps {
+  readonly logger: Logger;
+  readonly image: () => ClusterImage;
+  readonly status: BrokerStatus;
+  readonly retainedMessages: RetainedMessages;
+  /** The partition readers that all sessions of this broker share, by partition key. */
+  readonly feeds: Map<string, Feed>;
+  readonly queueMemory: QueueMemory;
+  readonly missedRecords: Counter;
+}
+
+export interface InboxOwner {
+  readonly clientId: string;
+  readonly isDetached: boolean;
+  /** Tells the session that messages are waiting, or that its progress has changed. */
+  wake(): void;
+  fail(error: unknown): void;
+}
+
+export class Inbox implements Subscriber {
+  readonly subscriptions: Map<string, Subscription> = new Map();
+  readonly #owner: InboxOwner;
+  readonly #deps: InboxDeps;
+  readonly #feeds = new Map<string, Feed>();
+  /** The positions in deleted topics, where the session goes on if the deletion is undone. */
+  #hidden: Offsets = {};
+  /** The restored partitions whose start is being looked up, by key. */
+  readonly #awaited = new Map<string, Partition>();
+  readonly #queue: MessageQueue;
+  readonly #retained = new RetainedBacklog();
+  #isSendingRetained = false;
+  /**
+   * The partitions' end offsets at the time when the session was resumed. Earlier records came
+   * before this connection.
+   */
+  #resumedAt: Offsets = {};
+  #missedRecords = 0;
+  #topics: readonly string[] = [];
+
+  constructor(owner: InboxOwner, deps: InboxDeps) {
+    this.#owner = owner;
+    this.#deps = deps;
+    this.#queue = new MessageQueue(deps.queueMemory);
+  }
+
+  /** The topics that the session reads. */
+  get topics(): readonly string[] {
+    return this.#topics;
+  }
+
+  get progress(): Pick<Progress, 'positions' | 'topics' | 'retained' | 'missedRecords'> {
+    const positions: Record<string, number> = {};
+    for (const { message, from } of this.#queue.items) {
+      const hasPosition = this.#feeds.has(message.partition) || message.partition in this.#hidden;
+      if (from === 'log' && hasPosition) positions[message.partition] ??= message.offset;
+    }
+    for (const [key, feed] of this.#feeds) positions[key] ??= feed.positionOf(this);
+    for (const [key, offset] of Object.entries(this.#hidden)) positions[key] ??= offset;
+    return {
+      positions,
+      topics: this.#topics,
+      retained: this.#retained.stored(hasEpochs(this.#deps)),
+      missedRecords: this.#missedRecords,
+    };
+  }
+
+  get storedSubscriptions(): StoredSubscription[] {
+    const { positions } = this.progress;
+    return [...this.subscriptions.values()].map(({ options }) => {
+      const ahead = Object.entries(options.from).filter(
+        ([key, offset]) => offset > (positions[key] ?? offset),
+      );
+      return { ...options, from: Object.fromEntries(ahead) };
+    });
+  }
+
+  /**
+   * Restores the subscriptions and positions of a stored session. `ends` are the end offsets of the
+   * subscriptions' topics.
+   */
+  resume({ subscriptions, progress }: SessionState, ends: Offsets): void {
+    this.#resumedAt = ends;
+    this.#missedRecords = progress?.missedRecords ?? 0;
+    for (const options of subscriptions) this.#add(options);
+    this.#retained.restore(progress?.retained ?? []);
+    // After an unclean leader election, the session's stored offsets may be beyond the log end.
+    for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
+    this.follow(ends, (partition) => {
+      // The session has no stored offset for a topic that a new MQTT mapping rule has added. Read
+      // such a topic from where MQTT first used it, so that its older records are not delivered.
+      const stored =
+        offsetIn(this.#deps.image(), progress?.positions ?? {}, partition.key) ??
+        (progress?.topics.includes(partition.topic)
+          ? undefined
+          : this.#deps.logs.origin(partition));
+      return stored === undefined ? undefined : Math.min(stored, ends[partition.key] ?? stored);
+    });
+    this.#keepHidden(Object.entries(progress?.positions ?? {}));
+    void this.#sendRetained();
+  }
+
+  /**
+   * Adds or replaces subscriptions. `ends` are the end offsets of their topics, also of deleted ones.
+   * `status` has the broker's `$SYS` values, if a request asks for them.
+   */
+  subscribe(
+    requests: readonly SubscribeRequest[],
+    ends: Offsets,
+    status: readonly LoggedMessage[],
+  ): void {
+    const from: Record<string, number> = {};
+    for (const [key, end] of Object.entries(ends))
+      from[key] = Math.max(end, this.#deps.feeds.get(key)?.positionOf(this) ?? 0);
+    for (const { retainHandling, ...options } of requests) {
+      const { filter } = options;
+      const known = this.subscriptions.get(filter);
+      if (known === undefined) this.#add({ ...options, from });
+      else known.options = { ...options, from: known.options.from };
+      if (retainHandling === 2 || (retainHandling === 1 && known !== undefined)) continue;
+      this.#retained.add({ filter, before: from, after: '' });
+      if (asksForStatus(options))
+        this.#pushStatus(status, [{ options: { ...options, from } }], 'retained');
+    }
+    this.follow(from, ({ key }) => from[key]);
+    this.#keepHidden(Object.entries({ ...from, ...this.#hidden }));
+    void this.#sendRetained();
+  }
+
+  /**
+   * Removes a subscription, and returns whether it existed. Messages that were already read are
+   * still sent. Call `follow` afterwards.
+   */
+  unsubscribe(filter: string): boolean {
+    const subscription = this.subscriptions.get(filter);
+    if (subscription !== undefined) this.#deps.subscriptions.delete(subscription);
+    this.#retained.cancel(filter);
+    return this.subscriptions.delete(filter);
+  }
+
+  /**
+   * Updates which partitions the session reads, to match its subscriptions. `startOf` gives the
+   * start offset in an added partition. By default that is 0, unless the topic was restored.
+   */
+  follow(ends: Offsets = {}, startOf?: (partition: Partition) => number | undefined): void {
+    const { logs, feeds } = this.#deps;
+    const image = this.#deps.image();
+    this.#topics = [...new Set([...this.subscriptions.values()].flatMap((one) => one.topics))];
+    const unwanted = new Map(this.#feeds);
+    const unawaited = new Set(this.#awaited.keys());
+    for (const partition of this.#topics.flatMap((topic) => logs.partitions(topic))) {
+      const { key } = partition;
+      if (unwanted.delete(key) || unawaited.delete(key)) continue;
+      const start = offsetIn(image, this.#hidden, key) ?? startOf?.(partition);
+      if (start === undefined && topicAt(image, key)?.restoredAfterEpochs)
+        this.#joinRestored(partition);
+      else this.#join(partition, start ?? 0, ends[key]);
+    }
+    for (const key of unawaited) this.#awaited.delete(key);
+    const left = Object.entries(this.#hidden);
+    for (const [key, feed] of unwanted) {
+      left.push([key, feed.positionOf(this)]);
+      this.#feeds.delete(key);
+      feed.leave(this);
+      if (feed.isStopped) feeds.delete(key);
+    }
+    this.#keepHidden(left);
+  }
+
+  close(): void {
+    this.#deps.status.unwatch(this);
+    for (const filter of this.subscriptions.keys()) this.unsubscribe(filter);
+    this.follow();
+    this.#queue.clear();
+  }
+
+  offer(message: LoggedMessage, subscription: Subscription): boolean {
+    const { partition, offset } = message;
+    const { from, noLocal, qos } = subscription.options;
+    if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId))
+      return true;
+    // Skip QoS 0 messages that were written before this connection resumed the session. QoS 0 means
+    // at most once, and an earlier connection may already have received them.
+    if ((qos === 0 || message.qos === 0) && offset < (this.#resumedAt[partition] ?? 0)) return true;
+    const last = this.#queue.items.at(-1);
+    if (last?.message === message) last.subscriptions.push(subscription);
+    else if (this.#queue.load >= 1 || this.#retained.hold(message)) return false;
+    else this.push({ message, subscriptions: [subscription], from: 'log' });
+    return true;
+  }
+
+  statusMeasured(messages: readonly LoggedMessage[]): void {
+    const asking = [...this.subscriptions.values()].filter(asksForStatus);
+    if (asking.length === 0) this.#deps.status.unwatch(this);
+    this.#pushStatus(messages, asking, 'log');
+  }
+
+  push(item: Queued): void {
+    this.#queue.push(item);
+    this.#owner.wake();
+  }
+
+  /**
+   * Removes the next message from the queue, so that the session's position moves past it. Call
+   * `refill` afterwards, to resume reading.
+   */
+  take(): Queued | undefined {
+    const item = this.#queue.shift();
+    if (item?.query !== undefined) item.query.after = item.message.name;
+    return item;
+  }
+
+  refill(): void {
+    if (this.#queue.load < WANTS_BELOW_LOAD)
+      for (const feed of this.#feeds.values()) feed.wake(this);
+  }
+
+  wants(partition: string, offset: number): boolean {
+    return this.#queue.load < WANTS_BELOW_LOAD && !this.#retained.isHeld(partition, offset);
+  }
+
+  missed({ topic, number }: Partition, records: number): void {
+    this.#missedRecords += records;
+    this.#deps.missedRecords.add(records);
+    this.#deps.logger.warn('records were deleted before an MQTT session had read them', {
+      clientId: this.#owner.clientId,
+      partition: partitionName(topic, number),
+      records,
+      do: `keep ${topic} for as long as devices stay away: see its retention.ms and retention.bytes`,
+    });
+    this.#owner.wake();
+  }
+
+  truncated(partition: string, end: number): void {
+    const cut = (offsets: Offsets): Offsets =>
+      (offsets[partition] ?? 0) > end ? { ...offsets, [partition]: end } : offsets;
+    this.#resumedAt = cut(this.#resumedAt);
+    this.#retained.moveOffsets(cut);
+    for (const one of this.subscriptions.values())
+      one.options = { ...one.options, from: cut(one.options.from) };
+  }
+
+  #join(partition: Partition, start: number, end = start): void {
+    const { feeds, image } = this.#deps;
+    const { key } = partition;
+    for (const one of topicAt(image(), key)?.restoredAfterEpochs
+      ? this.subscriptions.values()
+      : []) {
+      const { from } = one.options;
+      const offset = key in from ? undefined : offsetIn(image(), from, key);
+      if (offset !== undefined) one.options = { ...one.options, from: { ...from, [key]: offset } };
+    }
+    const feed = feeds.get(key) ?? new Feed(partition, end, this.#deps);
+    feeds.set(key, feed);
+    this.#feeds.set(key, feed);
+    feed.join(this, start);
+  }
+
+  #joinRestored(partition: Partition): void {
+    const { key } = partition;
+    this.#awaited.set(key, partition);
+    const isWanted = (): boolean => this.#awaited.get(key) === partition;
+    this.#deps.logs.restoredStart(partition).then(
+      (start) => {
+        if (!isWanted()) return;
+        this.#awaited.delete(key);
+        this.#join(partition, start, this.#resumedAt[key]);
+      },
+      (error: unknown) => {
+        if (isWanted()) this.#owner.fail(error);
+      },
+    );
+  }
+
+  #keepHidden(positions: readonly [key: string, offset: number][]): void {
+    const [image, names] = [this.#deps.image(), new Set(this.#topics)];
+    const kept = positions.filter(([key]) => {
+      const topic = topicAt(image, key);
+      return topic !== undefined && (topic.deletion !== undefined || mayReturn(topic, names));
+    });
+    this.#hidden = Object.fromEntries(kept);
+  }
+
+  #add(options: StoredSubscription): void {
+    const { filter } = options;
+    const subscription = {
+      filter,
+      options,
+      subscriber: this,
+      topics: this.#deps.mapping.topicsOf(filter),
+    };
+    this.subscriptions.set(filter, subscription);
+    this.#deps.subscriptions.add(subscription);
+    if (asksForStatus(options)) this.#deps.status.watch(this);
+  }
+
+  /**
+   * Queues the `$SYS` values that the subscriptions match. A device whose queue is full misses
+   * them, and gets later ones.
+   */
+  #pushStatus(
+    messages: readonly LoggedMessage[],
+    asking: Queued['subscriptions'],
+    from: Queued['from'],
+  ): void {
+    for (const message of messages) {
+      const subscriptions = asking.filter(({ options }) => covers(options.filter, message.name));
+      if (subscriptions.length > 0 && this.#queue.load < 1)
+        this.push({ message, subscriptions, from });
+    }
+  }
+
+  async #sendRetained(): Promise<void> {
+    if (this.#isSendingRetained) return;
+    this.#isSendingRetained = true;
+    while (!this.#owner.isDetached) {
+      const [first, ...more] = this.#retained.nextRound();
+      if (first === undefined) break;
+      await this.#sendRound(first, more);
+      this.refill();
+    }
+    this.#isSendingRetained = false;
+  }
+
+  async #sendRound(first: Query, more: readonly Query[]): Promise<void> {
+    const backlog = this.#retained;
+    const pages = await this.#deps.retainedMessages.find(
+      first,
+      more.map(({ filter }) => filter),
+    );
+    const answered = pages.map((page, at) => ({ ...page, query: more[at - 1] ?? first }));
+    if (pages.some(({ messages }) => messages.length > 0)) {
+      const hasReached = (): boolean =>
+        [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
+      // Send a new subscription's retained messages only after the session has read all records
+      // written before the SUBSCRIBE. Stop waiting if one of those records is itself waiting for
+      // another subscription's retained messages, which must then be sent first.
+      await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
+      if (!hasReached() || this.#owner.isDetached) return;
+      for (const { query, messages } of answered) {
+        const subscription = this.subscriptions.get(query.filter);
+        if (subscription === undefined || !backlog.has(query)) continue;
+        for (const message of messages)
+          this.push({ message, subscriptions: [subscription], from: 'retained', query });
+      }
+      await this.#until(() => this.#queue.items.every(({ query }) => query === undefined));
+      if (this.#owner.isDetached) return;
+    }
+    for (const { query, after } of answered) {
+      if (after === undefined) backlog.finish(query);
+      else query.after = after;
+    }
+  }
+
+  /**
+   * Waits until the condition holds or the connection ends. It polls, because the partition reader
+   * that MQTT sessions share does not notify a session when its read position advances.
+   */
+  async #until(condition: () => boolean): Promise<void> {
+    for (
+      let ms = 0;
+      !condition() && !this.#owner.isDetached;
+      ms = Math.min(2 * ms + 1, POLL_MAX_MS)
+    )
+      await sleepOrYield(this.#deps.timers, ms);
+  }
+}

@@ -1,0 +1,92 @@
+/** Maps MQTT topic names to the Relevo topics and partitions that store their messages. */
+import { utf8Encode, utf8Length } from '@relevo/base/bytes';
+import { covers, isMqttName, overlap } from '@relevo/domain/mqtt-names';
+import type { MqttRule } from '@relevo/node/config/mqtt-config';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import { partitionForKey } from '@relevo/record/murmur2';
+import { keyOf } from './messages.ts';
+
+const DEFAULT_TOPIC = 'mqtt';
+const NAME_BYTES_MAX = 65_535;
+
+export class Mapping {
+  readonly #rules: readonly MqttRule[];
+  readonly #hasLevels: boolean;
+
+  constructor(rules: readonly MqttRule[]) {
+    this.#rules = rules;
+    this.#hasLevels = rules.some(({ levels }) => levels !== undefined);
+  }
+
+  /** Returns the topic that stores the messages with this MQTT name. */
+  topicOf(name: string): string {
+    return this.#ruleOf(name)?.topic ?? DEFAULT_TOPIC;
+  }
+
+  /**
+   * Returns the partition for an MQTT name, by hashing the name or the levels that its rule
+   * chooses. `key` is the name as bytes.
+   */
+  partitionOf(name: string, partitions: number, key: Uint8Array = utf8Encode(name)): number {
+    const levels = this.#hasLevels ? this.#ruleOf(name)?.levels : undefined;
+    if (levels === undefined) return partitionForKey(key, partitions);
+    const chosen = name.split('/').filter((_, at) => levels.includes(at + 1));
+    return partitionForKey(utf8Encode(chosen.join('/')), partitions);
+  }
+
+  /** Returns the topics to which messages that match the filter are written. */
+  targetsOf(filter: string): string[] {
+    const topics = new Set<string>();
+    for (const rule of this.#rules) {
+      if (overlap(rule.filter, filter)) topics.add(rule.topic);
+      if (covers(rule.filter, filter)) return [...topics];
+    }
+    return [...topics.add(DEFAULT_TOPIC)];
+  }
+
+  /**
+   * Returns the topics that a subscription to `filter` must read. `targetsOf` gives only the topics
+   * that new messages go to. This also includes topics in which matching messages may have been
+   * stored before a mapping rule was added.
+   */
+  topicsOf(filter: string): string[] {
+    const rules = this.#rules.filter((rule) => overlap(rule.filter, filter));
+    return [...new Set([...rules.map(({ topic }) => topic), DEFAULT_TOPIC])];
+  }
+
+  get topics(): string[] {
+    return [DEFAULT_TOPIC, ...this.#rules.map(({ topic }) => topic)];
+  }
+
+  isMapped(topic: string): boolean {
+    return topic === DEFAULT_TOPIC || this.#rules.some((rule) => rule.topic === topic);
+  }
+
+  /**
+   * Returns the MQTT topic name under which a record is delivered, or undefined if there is none.
+   * It tries the record's key, then `TOPIC/KEY`, then `TOPIC`, and takes the first name that
+   * matches one of `topic`'s own mapping rules. So a producer cannot use a key to reach the
+   * subscribers of a topic that it may not write to. Only the default topic may carry any name,
+   * because it can hold messages from before their rule was added.
+   */
+  nameOf(topic: string, record: ConsumedRecord): string | undefined {
+    const key = keyOf(record) ?? '';
+    if (this.#carries(topic, key)) return key;
+    const below = `${topic}/${key}`;
+    if (key !== '' && this.#carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
+      return below;
+    return this.#carries(topic, topic) ? topic : undefined;
+  }
+
+  #ruleOf(name: string): MqttRule | undefined {
+    return this.#rules.find(({ filter }) => covers(filter, name));
+  }
+
+  #carries(topic: string, name: string): boolean {
+    return (
+      isMqttName(name) &&
+      (topic === DEFAULT_TOPIC ||
+        this.#rules.some((rule) => rule.topic === topic && covers(rule.filter, name)))
+    );
+  }
+}

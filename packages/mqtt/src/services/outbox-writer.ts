@@ -1,0 +1,140 @@
+/**
+ * Writes wills and QoS 2 messages to their topics, exactly once. Until then they wait in the
+ * outboxes of this broker's session coordinators: see `coordination/src/mqtt/outbox.ts`.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
+import type { LiveTopic } from '@relevo/controller/image';
+import { isFrozen } from '@relevo/controller/mirror-rules';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import type { ProducerIds } from '@relevo/services/core/producer-ids';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
+import { portionsOf } from '@relevo/services/relay/portions';
+import { unpackRecord } from './messages.ts';
+import type { PublisherDeps } from './publisher.ts';
+import { hasEpochs } from './session-store.ts';
+
+const BATCH_BYTES = 1024 * 1024;
+
+export interface OutboxWriterDeps extends PublisherDeps {
+  readonly logger: Logger;
+  readonly producerIds: Pick<ProducerIds, 'take'>;
+}
+
+interface Writer {
+  isBusy: boolean;
+  hasMore: boolean;
+  /**
+   * The producer id and epoch that this writer last proposed to the session coordinator for writing
+   * its pending MQTT messages. No other writer uses this id, so the epoch can be fenced only by
+   * this writer's own next batch.
+   */
+  producer?: BatchProducer;
+}
+
+export class OutboxWriter {
+  readonly #deps: OutboxWriterDeps;
+  readonly #writers = new Map<string, Writer>();
+
+  constructor(deps: OutboxWriterDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Starts writing the MQTT wills and QoS 2 messages that a session coordinator holds for one
+   * partition. A failed write is not retried here, because the coordinator repeats this call as
+   * long as messages are waiting.
+   */
+  wake({ topic, partition }: Lane, shard: number): void {
+    const image = this.#deps.image();
+    const id = image.topicsByName.get(topic)?.id;
+    // A mirror may still replace the lane, so none of its batches may be on their way.
+    if (id !== undefined && (readOnlyTopic(image, id) || isFrozen(image, id))) return;
+    const name = partitionName(topic, partition);
+    const key = `${shard} ${name}`;
+    const writer = this.#writers.get(key) ?? { isBusy: false, hasMore: true };
+    this.#writers.set(key, writer);
+    writer.hasMore = true;
+    if (writer.isBusy) return;
+    writer.isBusy = true;
+    this.#run(writer, { topic, partition }, shard).catch((error: unknown) => {
+      writer.isBusy = false;
+      this.#deps.logger.warn('wills and QoS 2 messages wait for the log', {
+        partition: name,
+        reason: messageOf(error),
+      });
+    });
+  }
+
+  async #run(writer: Writer, lane: Lane, shard: number): Promise<void> {
+    const { coordinators, producerIds, logs, relay } = this.#deps;
+    let isRefused = false;
+    for (let written: BatchProducer | undefined; writer.hasMore || written !== undefined;) {
+      const last = writer.producer;
+      const producer =
+        last && last.epoch < PRODUCER_EPOCH_MAX
+          ? { id: last.id, epoch: last.epoch + 1 }
+          : await producerIds.take({ isLasting: true });
+      const topic = await logs.open(lane.topic);
+      const bytesMax =
+        Math.min(BATCH_BYTES, relay.producer.layoutOf(topic).batchBytes) - BATCH_OVERHEAD;
+      writer.producer = producer;
+      writer.hasMore = false;
+      const batch = await coordinators.callShard(shard, 'nextBatch', {
+        lane,
+        written,
+        isRefused,
+        producer,
+        bytesMax,
+      });
+      isRefused = false;
+      if (batch !== null)
+        await this.#write(
+          await relay.producer.topic(lane.topic, [lane]),
+          lane,
+          batch.producer,
+          batch.entries,
+        ).catch((error: unknown) => {
+          // A promotion makes the producer ids in the copied log valid. So a batch from a mirror's
+          // source whose id is unknown was never written.
+          isRefused =
+            'rowId' in batch.producer &&
+            error instanceof ApiError &&
+            error.code === 'UNKNOWN_PRODUCER_ID';
+          if (!isRefused) throw error;
+        });
+      written = batch?.producer;
+    }
+    writer.isBusy = false;
+  }
+
+  async #write(
+    topic: LiveTopic,
+    lane: Lane,
+    { id, epoch }: BatchProducer,
+    entries: readonly OutboxEntry[],
+  ): Promise<void> {
+    const { relay, clock } = this.#deps;
+    // The topic may have been created again, with fewer partitions.
+    const partition = lane.partition % topic.partitions.length;
+    const records = entries.map(({ bytes }) => ({ ...unpackRecord(bytes), partition }));
+    const [portion] = portionsOf(topic.name, records, {
+      ...relay.producer.layoutOf(topic),
+      batchBytes: Infinity,
+    });
+    const writers = entries.map((entry) => [entry.clientId, entry.epoch ?? 0] as const);
+    const fence = hasEpochs(this.#deps) ? { writers } : undefined;
+    const call = { acks: -1, fence, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
+    const numbers = {
+      partition,
+      producerId: producerId(id),
+      producerEpoch: producerEpoch(epoch),
+      baseSequence: 0,
+    };
+    if (portion !== undefined) await relay.producer.writeNumbered(topic, call, portion, numbers);
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * When an MQTT device reconnects, makes the new connection wait until the device's earlier
+ * connections have ended, so that its records stay in order.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import { sleep } from '@relevo/base/sleep';
+import type { ConnectionId, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
+import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
+import { willKey } from '@relevo/coordination/mqtt/will-index';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { MQTT_EVICT, MQTT_PROBE } from '@relevo/node/peers/calls/mqtt';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import { callCoordinator, hasEpochs } from './session-store.ts';
+import type { SessionStoreDeps } from './session-store.ts';
+import { CONFIRMED_MS } from './session.ts';
+import type { Session } from './session.ts';
+
+const LOOK_MS = 100;
+
+export interface PredecessorsDeps extends SessionStoreDeps {
+  readonly brokerCalls: BrokerCalls;
+}
+
+/** Finds a connection of this broker. It has no session while it is still connecting. */
+type Find = (id: ConnectionId) => { readonly session?: Session } | undefined;
+
+export class Predecessors {
+  readonly #deps: PredecessorsDeps;
+  readonly #evict: BrokerCall<ConnectionId, void>;
+  readonly #probe: BrokerCall<ConnectionId, 'open' | 'unsure' | 'closed'>;
+
+  constructor(find: Find, deps: PredecessorsDeps) {
+    this.#deps = deps;
+    // On a busy broker, a CONNECT can overtake the last messages of the device, and its DISCONNECT.
+    const caughtUp: Find = (id) => {
+      find(id)?.session?.receiver?.catchUp?.();
+      return find(id);
+    };
+    this.#evict = deps.brokerCalls.define(MQTT_EVICT, async (id) =>
+      caughtUp(id)?.session?.end('takenOver', TAKEN_OVER),
+    );
+    this.#probe = deps.brokerCalls.define(MQTT_PROBE, async (id) => {
+      const found = caughtUp(id);
+      if (found === undefined) return 'closed';
+      const { session } = found;
+      return session === undefined || (!session.isDetached && session.isConfirmedSince(-Infinity))
+        ? 'open'
+        : 'unsure';
+    });
+  }
+
+  /**
+   * Asks the broker that has an MQTT client's earlier connection to close it. That broker first
+   * saves the session's progress, so that no message is sent twice. If this fails, the session
+   * coordinator fences the earlier connection.
+   */
+  async evict({ broker, connection }: StoredClient): Promise<void> {
+    if (!this.#isFenced(broker))
+      await this.#answer(broker, this.#evict(brokerId(broker), connection));
+  }
+
+  /**
+   * Finds the other clients that have the same will message. They may be the same device under an
+   * earlier client id.
+   */
+  async withWill(will: Will): Promise<StoredClient[]> {
+    if (!hasEpochs(this.#deps)) return [];
+    const request = { key: willKey(will) };
+    const found = await withRetries(this.#deps, () =>
+      Promise.all(this.#deps.coordinators.callEach('withWill', request, CONFIRMED_MS)),
+    );
+    return found.flat().filter(({ clientId }) => clientId !== will.clientId);
+  }
+
+  /**
+   * Waits until the client's will message, if one is due, is in the log. Does nothing if the
+   * client's connection is still open.
+   */
+  async settle(client: StoredClient): Promise<void> {
+    const { clientId, connection, state } = client;
+    if (state === 'connected') {
+      if (await this.#isOpen(client)) return;
+      await callCoordinator(
+        this.#deps,
+        'leave',
+        { clientId, connection, ...BROKER_LOST },
+        clientId,
+      );
+    }
+    await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+  }
+
+  /**
+   * Asks a client's broker whether the connection is still open. Silence counts as closed only if
+   * that broker is fenced: one that is slow, or cut off from this broker, keeps its connections.
+   */
+  #isOpen({ broker, connection }: StoredClient): Promise<boolean> {
+    return withRetries(this.#deps, async () => {
+      const state = await this.#answer(broker, this.#probe(brokerId(broker), connection));
+      if (state === 'unsure' || (state === undefined && !this.#isFenced(broker)))
+        throw new ApiError(
+          'COORDINATOR_NOT_AVAILABLE',
+          `broker ${broker} has not finished a connection with the same will`,
+        );
+      return state === 'open';
+    });
+  }
+
+  /**
+   * Waits for a broker's answer. Returns undefined if the call fails or takes too long, or the
+   * broker is fenced.
+   */
+  async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
+    const settled = Promise.allSettled([call]);
+    for (let waitedMs = 0; waitedMs < CONFIRMED_MS; waitedMs += LOOK_MS) {
+      const [outcome] = (await Promise.race([settled, sleep(this.#deps.timers, LOOK_MS)])) ?? [];
+      if (outcome?.status === 'fulfilled') return outcome.value;
+      if (outcome !== undefined || this.#isFenced(broker)) break;
+    }
+    return undefined;
+  }
+
+  #isFenced(broker: number): boolean {
+    return this.#deps.image().brokers.get(brokerId(broker))?.fenced !== false;
+  }
+}

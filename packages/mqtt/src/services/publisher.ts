@@ -1,0 +1,200 @@
+/**
+ * Writes the messages that one MQTT connection publishes. It finishes each group of messages before
+ * it starts the next, so that no message overtakes a retried one. In a persistent session, a QoS 2
+ * message is first stored at the session's coordinator (in the "outbox"), atomically with its
+ * packet id. The coordinator refuses that write from a broker that has lost the session without
+ * knowing it.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import type { LiveTopic } from '@relevo/controller/image';
+import { checkNotFrozen, checkNotMirrored } from '@relevo/controller/mirror-rules';
+import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import type { Message } from '@relevo/node/peers/calls/mqtt';
+import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import type { Caller } from '@relevo/services/core/caller';
+import { jobRecord } from '@relevo/services/relay/plain-jobs';
+import type { Relay } from '@relevo/services/relay/relay';
+import type { Author, JointWrites, PlacedRecord } from './joint-writes.ts';
+import type { MappedLogs } from './mapped-logs.ts';
+import type { Mapping } from './mapping.ts';
+import { packRecord, recordOf } from './messages.ts';
+import type { KeyedRecord } from './messages.ts';
+import type { MqttRights } from './rights.ts';
+import { callCoordinator } from './session-store.ts';
+import type { SessionStore, SessionStoreDeps } from './session-store.ts';
+
+const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
+
+export interface PublisherDeps extends SessionStoreDeps {
+  readonly relay: Relay;
+  readonly writes: JointWrites;
+  readonly logs: MappedLogs;
+  readonly mapping: Mapping;
+  readonly rights: MqttRights;
+}
+
+export interface Publish {
+  readonly kind: 'publish';
+  readonly message: Message;
+  readonly packetId: number;
+  readonly done: (refusal?: ApiError) => void;
+  refusal?: ApiError | undefined;
+}
+
+export interface Release {
+  readonly kind: 'release';
+  readonly packetId: number;
+  readonly done: () => void;
+}
+
+export class Publisher {
+  /** The packet ids of QoS 2 that wait for PUBREL. */
+  readonly received: Set<number>;
+  /** The topics of the messages in `received`, as far as this connection has sent them. */
+  readonly #topics = new Map<number, string>();
+  readonly #author: Author;
+  readonly #caller: Caller;
+  readonly #clientId: Uint8Array;
+  readonly #store: SessionStore | undefined;
+  readonly #deps: PublisherDeps;
+
+  /** `store` is undefined for a session that ends with its connection. */
+  constructor(
+    author: Author & { readonly caller: Caller },
+    store: SessionStore | undefined,
+    received: readonly number[],
+    deps: PublisherDeps,
+  ) {
+    this.#author = author;
+    this.#caller = author.caller;
+    this.#clientId = utf8Encode(author.clientId);
+    this.#store = store;
+    this.received = new Set(received);
+    this.#deps = deps;
+  }
+
+  /**
+   * Whether the request is first stored at the session's coordinator (QoS 2 of a persistent
+   * session), instead of going straight to the log. One call of `write` must not mix both kinds.
+   */
+  usesOutbox(request: Publish | Release): boolean {
+    return this.#store !== undefined && (request.kind === 'release' || request.message.qos === 2);
+  }
+
+  /**
+   * Carries out a group of PUBLISH and PUBREL packets. Answers all, or rejects and answers none.
+   */
+  async write(group: readonly (Publish | Release)[]): Promise<void> {
+    const { mapping, rights, logs, writes, relay } = this.#deps;
+    const direct: PlacedRecord[] = [];
+    for (const request of group) {
+      if (request.kind === 'release') {
+        this.#release(request);
+        continue;
+      }
+      const { message, packetId } = request;
+      if (message.qos === 2 && this.received.has(packetId)) continue;
+      const topic = mapping.topicOf(message.name);
+      const record = recordOf(message, this.#clientId);
+      const placed =
+        rights.publishRefusal(this.#caller, message.name, topic) ??
+        place(this.#deps, record, logs.opened(topic) ?? (await logs.open(topic)));
+      if (placed instanceof ApiError) {
+        request.refusal = placed;
+        continue;
+      }
+      if (relay.payloadChecks.isOn(placed.topic)) {
+        request.refusal = await payloadRefusal(this.#deps, this.#caller, message, placed.topic);
+        if (request.refusal !== undefined) continue;
+      }
+      if (message.qos === 2) {
+        // An error ends the connection, so the device keeps the message for the other cluster.
+        checkNotFrozen(this.#deps.image(), placed.topic.id, 'publish');
+        checkNotMirrored(this.#deps.image(), placed.topic.id, 'publish');
+        this.received.add(packetId);
+        this.#topics.set(packetId, topic);
+      }
+      if (this.usesOutbox(request))
+        this.#store?.outbox.push(outboxEntry(placed, record, this.#author));
+      else direct.push(placed);
+    }
+    await writes.write(this.#author, direct);
+    if (group.some((request) => this.usesOutbox(request))) await this.#flush(group);
+    for (const request of group) {
+      if (request.kind === 'release') request.done();
+      else request.done(request.refusal);
+    }
+  }
+
+  #release({ packetId }: Release): void {
+    if (!this.received.delete(packetId)) return;
+    const known = this.#topics.get(packetId);
+    this.#store?.releasedTopics.push(
+      ...(known === undefined ? this.#deps.mapping.topics : [known]),
+    );
+    this.#topics.delete(packetId);
+  }
+
+  async #flush(group: readonly (Publish | Release)[]): Promise<void> {
+    const { clientId } = this.#caller;
+    await this.#store?.save();
+    if (group.some(({ kind }) => kind === 'publish'))
+      await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+  }
+}
+
+/**
+ * Chooses a record's partition, or returns an error if it is too large for the topic. A later
+ * refusal would also fail the records of other devices in the same batch.
+ */
+export function place(
+  { relay, mapping }: PublisherDeps,
+  record: KeyedRecord,
+  topic: LiveTopic,
+): PlacedRecord | ApiError {
+  const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
+  const measured = jobRecord(record, 0, wallMs, NO_LIMIT);
+  const { bytes } = measured;
+  if (BATCH_OVERHEAD + bytes <= batchBytes)
+    return {
+      topic,
+      partition: mapping.partitionOf(record.name, partitions, record.key),
+      record: measured,
+      batchBytes,
+    };
+  const message = `the message needs ${BATCH_OVERHEAD + bytes} bytes, but topic "${topic.name}" accepts ${batchBytes}: raise its max.message.bytes`;
+  return new ApiError('MESSAGE_TOO_LARGE', message);
+}
+
+/**
+ * Checks a message against the schemas of its topic, and returns the error if it is refused. An
+ * empty retained message is a deletion, and passes like a tombstone.
+ */
+export async function payloadRefusal(
+  { relay }: PublisherDeps,
+  caller: Caller,
+  message: Message,
+  topic: LiveTopic,
+): Promise<ApiError | undefined> {
+  if (message.retain && message.payload.length === 0) return undefined;
+  const record = recordOf(message, utf8Encode(caller.clientId));
+  const refusal = await relay.payloadChecks.refusalOf(caller, topic, [record]);
+  // Throw a retriable error: that closes the connection, so the device sends the message again. If
+  // the error were sent as a refusal, the device would treat it as final.
+  if (refusal?.retriable === true) throw refusal;
+  return refusal;
+}
+
+export const outboxEntry = (
+  placed: PlacedRecord,
+  record: KeyedRecord,
+  { clientId, epoch }: Pick<Author, 'clientId' | 'epoch'>,
+): OutboxEntry => ({
+  clientId,
+  ...(epoch > 0 && { epoch }),
+  topic: placed.topic.name,
+  partition: placed.partition,
+  recordBytes: placed.record.bytes,
+  bytes: packRecord(record.name, record),
+});

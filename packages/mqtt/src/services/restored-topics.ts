@@ -1,0 +1,48 @@
+/** Relates the offsets that a session has in a deleted topic to the topic that is restored in its place. */
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import { splitKey } from '@relevo/coordination/carried/entries';
+import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
+import { forkBetween, timelineOf } from '@relevo/domain/timeline';
+
+/** Returns the name with which the topic was created. */
+export const firstNameOf = ({ id, storageName }: StoredTopic): string =>
+  storageName.replace(`.${id}`, '');
+
+/** Whether the topic had one of these names, and may get it back by the undo of a deletion. */
+export function mayReturn(topic: StoredTopic, names: ReadonlySet<string>): boolean {
+  if (names.has(topic.deletion ? topic.deletion.name : topic.name))
+    return topic.deletion !== undefined;
+  return topic.restoredAfterEpochs !== undefined && names.has(firstNameOf(topic));
+}
+
+/** Returns the topic of the partition with this key, also a deleted one that can still be restored. */
+export const topicAt = (image: ClusterImage, key: string): StoredTopic | undefined =>
+  // The cast is safe: an invalid id is just not found.
+  image.storedTopics.get(splitKey(key)[0] as Uuid);
+
+/**
+ * Returns the offset below which a partition has the same records as a deleted one, because one of
+ * them is from a backup of the other. Returns undefined if they are unrelated.
+ */
+export function sharedEnd(
+  image: ClusterImage,
+  deletedKey: string,
+  key: string,
+): number | undefined {
+  const [id, number] = splitKey(deletedKey);
+  if (number !== splitKey(key)[1]) return undefined;
+  const [deleted, topic] = [topicAt(image, deletedKey), topicAt(image, key)];
+  if (topic === undefined || (deleted && !deleted.deletion)) return undefined;
+  return forkBetween(timelineOf(deleted ?? { id }), timelineOf(topic))?.ends[number];
+}
+
+/** Returns the offset for the partition with this key: its own, or else what a related one says. */
+export function offsetIn(image: ClusterImage, offsets: Offsets, key: string): number | undefined {
+  if (key in offsets || !topicAt(image, key)?.restoredAfterEpochs) return offsets[key];
+  const related = Object.entries(offsets).flatMap(([other, offset]) => {
+    const end = sharedEnd(image, other, key);
+    return end === undefined ? [] : Math.min(offset, end);
+  });
+  return related.length === 0 ? undefined : Math.max(...related);
+}

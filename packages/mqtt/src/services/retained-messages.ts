@@ -1,0 +1,184 @@
+/**
+ * Lets any broker look up retained MQTT messages at their coordinator. On the coordinator's own
+ * broker, it also scans the logs for new retained messages.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { Counter, Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
+import type { ClusterImage } from '@relevo/controller/image';
+import { awaitsRewind } from '@relevo/controller/parts/mirrors';
+import type {
+  Followed,
+  RetainedCalls,
+  RetainedMessage,
+  RetainedPage,
+} from '@relevo/coordination/mqtt/retained-shard';
+import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
+import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import { partitionAt, partitionsOf } from './mapped-logs.ts';
+import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
+import type { Mapping } from './mapping.ts';
+import { expiresMsOf, isRetained, messageIn, packRecord, unpackRecord } from './messages.ts';
+
+const RETRY_MS = 200;
+/**
+ * About how many bytes of retained messages the coordinator stores in one call. A larger read from
+ * the log is split.
+ */
+const CHANGES_BYTES = 4 * 1024 * 1024;
+
+export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+  readonly image: () => ClusterImage;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+  readonly retained: Coordinators<RetainedCalls, Followed>;
+  readonly logs: MappedLogs;
+  readonly mapping: Mapping;
+}
+
+/**
+ * A page of retained messages. Pass `after` in the next query to get the next page; it is undefined
+ * on the last page.
+ */
+export interface Page {
+  readonly messages: readonly LoggedMessage[];
+  readonly after: string | undefined;
+}
+
+export class RetainedMessages {
+  readonly #deps: RetainedMessagesDeps;
+  /** The running readers that look for retained messages in the logs, by partition key. */
+  readonly #readers = new Map<string, AbortController>();
+  readonly #dropped: Counter;
+
+  constructor(deps: RetainedMessagesDeps) {
+    this.#deps = deps;
+    this.#dropped = deps.metrics.counter(
+      'relevo_mqtt_retained_dropped_total',
+      'Retained MQTT messages that were not kept, because mqtt.retained.max.bytes was reached.',
+    );
+  }
+
+  /**
+   * Returns one page of retained messages for the query. `more` lists further topic filters; the
+   * first few of them get a page each in the same call. After an error, the result is one empty
+   * page.
+   */
+  async find(query: RetainedQuery, more: readonly string[] = []): Promise<[Page, ...Page[]]> {
+    const { retained, image, timers, logger } = this.#deps;
+    const existing = Object.entries(query.before).filter(([key]) => partitionAt(image(), key));
+    try {
+      const page = await retained.call('', 'find', {
+        ...query,
+        more,
+        before: Object.fromEntries(existing),
+      });
+      return [this.#unpack(page), ...(page.more ?? []).map((other) => this.#unpack(other))];
+    } catch (error) {
+      logger.warn('MQTT subscriptions wait for their retained messages', {
+        reason: messageOf(error),
+      });
+      await sleep(timers, RETRY_MS);
+      return [{ messages: [], after: query.after }];
+    }
+  }
+
+  /**
+   * Starts reading the topics' partitions for retained messages. The coordinator repeats the call
+   * every second, so a reader that fails just ends.
+   */
+  follow({ topicIds, positions }: Followed): void {
+    const { image, logger } = this.#deps;
+    const failed = (error: unknown): void =>
+      logger.debug('retained messages were not stored', { reason: messageOf(error) });
+    for (const topicId of topicIds) {
+      const topic = image().topicsById.get(topicId as Uuid);
+      if (!image().storedTopics.has(topicId as Uuid)) this.#unfollow(topicId as Uuid).catch(failed);
+      for (const partition of partitionsOf(topic)) {
+        if (this.#awaitsImport(partition)) continue;
+        if (this.#readers.get(partition.key)?.signal.aborted === false) continue;
+        const reader = new AbortController();
+        this.#readers.set(partition.key, reader);
+        this.#read(partition, positions[partition.key] ?? 0, reader.signal)
+          .finally(() => reader.abort())
+          .catch(failed);
+      }
+    }
+  }
+
+  /** Stops all log readers, as when the coordinator has moved or loads its state again. */
+  stop(): void {
+    for (const reader of this.#readers.values()) reader.abort();
+    this.#readers.clear();
+  }
+
+  /** Whether a mirror is replacing the retained messages of the topic, whose log may yet lose its end. */
+  #awaitsImport({ topic }: Partition): boolean {
+    const { topicsByName, mirroredTopics } = this.#deps.image();
+    const id = topicsByName.get(topic)?.id;
+    const entry = id && mirroredTopics.get(id);
+    return entry !== undefined && (awaitsRewind(entry) || entry.phase === 'promoting');
+  }
+
+  #unpack(page: RetainedPage): Page {
+    const messages = page.messages.flatMap((stored) => {
+      const topic = partitionAt(this.#deps.image(), stored.partition)?.topic;
+      const record = unpackRecord(stored.bytes);
+      return topic === undefined ? [] : [messageIn(record, record.name, { ...stored, topic })];
+    });
+    return { messages, after: page.after };
+  }
+
+  async #read(partition: Partition, start: number, signal: AbortSignal): Promise<void> {
+    const { logs, logger, retained } = this.#deps;
+    const facts = { partition: partitionName(partition.topic, partition.number) };
+    for (let from = start, chunk; (chunk = await logs.read(partition, from, signal));) {
+      if (this.#awaitsImport(partition)) return;
+      if (chunk.isGap)
+        logger.warn('records were deleted before their retained MQTT messages were stored', facts);
+      const step = { partition: partition.key, from, ...this.#changesIn(chunk, partition) };
+      const dropped = await retained.callShard(0, 'index', step);
+      from = step.to;
+      if (dropped.length === 0) continue;
+      this.#dropped.add(dropped.length);
+      logger.warn('retained MQTT messages are not kept', {
+        name: dropped[0],
+        do: 'raise mqtt.retained.max.bytes, or the heap if its budget for them is full',
+      });
+    }
+  }
+
+  #changesIn(
+    { records, next }: Chunk,
+    { topic, key: partition }: Partition,
+  ): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
+    const changes = new Map<string, RetainedMessage | undefined>();
+    let size = 0;
+    for (const record of records.filter(isRetained)) {
+      const { offset, timestampMs } = record;
+      if (size > CHANGES_BYTES) return { changes, to: offset };
+      const name = this.#deps.mapping.nameOf(topic, record);
+      if (name === undefined) continue;
+      const message = messageIn(record, name, { topic, partition, offset, timestampMs });
+      const kept = {
+        partition,
+        offset,
+        timestampMs,
+        expiresMs: expiresMsOf(message),
+        bytes: packRecord(name, record),
+      };
+      changes.set(name, message.payload.length === 0 ? undefined : kept);
+      size += message.size + kept.bytes.length;
+    }
+    return { changes, to: next };
+  }
+
+  async #unfollow(topicId: Uuid): Promise<void> {
+    const { freshness, image, retained } = this.#deps;
+    await freshness.untilCurrent();
+    if (!image().storedTopics.has(topicId)) await retained.callShard(0, 'unfollow', { topicId });
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * What an MQTT client may do. Each message has an MQTT topic name and is stored in a Relevo topic;
+ * the ACLs of both apply. Every delivery is checked, so a subscription is refused only if it could
+ * receive nothing, and losing a permission does not close the connection.
+ */
+import type { ApiError } from '@relevo/base/errors';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+
+export class MqttRights {
+  readonly #access: Access;
+
+  constructor(deps: { readonly access: Access }) {
+    this.#access = deps.access;
+  }
+
+  /**
+   * Returns the error if the caller may not publish under this MQTT name, or undefined if it may.
+   */
+  publishRefusal(caller: Caller, name: string, topic: string): ApiError | undefined {
+    return this.#access.holdsMqtt(caller, 'publish', { filter: name, topic, extent: 'all' })
+      ? undefined
+      : this.#access.lacks(caller, 'publish', 'mqttTopic', name);
+  }
+
+  /**
+   * Returns the error if the caller may not subscribe. `filter` is without `$share/GROUP/`, and
+   * `topics` are the topics that its names map to.
+   */
+  subscribeRefusal(
+    caller: Caller,
+    filter: string,
+    topics: readonly string[],
+  ): ApiError | undefined {
+    const access = this.#access;
+    // With `acl.mode=learn`, which audits missing permissions, check every MQTT topic name that the
+    // filter matches. Deliveries are not audited, so only this check can report a name that the
+    // client may not read.
+    const extent = access.mode === 'learn' ? 'all' : 'some';
+    const holds = (topic: string): boolean =>
+      access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });
+    return access.isOpen(caller) || (extent === 'all' ? topics.every(holds) : topics.some(holds))
+      ? undefined
+      : access.lacks(caller, 'subscribe', 'mqttTopic', filter);
+  }
+
+  mayReceive(caller: Caller, name: string, topic: string): boolean {
+    return (
+      this.#access.mode !== 'enforce' ||
+      this.#access.holdsMqtt(caller, 'subscribe', { filter: name, topic, extent: 'all' })
+    );
+  }
+}

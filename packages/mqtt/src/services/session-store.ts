@@ -1,0 +1,120 @@
+/**
+ * Stores the state of a session at its coordinator. Writes have sequence numbers, and only one is
+ * in flight. Changes made meanwhile are combined into the next write.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { RetryPolicy } from '@relevo/base/retry';
+import { nextTurn } from '@relevo/base/sleep';
+import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  Lane,
+  OfConnection,
+  OutboxEntry,
+  Progress,
+  SessionCalls,
+  StoredSubscription,
+} from '@relevo/coordination/mqtt/session-calls';
+import type { CallRefusal } from '@relevo/coordination/shard';
+import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import { holdOn } from '@relevo/node/coordinators/held-topics';
+import { retrying } from '@relevo/node/coordinators/retries';
+import type { RetryDeps } from '@relevo/services/core/failover-retries';
+
+/** How long a call to a session's coordinator is retried. It is longer than any failover. */
+const RETRY_TIMEOUT_MS = 10_000;
+/**
+ * The backoff for calls to a session's coordinator. It is slower than usual, because thousands of
+ * sessions may retry at once.
+ */
+const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
+
+export interface SessionStoreDeps extends RetryDeps {
+  readonly image: () => ClusterImage;
+  readonly coordinators: Coordinators<SessionCalls, Lane>;
+}
+
+export interface Stateful {
+  readonly id: OfConnection;
+  readonly progress: Progress;
+  readonly subscriptions: readonly StoredSubscription[];
+}
+
+export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
+  levelOf(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
+
+/** Says why the sessions of a topic must stand still, if they must. */
+export const sessionHold = (image: ClusterImage, topic: string): CallRefusal | undefined =>
+  holdOn(image, image.topicsByName.get(topic)?.id, 'use or change its MQTT sessions');
+
+export const sessionLost = (): ApiError =>
+  new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');
+
+/**
+ * Calls the coordinator of a client's session, with retries during a failover and while the
+ * coordinator is too busy.
+ */
+export function callCoordinator<Kind extends keyof SessionCalls>(
+  deps: SessionStoreDeps,
+  kind: Kind,
+  request: SessionCalls[Kind][0],
+  clientId: string,
+): Promise<SessionCalls[Kind][1]> {
+  const { clock, coordinators } = deps;
+  const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
+  return retrying(
+    deps,
+    // A full budget does not pass within seconds, so the device waits for it with its own backoff.
+    ({ code }) => (kind !== 'connect' || code !== 'THROTTLED') && clock.monotonicMs() < endMs,
+    () => coordinators.call(clientId, kind, request),
+    RETRY,
+  );
+}
+
+export class SessionStore {
+  /** The QoS 2 messages that the next `save` adds to the coordinator's outbox. */
+  readonly outbox: OutboxEntry[] = [];
+  /** The topics of the packet ids that the next `save` releases. */
+  readonly releasedTopics: string[] = [];
+  /**
+   * Whether `save` also stores the session's subscriptions. Set it while they are changing: a
+   * session that resumed with new read offsets but outdated subscriptions would skip messages.
+   */
+  isSavingSubscriptions = false;
+  readonly #session: Stateful;
+  readonly #deps: SessionStoreDeps;
+  #last: Promise<void> = Promise.resolve();
+  #isLastWaiting = false;
+  #number = 0;
+
+  constructor(session: Stateful, deps: SessionStoreDeps) {
+    this.#session = session;
+    this.#deps = deps;
+  }
+
+  /**
+   * Stores the MQTT session's state at its coordinator. Once a save has failed, all later saves
+   * fail too. Otherwise they could store a packet id whose message was lost with the failed save.
+   */
+  save(): Promise<void> {
+    if (!this.#isLastWaiting) this.#last = this.#last.then(() => this.#write());
+    this.#isLastWaiting = true;
+    return this.#last;
+  }
+
+  async #write(): Promise<void> {
+    await nextTurn(this.#deps.timers);
+    this.#isLastWaiting = false;
+    const { id, progress } = this.#session;
+    const subscriptions = this.isSavingSubscriptions ? this.#session.subscriptions : undefined;
+    const request = {
+      ...id,
+      number: ++this.#number,
+      progress,
+      subscriptions,
+      outbox: this.outbox.splice(0),
+      releasedTopics: [...new Set(this.releasedTopics.splice(0))],
+    };
+    if (!(await callCoordinator(this.#deps, 'save', request, id.clientId))) throw sessionLost();
+  }
+}

@@ -1,0 +1,376 @@
+/**
+ * A session while its device is connected to this broker.
+ *
+ *     open ──(the connection ends)──> detached ──(earlier requests are done, the state is stored)──> closed
+ *
+ * Requests run one after the other, so a device can subscribe to a response topic and then publish,
+ * without waiting for SUBACK.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { nextTurn, sleep } from '@relevo/base/sleep';
+import type {
+  OfConnection,
+  Progress,
+  SessionState,
+  StoredSubscription,
+} from '@relevo/coordination/mqtt/session-calls';
+import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
+import type { Caller } from '@relevo/services/core/caller';
+import { Deliveries } from './deliveries.ts';
+import type { Receiver } from './deliveries.ts';
+import type { ConnectRequest, DeviceSession, Farewell, SubscribeRequest } from './device.ts';
+import { Inbox } from './inbox.ts';
+import { Publisher } from './publisher.ts';
+import type { Publish, PublisherDeps, Release } from './publisher.ts';
+import { SessionStore, callCoordinator, sessionHold, sessionLost } from './session-store.ts';
+import type { Stalls } from './stalls.ts';
+import { Subscriptions, isShared } from './subscriptions.ts';
+import type { SubscriptionsDeps } from './subscriptions.ts';
+
+const GROUP_MAX = 1_000;
+/**
+ * How long a coordinator's confirmation that this broker owns an MQTT session stays valid. After
+ * that, the session's requests wait for a new confirmation, because another broker may have taken
+ * the session over while this one was frozen.
+ */
+export const CONFIRMED_MS = 3_000;
+const UNCONFIRMED_MAX_MS = 15_000;
+const POLL_MS = 50;
+/**
+ * How often an idle MQTT session is saved. Its read offsets advance even while it gets no messages,
+ * and a crash should not set them far back.
+ */
+const IDLE_SAVE_MS = 60_000;
+
+export type SessionDeps = PublisherDeps & SubscriptionsDeps & { readonly stalls: Stalls };
+
+export interface SessionOptions extends ConnectRequest, SessionState {
+  readonly id: OfConnection;
+  readonly caller: Caller;
+  readonly isResumed: boolean;
+  readonly confirmedMs: number;
+  readonly epoch: number;
+  /**
+   * Requests an early heartbeat to the session's coordinator. Called when the coordinator has not
+   * confirmed since `sinceMs` that this connection still owns the session.
+   */
+  readonly onDoubt: (sinceMs: number) => void;
+  readonly onClosed: () => void;
+}
+
+/** A SUBSCRIBE or an UNSUBSCRIBE, with one outcome for each item. */
+interface Change<Item, Outcome> {
+  readonly items: readonly Item[];
+  readonly done: (outcomes: readonly Outcome[]) => void;
+}
+
+type Request =
+  | Publish
+  | Release
+  | ({ readonly kind: 'subscribe' } & Change<SubscribeRequest, Qos | ApiError>)
+  | ({ readonly kind: 'unsubscribe' } & Change<{ readonly filter: string }, boolean>);
+
+export class Session implements DeviceSession {
+  readonly id: OfConnection;
+  readonly caller: Caller;
+  readonly isResumed: boolean;
+  readonly receiveMaximum: number;
+  readonly inbox: Inbox;
+  readonly epoch: number;
+  hasFailed = false;
+  /**
+   * The latest time at which this connection is known to have held the session. It is the send time
+   * of the last request that the coordinator has confirmed.
+   */
+  confirmedMs: number;
+  receiver: Receiver | undefined;
+  readonly #deps: SessionDeps;
+  readonly #isPersistent: boolean;
+  readonly #onDoubt: SessionOptions['onDoubt'];
+  readonly #onClosed: () => void;
+  readonly #store: SessionStore;
+  readonly #publisher: Publisher;
+  readonly #subscriptions: Subscriptions;
+  readonly #deliveries: Deliveries;
+  readonly #requests: Request[] = [];
+  #working: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
+  #isSendDue = false;
+  #hasRetained = false;
+  /** Holds back deliveries while subscriptions change, so that SUBACK comes before the messages. */
+  #isSubscribing = false;
+  #saveMs = 0;
+
+  constructor(options: SessionOptions, deps: SessionDeps) {
+    const { caller, progress } = options;
+    this.id = options.id;
+    this.caller = caller;
+    this.isResumed = options.isResumed;
+    this.receiveMaximum = options.receiveMaximum;
+    this.confirmedMs = options.confirmedMs;
+    this.#deps = deps;
+    this.#isPersistent = options.expirySeconds > 0;
+    this.epoch = options.epoch;
+    this.#onDoubt = options.onDoubt;
+    this.#onClosed = options.onClosed;
+    this.inbox = new Inbox(this, deps);
+    this.#store = new SessionStore(this, deps);
+    this.#publisher = new Publisher(
+      this,
+      this.#isPersistent ? this.#store : undefined,
+      progress?.received ?? [],
+      deps,
+    );
+    this.#subscriptions = new Subscriptions(this, deps);
+    this.#deliveries = new Deliveries(this, progress, deps);
+  }
+
+  get clientId(): string {
+    return this.id.clientId;
+  }
+
+  get isDetached(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  get progress(): Progress {
+    return {
+      ...this.inbox.progress,
+      ...this.#deliveries.progress,
+      received: [...this.#publisher.received],
+    };
+  }
+
+  get subscriptions(): readonly StoredSubscription[] {
+    return this.#subscriptions.stored;
+  }
+
+  get subscriptionCount(): number {
+    return this.#subscriptions.count;
+  }
+
+  /**
+   * Restores the stored subscriptions; call it before other methods. If it fails, the session holds
+   * nothing, and must not be stored.
+   */
+  resume(state: SessionState): Promise<void> {
+    return this.#subscriptions.resume(state);
+  }
+
+  start(receiver: Receiver): void {
+    if (this.isDetached) return receiver.end('unavailable', 'the session has ended: connect again');
+    this.receiver = receiver;
+    this.wake();
+  }
+
+  publish(message: Message, packetId: number, done: Publish['done']): void {
+    this.#hasRetained ||= message.retain;
+    this.#enqueue({ kind: 'publish', message, packetId, done, refusal: undefined });
+  }
+
+  release(packetId: number, done: Release['done']): void {
+    this.#enqueue({ kind: 'release', packetId, done });
+  }
+
+  subscribe(
+    requests: readonly SubscribeRequest[],
+    done: (granted: readonly (Qos | ApiError)[]) => void,
+  ): void {
+    this.#enqueue({ kind: 'subscribe', items: requests, done });
+  }
+
+  unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void {
+    this.#enqueue({ kind: 'unsubscribe', items: filters.map((filter) => ({ filter })), done });
+  }
+
+  acknowledge(...acknowledgement: Parameters<DeviceSession['acknowledge']>): void {
+    if (this.isDetached) return;
+    this.#deliveries.acknowledge(...acknowledgement);
+    this.wake();
+  }
+
+  drained(): void {
+    this.wake();
+  }
+
+  wake(): void {
+    if (this.#isSendDue) return;
+    this.#isSendDue = true;
+    this.#deps.timers.soon(() => {
+      this.#isSendDue = false;
+      this.#saveMs = 0;
+      if (!this.#isSubscribing) this.#deliveries.send();
+    });
+  }
+
+  store(then?: () => void): void {
+    if (this.isDetached) return;
+    if (this.#isPersistent) this.#store.save().then(then, (error: unknown) => this.fail(error));
+    else then?.();
+  }
+
+  isConfirmedSince(ms: number): boolean {
+    const sinceMs = Math.max(ms, this.#deps.stalls.lastEndMs());
+    if (this.confirmedMs <= sinceMs) this.#onDoubt(sinceMs);
+    return this.confirmedMs > sinceMs;
+  }
+
+  /**
+   * Fails the session if its coordinator has not confirmed it for too long, and stores its progress
+   * when due. Call it every second.
+   */
+  review(nowMs: number, isBrokerIsolated: boolean): void {
+    if (nowMs - this.confirmedMs > (isBrokerIsolated ? CONFIRMED_MS : UNCONFIRMED_MAX_MS))
+      this.fail(
+        new ApiError(
+          'COORDINATOR_NOT_AVAILABLE',
+          'this broker cannot reach the coordinator of the session',
+        ),
+      );
+    if (nowMs < this.#saveMs || this.inbox.subscriptions.size === 0) return;
+    this.#saveMs = nowMs + IDLE_SAVE_MS;
+    this.store();
+  }
+
+  /** Ends the connection if the session is persistent, and reads a topic in which it must stand still. */
+  checkHolds(): void {
+    if (!this.#isPersistent || this.isDetached) return;
+    const [hold] = this.inbox.topics.flatMap(
+      (topic) => sessionHold(this.#deps.image(), topic) ?? [],
+    );
+    if (hold) this.fail(new ApiError(hold.code, hold.message));
+  }
+
+  close(farewell: Farewell): void {
+    this.receiver = undefined;
+    if (this.isDetached) return;
+    this.#closing = this.#close(farewell);
+    // If the connection broke while this broker was stalled, drop its queued requests. The device
+    // may have reconnected under another client id and published newer retained messages, which the
+    // queued ones would overwrite.
+    if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
+      this.fail(sessionLost());
+  }
+
+  /** Ends the connection. Resolves when the session is closed. */
+  async end(cause: 'takenOver' | 'unavailable', reason: string): Promise<void> {
+    const { receiver } = this;
+    this.close({ reason, sendsWill: true });
+    receiver?.end(cause, reason);
+    await this.#closing;
+  }
+
+  /**
+   * Ends the connection and drops its waiting requests. The device repeats them when it reconnects.
+   */
+  fail(error: unknown): void {
+    const reason = messageOf(error);
+    if (!this.isDetached)
+      this.#deps.logger.warn('an MQTT client must connect again', {
+        clientId: this.clientId,
+        reason,
+      });
+    this.hasFailed = true;
+    this.#requests.length = 0;
+    void this.end('unavailable', reason);
+  }
+
+  /**
+   * Applies a group of SUBSCRIBE or UNSUBSCRIBE packets as one change, because the cost of each
+   * change grows with the number of the session's subscriptions.
+   */
+  async #changeSubscriptions<Item extends { readonly filter: string }, Outcome>(
+    group: readonly Change<Item, Outcome>[],
+    change: (items: readonly Item[]) => Promise<Outcome[]> | Outcome[],
+  ): Promise<void> {
+    const all = group.flatMap(({ items }) => items);
+    const hasShared = all.some(({ filter }) => isShared(filter));
+    // No message may be delivered before its SUBACK. Only a shared subscription could deliver while
+    // `change` is still running, so only then are deliveries held back this early.
+    this.#isSubscribing = hasShared;
+    this.#store.isSavingSubscriptions = true;
+    const outcomes = await change(all);
+    this.#isSubscribing = true;
+    // Save shared subscriptions even if the session is not persistent, because a shared
+    // subscription exists only while at least one stored session lists it.
+    if (this.#isPersistent || hasShared) await this.#store.save();
+    this.#store.isSavingSubscriptions = false;
+    this.#isSubscribing = false;
+    for (const { items, done } of group) done(outcomes.splice(0, items.length));
+    this.wake();
+    // Yield, so that queued messages are sent before the next change of subscriptions begins.
+    await nextTurn(this.#deps.timers);
+  }
+
+  #enqueue(request: Request): void {
+    if (this.isDetached) return;
+    this.#requests.push(request);
+    this.#working ??= this.#work();
+  }
+
+  async #work(): Promise<void> {
+    const { clock, timers } = this.#deps;
+    // Yield once, so that all packets from the same socket read are queued, and served as a group.
+    await Promise.resolve();
+    try {
+      for (let first; (first = this.#requests[0]) !== undefined;) {
+        if (!this.isConfirmedSince(clock.monotonicMs() - CONFIRMED_MS))
+          await sleep(timers, POLL_MS);
+        else await this.#serveGroup(first);
+      }
+    } catch (error) {
+      this.fail(error);
+    }
+    this.#working = undefined;
+  }
+
+  #serveGroup(first: Request): Promise<void> {
+    const [subscriptions, publisher] = [this.#subscriptions, this.#publisher];
+    if (first.kind === 'subscribe') {
+      const group = this.#takeGroup((next) => next.kind === 'subscribe');
+      return this.#changeSubscriptions(group, (items) => subscriptions.add(items));
+    }
+    if (first.kind === 'unsubscribe') {
+      const group = this.#takeGroup((next) => next.kind === 'unsubscribe');
+      return this.#changeSubscriptions(group, (items) =>
+        subscriptions.remove(items.map(({ filter }) => filter)),
+      );
+    }
+    const usesOutbox = publisher.usesOutbox(first);
+    return publisher.write(
+      this.#takeGroup(
+        (next): next is Publish | Release =>
+          !('items' in next) && publisher.usesOutbox(next) === usesOutbox,
+      ),
+    );
+  }
+
+  #takeGroup<Member extends Request>(belongs: (request: Request) => request is Member): Member[] {
+    const group: Member[] = [];
+    let size = 0;
+    for (const request of this.#requests) {
+      const weight = 'items' in request ? request.items.length : 1;
+      if (size >= GROUP_MAX || !belongs(request)) break;
+      group.push(request);
+      size += weight;
+    }
+    this.#requests.splice(0, group.length);
+    return group;
+  }
+
+  /**
+   * Finishes the earlier requests, stores the state, and tells the coordinator that the connection
+   * has ended. If that call fails, the coordinator learns it from the next heartbeat.
+   */
+  async #close(farewell: Farewell): Promise<void> {
+    this.#deliveries.close();
+    await this.#working;
+    this.#subscriptions.close();
+    if (this.#isPersistent) await Promise.allSettled([this.#store.save()]);
+    this.inbox.close();
+    await Promise.allSettled([
+      callCoordinator(this.#deps, 'leave', { ...this.id, ...farewell }, this.clientId),
+    ]);
+    this.#onClosed();
+  }
+}

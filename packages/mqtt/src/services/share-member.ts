@@ -1,0 +1,121 @@
+/**
+ * An MQTT session's membership in a shared subscription. It keeps a stream open to the broker that
+ * distributes the subscription's messages (`shares.ts`).
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { MessageStream } from '@relevo/base/ports';
+import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleepOrYield } from '@relevo/base/sleep';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { StoredClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type { BrokerStream } from '@relevo/node/peers/broker-calls';
+import type { ShareHead, Tagged, Tags } from '@relevo/node/peers/calls/mqtt';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { DeliveriesOwner } from './deliveries.ts';
+import type { SessionStoreDeps } from './session-store.ts';
+
+export interface ShareMemberDeps extends SessionStoreDeps {
+  readonly nodeId: BrokerId;
+  readonly image: () => ClusterImage;
+  readonly joinShare: BrokerStream<ShareHead, Tags, Tagged>;
+}
+
+/**
+ * Returns the broker that runs a shared subscription, given its stored session. If no live broker
+ * does, returns this broker.
+ */
+export function brokerOfShare(
+  { image, nodeId }: ShareMemberDeps,
+  client: StoredClient | undefined,
+): BrokerId {
+  const broker =
+    client?.state === 'connected' ? image().brokers.get(brokerId(client.broker)) : undefined;
+  return broker?.fenced === false ? broker.id : nodeId;
+}
+
+export class ShareMember {
+  options: StoredSubscription;
+  readonly #owner: DeliveriesOwner;
+  readonly #deps: ShareMemberDeps;
+  #stream: MessageStream<Tags> | undefined;
+  readonly #finished: number[] = [];
+  #isJoined = false;
+  #hasLeft = false;
+  #trouble = 'its broker does not answer';
+
+  constructor(options: StoredSubscription, owner: DeliveriesOwner, deps: ShareMemberDeps) {
+    this.options = options;
+    this.#owner = owner;
+    this.#deps = deps;
+    void this.#run();
+  }
+
+  untilJoined(): Promise<void> {
+    return withRetries(this.#deps, async () => {
+      if (!this.#isJoined)
+        throw new ApiError(
+          'COORDINATOR_NOT_AVAILABLE',
+          `the shared subscription is not available: ${this.#trouble}`,
+        );
+    });
+  }
+
+  leave(): void {
+    if (this.#hasLeft) return;
+    this.#hasLeft = true;
+    this.#report();
+    this.#stream?.end();
+    this.#stream = undefined;
+  }
+
+  async #run(): Promise<void> {
+    const { coordinators, timers, random } = this.#deps;
+    const { filter: clientId } = this.options;
+    for (let attempt = 0; !this.#hasLeft; attempt++) {
+      try {
+        const share = await coordinators.call(clientId, 'read', { clientId });
+        if (!this.#hasLeft) await this.#join(brokerOfShare(this.#deps, share?.client));
+      } catch (error) {
+        this.#trouble = messageOf(error);
+      }
+      if (this.#isJoined) attempt = 0;
+      this.#isJoined = false;
+      this.#stream = undefined;
+      this.#finished.length = 0;
+      await sleepOrYield(timers, backoffMs(NODE_STREAM_RETRY, attempt, random));
+    }
+  }
+
+  /** Receives messages from the broker that runs the shared subscription, until the stream ends. */
+  #join(broker: BrokerId): Promise<void> {
+    const { caller, receiveMaximum, inbox } = this.#owner;
+    const { joinShare, nodeId, timers } = this.#deps;
+    const finish = (stream: MessageStream<Tags>, tag: number): void => {
+      if (this.#stream === stream && this.#finished.push(tag) === 1)
+        timers.soon(() => this.#report());
+    };
+    return new Promise((resolve, reject) => {
+      const head = { name: this.options.filter, caller, receiveMaximum, broker: nodeId };
+      const stream = joinShare(broker, head, {
+        onMessage: (messages) => {
+          this.#isJoined = true;
+          if (this.#hasLeft) return;
+          for (const [tag, message] of messages)
+            inbox.push({
+              message,
+              subscriptions: [this],
+              from: { done: () => finish(stream, tag) },
+            });
+        },
+        onEnd: (error) => (error === undefined ? resolve() : reject(error)),
+      });
+      this.#stream = stream;
+    });
+  }
+
+  #report(): void {
+    if (this.#finished.length > 0) this.#stream?.send(this.#finished.splice(0));
+  }
+}

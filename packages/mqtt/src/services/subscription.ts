@@ -1,0 +1,30 @@
+/** The interfaces through which partition readers pass messages to MQTT sessions. */
+import type { StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import type { Partition } from './mapped-logs.ts';
+
+export interface Subscription {
+  readonly filter: string;
+  readonly subscriber: Subscriber;
+  readonly topics: readonly string[];
+  /**
+   * The subscription's options. Another SUBSCRIBE replaces them without interrupting the messages.
+   */
+  options: StoredSubscription;
+}
+
+/** An MQTT session as a partition's reader (`Feed`) sees it. No method calls back into a feed. */
+export interface Subscriber {
+  /** The session's subscriptions, by topic filter. */
+  readonly subscriptions: ReadonlyMap<string, Subscription>;
+  /**
+   * Offers a message, once for each matching subscription. If it returns false, offer the message
+   * again when `wants` is true.
+   */
+  offer(message: LoggedMessage, subscription: Subscription): boolean;
+  wants(partition: string, offset: number): boolean;
+  /** Reports that `count` records were deleted before the subscriber had read them. */
+  missed(partition: Partition, count: number): void;
+  /** The log has lost its records from `end` on, and their offsets are used again. */
+  truncated(partition: string, end: number): void;
+}

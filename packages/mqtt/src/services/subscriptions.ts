@@ -1,0 +1,178 @@
+/**
+ * Checks, adds and removes the subscriptions of an MQTT session. `Inbox` serves the ordinary ones,
+ * and a `ShareMember` serves each shared one.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
+import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import { parseSubscription } from '@relevo/domain/mqtt-names';
+import type { Qos } from '@relevo/node/peers/calls/mqtt';
+import type { Access } from '@relevo/services/core/access';
+import { asksForStatus } from './broker-status.ts';
+import type { DeliveriesDeps, DeliveriesOwner } from './deliveries.ts';
+import type { SubscribeRequest } from './device.ts';
+import { ShareMember } from './share-member.ts';
+import type { ShareMemberDeps } from './share-member.ts';
+
+export const SUBSCRIPTIONS_MAX = 10_000;
+const FILTERS_LENGTH_MAX = 1_000_000;
+const SHARED_MAX = 100;
+/** About the heap of a subscription, and of each level of its filter in the trees of filters. */
+const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
+/**
+ * The size of a SUBSCRIBE with all filters that a session may have: three bytes for each character,
+ * and a few for each filter.
+ */
+export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
+
+export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {
+  readonly stateBudgets: StateBudgets;
+  readonly access: Access;
+}
+
+export const isShared = (filter: string): boolean => filter.startsWith('$share/');
+
+export class Subscriptions {
+  readonly #owner: DeliveriesOwner;
+  readonly #deps: SubscriptionsDeps;
+  readonly #reportSizes: ReportSizes;
+  #members: readonly ShareMember[] = [];
+
+  constructor(owner: DeliveriesOwner, deps: SubscriptionsDeps) {
+    this.#owner = owner;
+    this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
+  }
+
+  get count(): number {
+    return this.#owner.inbox.subscriptions.size + this.#members.length;
+  }
+
+  get stored(): StoredSubscription[] {
+    return [
+      ...this.#owner.inbox.storedSubscriptions,
+      ...this.#members.map(({ options }) => options),
+    ];
+  }
+
+  async resume({ subscriptions: all, progress }: SessionState): Promise<void> {
+    const subscriptions = all.filter(({ filter }) => !isShared(filter));
+    const ends = await this.#deps.logs.ends(this.#topicsOf(subscriptions));
+    this.#owner.inbox.resume({ subscriptions, progress }, ends);
+    for (const options of all)
+      if (isShared(options.filter) && !this.#refusal(options)) this.#join(options);
+    this.#measure(this.#filters());
+  }
+
+  async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
+    const outcomes = this.#admit(requests);
+    const admitted = outcomes.flatMap((outcome) => (outcome instanceof ApiError ? [] : [outcome]));
+    const shared = admitted.filter(({ filter }) => isShared(filter));
+    await Promise.all(shared.map((request) => this.#join({ ...request, from: {} }).untilJoined()));
+    const own = admitted.filter(({ filter }) => !isShared(filter));
+    const status = own.some(asksForStatus) ? await this.#deps.status.current() : [];
+    const [{ logs }, topics] = [this.#deps, this.#topicsOf(own)];
+    const ends = await logs.ends(topics);
+    this.#owner.inbox.subscribe(own, { ...(await logs.hiddenEnds(topics)), ...ends }, status);
+    return outcomes.map((outcome) => (outcome instanceof ApiError ? outcome : outcome.qos));
+  }
+
+  /** Removes the subscriptions with these filters, and returns for each whether it existed. */
+  remove(filters: readonly string[]): boolean[] {
+    const { inbox } = this.#owner;
+    const existed = filters.map((filter) => {
+      const member = this.#memberOf(filter);
+      if (member === undefined) return inbox.unsubscribe(filter);
+      member.leave();
+      this.#members = this.#members.filter((other) => other !== member);
+      return true;
+    });
+    inbox.follow();
+    this.#measure(this.#filters());
+    return existed;
+  }
+
+  /**
+   * Stops receiving from all shared subscriptions, which stay stored in the session. Other members
+   * get what the device has not acknowledged.
+   */
+  close(): void {
+    for (const member of this.#members) member.leave();
+    this.#reportSizes({});
+  }
+
+  #filters(): Set<string> {
+    return new Set([
+      ...this.#owner.inbox.subscriptions.keys(),
+      ...this.#members.map(({ options }) => options.filter),
+    ]);
+  }
+
+  #measure(filters: Iterable<string>): void {
+    let bytes = 0;
+    for (const filter of filters) bytes += bytesOf(filter);
+    this.#reportSizes({ mqtt_subscriptions: bytes });
+  }
+
+  #admit(requests: readonly SubscribeRequest[]): (SubscribeRequest | ApiError)[] {
+    const filters = this.#filters();
+    const budgets = this.#deps.stateBudgets;
+    let length = [...filters].reduce((sum, filter) => sum + filter.length, 0);
+    let addedBytes = 0;
+    let tooMany: ApiError | undefined;
+    let shared = this.#members.length;
+    const outcomes = requests.map((request): SubscribeRequest | ApiError => {
+      const { filter, qos } = request;
+      const refusal = this.#refusal(request);
+      if (refusal !== undefined) return refusal;
+      if (!filters.has(filter)) {
+        const isFull =
+          filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
+        if (isFull || (isShared(filter) && ++shared > SHARED_MAX)) {
+          const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
+          return (tooMany ??= new ApiError('POLICY_VIOLATION', message));
+        }
+        addedBytes += bytesOf(filter);
+        const noRoom =
+          budgets.refusal('mqtt_subscriptions', addedBytes) ??
+          budgets.growthRefusal('mqtt_sessions');
+        if (noRoom !== undefined) return (tooMany ??= new ApiError('POLICY_VIOLATION', noRoom));
+        filters.add(filter);
+        length += filter.length;
+      }
+      // A shared subscription is granted at most QoS 1, because a half-finished QoS 2 exchange
+      // cannot move to another member.
+      return isShared(filter) && qos === 2 ? { ...request, qos: 1 } : request;
+    });
+    this.#measure(filters);
+    return outcomes;
+  }
+
+  #refusal(request: { readonly filter: string }): ApiError | undefined {
+    const { access, rights, mapping } = this.#deps;
+    const { caller } = this.#owner;
+    const { group, filter = request.filter } = parseSubscription(request.filter) ?? {};
+    const ofGroup =
+      group === undefined ? undefined : access.refusal(caller, 'takeJobs', 'group', group);
+    return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.targetsOf(filter));
+  }
+
+  #join(options: StoredSubscription): ShareMember {
+    const known = this.#memberOf(options.filter);
+    const member = known ?? new ShareMember(options, this.#owner, this.#deps);
+    member.options = options;
+    if (known === undefined) this.#members = [...this.#members, member];
+    return member;
+  }
+
+  #memberOf(filter: string): ShareMember | undefined {
+    return this.#members.find(({ options }) => options.filter === filter);
+  }
+
+  #topicsOf(subscriptions: readonly { readonly filter: string }[]): Set<string> {
+    return new Set(subscriptions.flatMap(({ filter }) => this.#deps.mapping.topicsOf(filter)));
+  }
+}
+
+const bytesOf = (filter: string): number =>
+  SUBSCRIPTION_BYTES + 2 * filter.length + LEVEL_BYTES * filter.split('/').length;

@@ -1,0 +1,368 @@
+/** Restores a cluster or a topic. No records are copied: the new partitions point at the objects of the restore point. */
+import { partitionsOf } from '@relevo/archive/backups';
+import { isWhole } from '@relevo/archive/catalog';
+import type { Head, PointSummary } from '@relevo/archive/catalog';
+import { metadataFolder, uniqueKey } from '@relevo/archive/keys';
+import { bytesOf } from '@relevo/archive/manifest';
+import { ObjectBuilder, unavailable } from '@relevo/archive/objects';
+import { defined } from '@relevo/base/assert';
+import { checkedUuid } from '@relevo/base/checked-ids';
+import { ApiError } from '@relevo/base/errors';
+import { uuid, uuidFromBytes } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { racksOf } from '@relevo/base/in-sync';
+import type { Acl } from '@relevo/base/rights';
+import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
+import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { RoleMember } from '@relevo/controller/parts/security';
+import {
+  checkEmpty,
+  checkNew,
+  isStillMirrored,
+  restoredFactor,
+  restoredRacksMax,
+} from '@relevo/controller/restore-commands';
+import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { branch, timelineOf } from '@relevo/domain/timeline';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ArchiveDeps } from './archive-deps.ts';
+import { fencesFor, withRecords } from './client-fences.ts';
+import type { Fences } from './client-fences.ts';
+import { partialWarnings } from './partial-points.ts';
+import {
+  keepOffsets,
+  keepRecords,
+  limitsAfterRestore,
+  limitsAt,
+  limitsInEffect,
+} from './retention-limits.ts';
+import {
+  LATEST,
+  committingProducers,
+  findPoint,
+  imageAt,
+  notFound,
+  pointsWith,
+} from './stored-points.ts';
+
+/** No controller commits entries this fast, so a later restore begins above all earlier versions. */
+const VERSIONS_PER_MS = 100;
+
+export interface RestoredTopic {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly bytes: number;
+  readonly point: string;
+  readonly isInternal: boolean;
+  readonly warnings: readonly string[];
+}
+
+export interface RestoredCluster {
+  readonly point: PointSummary;
+  readonly topics: readonly RestoredTopic[];
+  readonly users: readonly string[];
+  readonly acls: readonly Acl[];
+  readonly roles: readonly RoleMember[];
+  readonly warnings: readonly string[];
+}
+
+export async function restoreCluster(
+  deps: ArchiveDeps,
+  request: { readonly point: string; readonly validateOnly: boolean },
+): Promise<RestoredCluster> {
+  const { catalog, random, logger } = deps;
+  const image = deps.image();
+  const scope = defined(image.archive, 'the archive of a restore');
+  // A repeated request succeeds, because the caller may have missed the first answer.
+  const isRepeat =
+    scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
+  if (!isRepeat) checkEmpty(image);
+  const writes = !isRepeat && !request.validateOnly;
+  const head = await findPoint(deps, request.point);
+  const { point } = head;
+  if (point.generation === scope.generation) {
+    const message = `the point ${point.id} is of this cluster: restore single topics, or start an empty cluster`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  const source = await imageAt(deps, head);
+  const level = levelOf(source.features, METADATA_VERSION);
+  if (level > levelOf(image.features, METADATA_VERSION))
+    throw new ApiError(
+      'UNSUPPORTED_VERSION',
+      `the point ${point.id} needs metadata.version ${level}: upgrade this cluster`,
+    );
+  if (writes && !(await catalog.pin(scope, head, random)))
+    throw notFound(`the point ${point.id} has just expired`);
+
+  const backups = await partitionsOf(deps.objects, head);
+  // A plan does without the coordinators' logs, which can be large.
+  const fences = await fencesFor(deps, source, writes ? backups : []);
+  // Leaders end the open transactions before they lead. If they waited for the coordinator, an old
+  // producer could meanwhile add records of a later transaction to one whose commit is decided.
+  const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
+  const restore = new Restore(deps, scope, head, backups, fences);
+  const isErased = await catalog.erasures(point.generation);
+  const all = [...source.topicsById.values()];
+  const limits = limitsAfterRestore(await limitsInEffect(deps), image, source);
+  const kept = keepRecords(
+    limitsAt(head, source),
+    all.filter(({ id }) => !isErased(id)),
+    limits,
+  );
+  const offsets = keepOffsets(image, source, limitsAt(head, source), limits);
+  const warnings = [
+    ...partialWarnings(point),
+    ...fences.warnings,
+    ...differences(image, source),
+    ...rackWarnings(deps, all, source.brokerSettings.get(ALL_BROKERS)),
+    ...all
+      .filter(({ id }) => isErased(id))
+      .map(({ name }) => `topic "${name}" was erased, and does not come back`),
+    ...kept.warnings,
+    ...offsets.warnings,
+  ];
+  const topics = kept.topics.map((topic) => {
+    // The audit topic is restored under another name, because this cluster has its own, or may
+    // create it at any moment.
+    const name = topic.name === AUDIT_TOPIC ? `${AUDIT_TOPIC}_${point.generation}` : topic.name;
+    return restore.add(
+      topic,
+      { topicId: topic.id, name },
+      isStillMirrored(source, topic) ? undefined : outcomes,
+    );
+  });
+  if (writes) {
+    await restore.commit(offsets.source);
+    logger.info('restored the cluster', { point: point.id, topics: point.topics });
+  }
+  const ownUsers = ownUsersOf(image, source);
+  return {
+    point,
+    topics,
+    warnings,
+    users: [...usersOf(source)].filter((user) => !ownUsers.has(user)).sort(),
+    acls: [...source.acls.values()],
+    roles: [...source.roleMembers.values()],
+  };
+}
+
+export async function restoreTopic(
+  deps: ArchiveDeps,
+  request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId', string>>,
+): Promise<RestoredTopic> {
+  const image = deps.image();
+  const scope = defined(image.archive, 'the archive of a restore');
+  const target = { topicId: checkedUuid(request.topicId), name: request.newName };
+  const isRepeat = image.topicsByName.get(target.name)?.id === target.topicId;
+  if (!isRepeat) checkNew(image, target);
+  for await (const { head, topicId, isErased } of pointsWith(deps, request.topic, {
+    id: request.point,
+  })) {
+    if (isErased || (request.point === LATEST && !isWhole(head))) continue;
+    const source = await imageAt(deps, head);
+    const topic = defined(source.topicsById.get(uuid(topicId)), 'a topic of a point');
+    if (topic.internal) {
+      const message = `"${topic.name}" is an internal topic: it can only be restored with its cluster`;
+      throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
+    }
+    const backups = await partitionsOf(deps.objects, head);
+    const statesId = source.topicsByName.get(TRANSACTIONS_TOPIC)?.id;
+    const committed = await committingProducers(
+      deps,
+      backups.filter((one) => one.topicId === statesId),
+    );
+    const restore = new Restore(deps, scope, head, backups);
+    const { topics, warnings } = keepRecords(
+      limitsAt(head, source),
+      [topic],
+      await limitsInEffect(deps),
+    );
+    const kept = defined(topics[0], 'the restored topic');
+    const restored = restore.add(kept, target, { committed, timeMs: head.point.timeMs });
+    for (const warning of rackWarnings(deps, [topic]))
+      deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
+    if (!isRepeat) await restore.commit();
+    return { ...restored, warnings: [...partialWarnings(head.point), ...warnings] };
+  }
+  if (request.point !== LATEST && !image.points.has(request.point))
+    throw notFound('this cluster has no restore point with that id');
+  const where = request.point === LATEST ? 'any whole restore point' : `the point ${request.point}`;
+  throw notFound(`topic "${request.topic}" is not in ${where}`);
+}
+
+/**
+ * A restore from a restore point, while it is being prepared. For each new partition it collects a
+ * seed, which says what the partition's first leader must load into its log. All seeds are uploaded
+ * to the object store as one object.
+ */
+class Restore {
+  readonly #deps: ArchiveDeps;
+  readonly #scope: ArchiveChange;
+  readonly #pointId: string;
+  readonly #backups: ReadonlyMap<string, PartitionBackup>;
+  readonly #fences: Fences | undefined;
+  /** Whether the groups and transactions come back too, and all are of one moment. */
+  readonly #isConsistent: boolean;
+  readonly #seeds: ObjectBuilder;
+  readonly #topics: TopicFromPoint[] = [];
+  readonly #pausedUntilMs: number;
+
+  constructor(
+    deps: ArchiveDeps,
+    scope: ArchiveChange,
+    head: Head,
+    backups: readonly PartitionBackup[],
+    fences?: Fences,
+  ) {
+    const { random, crc32c, clock, settings } = deps;
+    this.#deps = deps;
+    this.#scope = scope;
+    this.#pointId = head.point.id;
+    this.#backups = new Map(backups.map((one) => [`${one.topicId}-${one.partition}`, one]));
+    this.#fences = fences;
+    this.#isConsistent = fences?.committed !== undefined && isWhole(head);
+    this.#seeds = new ObjectBuilder(
+      uniqueKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
+      crc32c,
+    );
+    this.#pausedUntilMs = clock.wallMs() + settings.current['backup.restore.pause.ms'];
+  }
+
+  add(
+    source: LiveTopic,
+    { topicId, name }: { readonly topicId: Uuid; readonly name: string },
+    outcomes?: TransactionOutcomes,
+  ): RestoredTopic {
+    const backups = source.partitions.map((_, number): PartitionBackup => {
+      const backup = this.#backups.get(`${source.id}-${number}`);
+      if (backup === undefined)
+        throw unavailable(`the point ${this.#pointId} lacks ${source.name}-${number}`);
+      return backup;
+    });
+    let bytes = 0;
+    const pointers = backups.map((backup): ArchivePointer => {
+      const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
+      bytes += manifestBytes + bytesOf(backup.tail);
+      const fences = this.#fences?.records.get(backup);
+      const fenced = fences ? withRecords(this.#deps, backup, fences, this.#seeds) : backup;
+      const seed = PartitionSeedCodec.encode({ backup: fenced, outcomes });
+      return {
+        version: 0,
+        manifest,
+        startOffset,
+        endOffset: manifestEnd,
+        lastEpoch: manifestEpoch,
+        bytes: manifestBytes,
+        pausedUntilMs: this.#pausedUntilMs,
+        isTiered: manifest !== undefined && !backup.isCompacted,
+        seed: backup.endOffset === 0 ? undefined : this.#seeds.add(seed),
+      };
+    });
+    const timeline = branch(timelineOf(source), uuidFromBytes(this.#deps.random.bytes(16)), {
+      ends: backups.map(({ endOffset }) => endOffset),
+      // An old point lacks the last stable offset, but regular uploads never pass that.
+      stables: backups.map(({ stableOffset, manifestEnd }) => Math.max(stableOffset, manifestEnd)),
+      committed: outcomes?.committed ?? [],
+      isConsistent: this.#isConsistent,
+    });
+    this.#topics.push({ source, topicId, name, pointers, timeline });
+    return {
+      topic: name,
+      topicId,
+      bytes,
+      point: this.#pointId,
+      isInternal: source.internal,
+      warnings: [],
+      partitions: pointers.length,
+      replicationFactor: restoredFactor(this.#deps.image(), source),
+    };
+  }
+
+  /**
+   * Uploads the seeds (what the first leaders fill the restored logs with), and has the controller
+   * create the restored topics. With `source`, the cluster image at the restore point, the metadata
+   * of the whole cluster is restored too.
+   */
+  async commit(source?: ClusterImage): Promise<void> {
+    const { objects, controller, random, image, clock } = this.#deps;
+    const command: RestoreFromPoint = {
+      kind: 'restoreFromPoint',
+      scope: this.#scope,
+      topics: this.#topics,
+      cluster: source && {
+        source,
+        restoredFrom: this.#pointId,
+        versionBase: hasStoreUpkeep(image()) ? Math.floor(clock.wallMs()) * VERSIONS_PER_MS : 0,
+        pausedUntilMs: this.#pausedUntilMs,
+      },
+      seed: Math.floor(random.float() * 2 ** 31),
+    };
+    if (this.#seeds.length > 0) await objects.put(this.#seeds);
+    await controller.execute(command);
+  }
+}
+
+const usersOf = ({ credentials }: ClusterImage): Set<string> =>
+  new Set([...credentials.values()].map(({ user }) => user));
+
+/**
+ * Returns the users whose password in this cluster is not the one in `source`, the restore point.
+ */
+const ownUsersOf = (image: ClusterImage, source: ClusterImage): Set<string> =>
+  new Set(
+    [...image.credentials].flatMap(([key, { user, salt }]) =>
+      source.credentials.get(key)?.salt === salt ? [] : user,
+    ),
+  );
+
+function differences(image: ClusterImage, source: ClusterImage): string[] {
+  const thinner = [...source.topicsById.values()].filter(
+    (topic) => restoredFactor(image, topic) < factorOfTopic(topic),
+  );
+  const users = usersOf(source);
+  const warnings = [...ownUsersOf(image, source)]
+    .filter((user) => users.has(user))
+    .map((user) => `user "${user}" keeps the password that it has in this cluster`);
+  if (thinner.length > 0)
+    warnings.push(
+      `${thinner.length} topic(s) get fewer replicas than they had, because too few brokers are up`,
+    );
+  if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
+    warnings.push('the settings of single brokers do not come back');
+  return warnings;
+}
+
+/**
+ * Returns warnings if the live brokers span too few racks for `min.insync.racks`. `inherited` has
+ * the cluster-wide settings at the restore point, if those are restored too.
+ */
+function rackWarnings(
+  deps: ArchiveDeps,
+  topics: Iterable<LiveTopic>,
+  inherited?: ReadonlyMap<string, string>,
+): string[] {
+  const image = deps.image();
+  const live = liveBrokers(image).map(({ id }) => id);
+  const racks = racksOf(live, image).length;
+  const most = restoredRacksMax(image, deps.topicDefaults);
+  const cause = `the live brokers are in ${racks} rack(s)`;
+  if (most > Math.max(1, racks))
+    return [
+      `${cause}: the restore is refused if a topic needs this cluster's min.insync.racks of ${most}`,
+    ];
+  const isLowered = (config: typeof inherited): boolean =>
+    Number(config?.get('min.insync.racks')) > most;
+  const lowered = [...topics].flatMap(({ name, config }) => (isLowered(config) ? `"${name}"` : []));
+  if (isLowered(inherited) && !image.brokerSettings.get(ALL_BROKERS)?.has('min.insync.racks'))
+    lowered.unshift('the cluster');
+  if (lowered.length === 0) return [];
+  return [`${cause}, so min.insync.racks of ${lowered.join(', ')} is lowered to ${most}`];
+}

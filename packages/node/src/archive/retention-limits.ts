@@ -1,0 +1,124 @@
+/**
+ * Keeps a restore from losing records or offsets to lower defaults of retention. The defaults may
+ * come from the brokers' files, so a restore point has them in its head. A restore sets only
+ * those that would be lower now, and only on the restored topics that inherit them.
+ */
+import type { Head } from '@relevo/archive/catalog';
+import { unavailable } from '@relevo/archive/objects';
+import { messageOf } from '@relevo/base/errors';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import { liveBrokers } from '@relevo/controller/topic-commands';
+import { hasRetention, topicSettings } from '@relevo/controller/topic-config';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { OVERVIEW_SETTINGS } from '../peers/calls/inspection.ts';
+import type { ArchiveDeps } from './archive-deps.ts';
+
+const OFFSETS_LIMIT = 'offsets.retention.minutes';
+const LIMITS = ['log.retention.ms', 'log.retention.bytes', OFFSETS_LIMIT] as const;
+
+/** The values of `LIMITS`, by name. */
+type Limits = ReadonlyMap<string, string>;
+
+/** Returns the limits of this node. If it is only a controller, a broker is asked for its own. */
+export async function limitsInEffect({
+  settings,
+  image,
+  brokerCalls,
+}: ArchiveDeps): Promise<Limits> {
+  const { current } = settings;
+  const limits = new Map<string, string>(LIMITS.map((name) => [name, String(current[name])]));
+  const id = liveBrokers(image())[0]?.id;
+  if (id === undefined || current['process.roles'].includes('broker')) return limits;
+  const all = await brokerCalls
+    .sender(OVERVIEW_SETTINGS)(id, id)
+    .catch((error: unknown) => {
+      throw unavailable(`broker ${id} does not tell its settings: ${messageOf(error)}`);
+    });
+  for (const { name, value } of all) if (limits.has(name)) limits.set(name, value);
+  return limits;
+}
+
+/** Returns the limits that would apply once the cluster-wide settings of `source` are restored. */
+export const limitsAfterRestore = (
+  own: Limits,
+  image: ClusterImage,
+  source: ClusterImage,
+): Limits =>
+  new Map(
+    [...own].map(([name, value]) => [
+      name,
+      ofCluster(image).get(name) ?? ofCluster(source).get(name) ?? value,
+    ]),
+  );
+
+/** Gives topics the limits that they had `atPoint`, where those of `now` are lower. */
+export function keepRecords(
+  atPoint: Limits,
+  restored: readonly LiveTopic[],
+  now: Limits,
+): { topics: LiveTopic[]; warnings: string[] } {
+  const topics = restored.map((topic) => ({ ...topic, config: new Map(topic.config) }));
+  const warnings: string[] = [];
+  for (const setting of ['retention.ms', 'retention.bytes']) {
+    const limit = `log.${setting}`;
+    const before = atPoint.get(limit);
+    const heirs = topics.filter(
+      ({ config }) => !config.has(setting) && hasRetention(topicSettings(config)),
+    );
+    if (heirs.length === 0 || !isLower(now.get(limit), before)) continue;
+    const names = heirs.map(({ name }) => `"${name}"`).join(', ');
+    const lower = `this cluster's ${limit}=${now.get(limit)}`;
+    if (before === undefined) {
+      warnings.push(
+        `the point does not say what ${limit} was, and ${lower} will delete the oldest records of ${names}: ` +
+          `to keep them, set ${setting} on these topics before backup.restore.pause.ms ends`,
+      );
+    } else {
+      for (const { config } of heirs) config.set(setting, before);
+      warnings.push(
+        `${setting}=${before} is set on ${names} as at the point, because ${lower} would keep less`,
+      );
+    }
+  }
+  return { topics, warnings };
+}
+
+/** Adds the retention of offsets to the cluster-wide settings of `source`, if that of `now` is lower. */
+export function keepOffsets(
+  image: ClusterImage,
+  source: ClusterImage,
+  atPoint: Limits,
+  now: Limits,
+): { source: ClusterImage; warnings: string[] } {
+  const before = atPoint.get(OFFSETS_LIMIT);
+  if (!source.topicsByName.has(GROUPS_TOPIC) || !isLower(now.get(OFFSETS_LIMIT), before))
+    return { source, warnings: [] };
+  const lower = `this cluster's ${OFFSETS_LIMIT}=${now.get(OFFSETS_LIMIT)}`;
+  // A restore never replaces a value that was set in the running cluster.
+  if (before === undefined || ofCluster(image).has(OFFSETS_LIMIT))
+    return {
+      source,
+      warnings: [
+        `the offsets of idle groups will expire by ${lower} (at the point: ${before ?? 'unknown'})`,
+      ],
+    };
+  const kept = new Map(ofCluster(source)).set(OFFSETS_LIMIT, before);
+  return {
+    source: { ...source, brokerSettings: new Map(source.brokerSettings).set(ALL_BROKERS, kept) },
+    warnings: [
+      `${OFFSETS_LIMIT}=${before} is set on the cluster as at the point, because ${lower} would keep less`,
+    ],
+  };
+}
+
+const ofCluster = ({ brokerSettings }: ClusterImage): ReadonlyMap<string, string> =>
+  brokerSettings.get(ALL_BROKERS) ?? new Map<string, string>();
+
+/** The limits at a point. One of an earlier version lacks those that came from files. */
+export const limitsAt = ({ retentionLimits }: Head, source: ClusterImage): Limits =>
+  new Map([...ofCluster(source), ...retentionLimits]);
+
+/** Compares two limits. One that is negative or unknown counts as no limit. */
+const isLower = (one = '-1', other = '-1'): boolean =>
+  Number(one) >= 0 && (Number(other) < 0 || Number(one) < Number(other));

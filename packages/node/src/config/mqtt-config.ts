@@ -1,0 +1,103 @@
+/** The settings of MQTT. */
+import { isTopicName } from '@relevo/base/topic-name';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import { MQTT_LEVELS_MAX, covers, isMqttFilter } from '@relevo/domain/mqtt-names';
+import { z } from 'zod';
+import { namedAddresses } from './listener-addresses.ts';
+import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
+import type { Fields } from './setting-types.ts';
+
+const DAY_MS = 86_400_000;
+/**
+ * Limit for the unacknowledged deliveries of an MQTT session, which stores all their packet ids at
+ * once.
+ */
+export const IN_FLIGHT_MAX = 1_000;
+
+export const mqttFields: Fields<MqttConfig> = {
+  'listener.mqtt': z
+    .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddresses], {
+      error: 'must be host:port, for example 127.0.0.1:1883, a list of name://host:port, or none',
+    })
+    .default([]),
+  'mqtt.topics': list(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
+  'mqtt.retained.max.bytes': integer(0, 2 * GIB).default(256 * MIB),
+  'mqtt.session.expiry.max.ms': integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
+  'mqtt.packet.max.bytes': integer(KIB, 16 * MIB).default(MIB),
+  'mqtt.inflight.max': integer(1, IN_FLIGHT_MAX).default(100),
+};
+
+export interface MqttConfig {
+  /**
+   * Where MQTT clients connect, with or without WebSocket: one address, several named ones, or `none`. With
+   * `listener.any`, an address here turns MQTT on at that port instead. Default: none.
+   */
+  readonly 'listener.mqtt': readonly ListenerAddress[];
+  /**
+   * The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest
+   * goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only these levels of a name choose its partition.
+   * It must be the same on all brokers. Default: none.
+   */
+  readonly 'mqtt.topics': readonly string[];
+  /** The maximum size of all retained MQTT messages together. Default: 256 MiB. */
+  readonly 'mqtt.retained.max.bytes': number;
+  /** The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time. Default: 30 days. */
+  readonly 'mqtt.session.expiry.max.ms': number;
+  /** The largest packet that an MQTT client may send. Default: 1 MiB. */
+  readonly 'mqtt.packet.max.bytes': number;
+  /**
+   * The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to each
+   * member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum. Default: 100.
+   */
+  readonly 'mqtt.inflight.max': number;
+}
+
+export interface MqttRule {
+  readonly filter: string;
+  readonly topic: string;
+  /**
+   * The levels of an MQTT topic name that choose its partition, counted from 1. Undefined means all
+   * levels.
+   */
+  readonly levels: readonly number[] | undefined;
+}
+
+/**
+ * Parses the rules of `mqtt.topics`, in their order. The default rule for messages that match no
+ * filter is not included.
+ */
+export const mqttRules = (config: Pick<MqttConfig, 'mqtt.topics'>): readonly MqttRule[] =>
+  config['mqtt.topics'].map((rule) => {
+    const [, filter = rule, topic = '', levels] = /^(.*)=([^=:]*)(?::([^=]*))?$/s.exec(rule) ?? [];
+    return { filter: filter.trim(), topic: topic.trim(), levels: levels?.split('+').map(Number) };
+  });
+
+export function mqttMistakes(config: MqttConfig): string[] {
+  const found = mqttRules(config).flatMap((rule, at, rules) => {
+    const problem = problemOf(rule, rules.slice(0, at));
+    return problem === undefined ? [] : `mqtt.topics ("${config['mqtt.topics'][at]}"): ${problem}`;
+  });
+  const names = config['listener.mqtt'].map(({ listener }) => listener);
+  if (new Set(names).size !== names.length) {
+    found.push('listener.mqtt: duplicate listener name: write name://host:port for each listener');
+  }
+  return found;
+}
+
+function problemOf(
+  { filter, topic, levels = [] }: MqttRule,
+  earlier: readonly MqttRule[],
+): string | undefined {
+  if (topic === '')
+    return 'must be FILTER=TOPIC, for example sensors/#=readings, or with levels spBv1.0/#=plant:2+4';
+  if (/=[\w.:+-]+[;\s]/.test(filter)) return 'separate the rules with commas';
+  if (!isMqttFilter(filter) || filter.startsWith('$share/'))
+    return 'the filter is invalid: + must be a whole level, # the last one, and $share is only for subscriptions';
+  if (!isTopicName(topic)) return 'the topic name is invalid: use A-Z a-z 0-9 . _ -';
+  if (topic.startsWith('__')) return 'topic names that start with __ are reserved: choose another';
+  const depth = filter.endsWith('#') ? MQTT_LEVELS_MAX : filter.split('/').length;
+  if (!levels.every((level) => Number.isInteger(level) && level >= 1 && level <= depth))
+    return `the levels after the colon must be numbers from 1 to ${depth}, joined by +`;
+  const wider = earlier.find((other) => covers(other.filter, filter));
+  return wider && `it would never be used: put it before the rule for ${wider.filter}`;
+}

@@ -1,0 +1,250 @@
+/**
+ * Runs this broker's coordinators for one internal topic, and routes calls to those on other
+ * brokers. A key, such as the id of a group, belongs to a partition by its hash, as in Kafka. The
+ * leader of that partition coordinates it.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { DECISION_BYTES_MAX } from '@relevo/base/limits';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { whyNoLeader } from '@relevo/controller/no-leader';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { CallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
+import { groupPartition } from '@relevo/domain/groups-topic';
+import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
+import type { ShardCall, ShardRequest } from '../peers/calls/shard-call.ts';
+import { changedTopics } from './image-catalog.ts';
+import type { InternalTopics } from './internal-topics.ts';
+import { ShardHost } from './shard-host.ts';
+import type { ShardHostDeps, ShardHostOptions } from './shard-host.ts';
+
+/** The estimated memory of one call that waits for a coordinator's answer. */
+const CALL_BYTES = 1024;
+
+export interface CoordinatorsDeps extends ShardHostDeps {
+  readonly image: () => ClusterImage;
+  readonly internalTopics: InternalTopics;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export interface CoordinatorsOptions<Calls extends CallTable<Calls>, Notice> extends Omit<
+  ShardHostOptions<RequestOf<Calls>, ResponseOf<Calls>, Notice>,
+  'topic'
+> {
+  readonly call: ShardCall<Calls>;
+  readonly brokerId: BrokerId;
+  /**
+   * The lowest `metadata.version` at which the internal topic can be created. It is created with
+   * `partitions`, `replicationFactor` and `segmentBytes`.
+   */
+  readonly level: number;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly segmentBytes: number;
+  /** Further settings that the internal topic is created with. Default: none. */
+  readonly topicConfig?: Readonly<Record<string, string>>;
+  /**
+   * Names to use in error messages, for example the feature `groups`, the key `group` and the
+   * setting `offsets.topic.replication.factor`.
+   */
+  readonly names: {
+    readonly feature: string;
+    readonly key: string;
+    readonly replicationSetting: string;
+  };
+  /**
+   * Estimates the bytes of memory that a request needs on top of the fixed cost of a call. Default:
+   * 0.
+   */
+  readonly sizeOf?: (request: RequestOf<Calls>) => number;
+}
+
+/** The broker that coordinates a key, such as a group id, according to this broker's metadata. */
+export interface LocatedCoordinator {
+  readonly brokerId: BrokerId;
+  /** The partition of the internal topic that stores the key's state. */
+  readonly partition: number;
+}
+
+export interface LocalCallOptions {
+  /**
+   * Called as soon as the call has started. The caller can use `forget` to say that it no longer
+   * waits for the answer.
+   */
+  readonly onStart?: (forget: () => void) => void;
+}
+
+/**
+ * Runs and calls the coordinators of one internal topic. A call that fails rejects with an
+ * ApiError. The retriable codes are COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS,
+ * NOT_COORDINATOR, THROTTLED and DISK_FULL. After COORDINATOR_NOT_AVAILABLE or NOT_COORDINATOR, the
+ * change may still have been made.
+ */
+export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
+  readonly #deps: CoordinatorsDeps;
+  readonly #options: CoordinatorsOptions<Calls, Notice>;
+  readonly #host: ShardHost<RequestOf<Calls>, ResponseOf<Calls>, Notice>;
+  readonly #passOn: BrokerCall<ShardRequest<Calls>, ResponseOf<Calls>>;
+  #creating: Promise<void> | undefined;
+
+  constructor(deps: CoordinatorsDeps, options: CoordinatorsOptions<Calls, Notice>) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#host = new ShardHost(deps, { ...options, topic: options.call.name });
+    deps.internalTopics.coordinators.set(options.call.name, {
+      host: this.#host,
+      create: async () => this.topic ?? this.#create(),
+    });
+    this.#passOn = deps.brokerCalls.define(options.call, (call) =>
+      this.callShard(call.partition, call.kind, call.request),
+    );
+  }
+
+  imageChanged(delta: MetadataDelta): void {
+    const names = changedTopics(delta);
+    if (names.size > 0) this.#host.topicsChanged(names);
+  }
+
+  rightsChanged(): void {
+    this.#host.rightsChanged();
+  }
+
+  stop(): void {
+    this.#host.stop();
+  }
+
+  /** The internal topic with the coordinators' state. Undefined until its first use creates it. */
+  get topic(): LiveTopic | undefined {
+    return this.#deps.internalTopics.find(this.#options.call.name);
+  }
+
+  /** The partition that has the state of `key`; undefined: the topic does not exist yet. */
+  partitionOf(key: string): number | undefined {
+    const { topic } = this;
+    return topic && groupPartition(key, topic.partitions.length);
+  }
+
+  /** Returns the partitions of the internal topic that this broker leads, and so coordinates. */
+  partitionsHere(): readonly number[] {
+    return (this.topic?.partitions ?? []).flatMap(({ leader }, partition) =>
+      leader === this.#options.brokerId ? [partition] : [],
+    );
+  }
+
+  /** Finds the coordinator of `key`. Creates the internal topic on first use. */
+  async locate(key: string): Promise<LocatedCoordinator> {
+    const topic = this.topic ?? (await this.#create());
+    const partition = groupPartition(key, topic.partitions.length);
+    const known = topic.partitions[partition];
+    if (known !== undefined && known.leader !== NO_BROKER) {
+      return { brokerId: known.leader, partition };
+    }
+    const why = known === undefined ? 'it does not exist' : whyNoLeader(known);
+    const message = `${this.#options.names.key} "${key}" has no coordinator, because ${topic.name}-${partition} has no leader: ${why}`;
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+  }
+
+  /**
+   * Calls the coordinator of `key`, on this or another broker. See `peers/broker-calls.ts` for the
+   * values that can be sent.
+   */
+  async call<Kind extends keyof Calls>(
+    key: string,
+    kind: Kind,
+    request: Calls[Kind][0],
+    deadlineMs?: number,
+  ): Promise<Calls[Kind][1]> {
+    const { brokerId, partition } = await this.locate(key);
+    return this.#passOn(brokerId, { partition, kind, request }, deadlineMs);
+  }
+
+  /** Calls all coordinators in the cluster. Returns one promise per partition: handle the rejection of each. */
+  callEach<Kind extends keyof Calls>(
+    kind: Kind,
+    request: Calls[Kind][0],
+    deadlineMs?: number,
+  ): Promise<Calls[Kind][1]>[] {
+    return (this.topic?.partitions ?? []).map(async (known, partition) => {
+      if (known.leader === NO_BROKER) {
+        const message = `${this.#options.call.name}-${partition} has no leader: ${whyNoLeader(known)}`;
+        throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+      }
+      return this.#passOn(known.leader, { partition, kind, request }, deadlineMs);
+    });
+  }
+
+  /**
+   * Calls the coordinator of `key` on this broker. Rejects with NOT_COORDINATOR if another broker
+   * coordinates `key`.
+   */
+  callHere<Kind extends keyof Calls>(
+    key: string,
+    kind: Kind,
+    request: Calls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<Calls[Kind][1]> {
+    const partition = this.partitionOf(key);
+    if (partition !== undefined) return this.callShard(partition, kind, request, options);
+    const message = `no broker coordinates the ${this.#options.names.key} yet: find its coordinator first (FindCoordinator)`;
+    return Promise.reject(new ApiError('NOT_COORDINATOR', message));
+  }
+
+  /**
+   * Calls this broker's coordinator for a partition of the internal topic. Rejects with
+   * NOT_COORDINATOR if another broker leads the partition.
+   */
+  callShard<Kind extends keyof Calls>(
+    partition: number,
+    kind: Kind,
+    request: Calls[Kind][0],
+    { onStart }: LocalCallOptions = {},
+  ): Promise<Calls[Kind][1]> {
+    return new Promise((resolve, reject) => {
+      const asked: RequestOf<Calls> = { kind, request };
+      const bytes = CALL_BYTES + (this.#options.sizeOf?.(asked) ?? 0);
+      const forget = this.#host.call(partition, asked, bytes, (outcome) => {
+        if ('response' in outcome) resolve(outcome.response);
+        else reject(new ApiError(outcome.refusal.code, outcome.refusal.message));
+      });
+      if (forget !== undefined) onStart?.(forget);
+    });
+  }
+
+  /**
+   * Creates the internal topic. Rejects until enough brokers are up, rather than create it with a
+   * lower replication factor than configured (KIP-115).
+   */
+  async #create(): Promise<LiveTopic> {
+    const { image, internalTopics } = this.#deps;
+    const { name } = this.#options.call;
+    const { names, level, partitions, replicationFactor } = this.#options;
+    if (levelOf(image().features, METADATA_VERSION) < level) {
+      const message = `${names.feature} need metadata.version ${level}: they work as soon as all nodes run a version that supports it`;
+      throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+    }
+    const config = new Map([
+      ['cleanup.policy', 'compact'],
+      ['segment.bytes', String(this.#options.segmentBytes)],
+      // The brokers' default limit may be too low for a coordinator's largest batch.
+      ['max.message.bytes', String(DECISION_BYTES_MAX)],
+      ...Object.entries(this.#options.topicConfig ?? {}),
+    ]);
+    const topic = { name, partitions, replicationFactor, config };
+    this.#creating ??= internalTopics.ensure(topic).finally(() => (this.#creating = undefined));
+    let reason = 'it was just created';
+    let cause: ApiError | undefined;
+    try {
+      await this.#creating;
+      const created = this.topic;
+      if (created !== undefined) return created;
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      [cause, reason] = [error, error.message];
+      if (error.code === 'INVALID_REPLICATION_FACTOR') reason += ` (${names.replicationSetting})`;
+    }
+    const message = `${name}, the topic with the state of all ${names.feature}, is not available yet: ${reason}`;
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message, { cause });
+  }
+}

@@ -1,0 +1,656 @@
+/**
+ * Runs one shard (a coordinator's state machine for one partition of an internal topic) for one
+ * leader epoch of this broker:
+ *
+ *     loading ──(replayed to the log end, and all of that committed)──> serving ──> closed
+ *        └────────────────────(the log cannot be read)─────────────────────────────> closed
+ *
+ * The shard answers each call or timeout with a decision: records to write, and replies to send.
+ * The records change the state at once, and are appended a little later, with those of other
+ * decisions (`append-rounds.ts`). Replies wait until all records that the state reflected are
+ * committed. If an append fails, the state is ahead of the log: the shard closes, and its host
+ * loads a new one.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
+import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
+import type { Adopter, Adoption } from '@relevo/coordination/carried/entries';
+import type {
+  CallId,
+  CallRefusal,
+  CoordinatorRecord,
+  Decision,
+  Now,
+  Reply,
+  Shard,
+} from '@relevo/coordination/shard';
+import { NOTHING } from '@relevo/coordination/shard';
+import type {
+  AppendOutcome,
+  HeldPartition,
+  LedPartition,
+  PartitionAddress,
+} from '@relevo/replicas/partition-io';
+import { ProducePurgatory } from '@relevo/replication/purgatory';
+import type { AppendRounds } from './append-rounds.ts';
+import type { CoordinatorMetrics } from './coordinator-metrics.ts';
+import { DecisionBatches } from './decision-batch.ts';
+import type { SessionClock } from './session-clock.ts';
+import { replayLog } from './shard-log.ts';
+import type { ShardLogDeps } from './shard-log.ts';
+
+/** How long a coordinator's reply may wait for the replicas to commit its records. */
+const COMMIT_TIMEOUT_MS = 5_000;
+/**
+ * How long a call waits for a coordinator that is loading its state, before it is refused. Most
+ * loads are faster, while a refused client would back off for longer. The wait must be short,
+ * because Kafka clients may use the same connection for other requests.
+ */
+const LOAD_WAIT_MS = 500;
+/** Further calls are not postponed. A member whose leave is dropped stays until its session ends. */
+const POSTPONED_MAX = 2_000;
+/**
+ * The shortest time between two ticks (timeout checks) of a coordinator. It prevents a busy loop if
+ * the next deadline stays in the past.
+ */
+const TICK_EVERY_MS = 20;
+/**
+ * The delay of a coordinator's next tick (timeout check) if the records that the last tick produced
+ * could not be written.
+ */
+const UNWRITTEN_TICK_MS = 1_000;
+/**
+ * How long calls get COORDINATOR_NOT_AVAILABLE while disks are full, because a failover or
+ * retention may still free space. After that they get DISK_FULL, on which new clients give up.
+ */
+const SHORTAGE_GRACE_MS = 10_000;
+/** One decision of an adoption ends after this many bytes or steps. */
+const [ADOPTION_BYTES, ADOPTION_STEPS] = [256 * 1024, 2_000];
+
+export type Outcome<Response> = Reply<Response>['outcome'];
+export type Answer<Response> = (outcome: Outcome<Response>) => void;
+
+interface EarlyCall<Request, Response> {
+  readonly request: Request;
+  readonly answer: Answer<Response>;
+  readonly untilMs: number;
+}
+
+export interface RunningShardDeps extends ShardLogDeps {
+  readonly stateBudgets: StateBudgets;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+  readonly sessions: SessionClock;
+  readonly rounds: AppendRounds;
+  readonly metrics: CoordinatorMetrics;
+}
+
+export interface ShardEvents<Notice> {
+  readonly notify: (notice: Notice) => void;
+  /** Called when the shard has closed itself, and must be loaded again. */
+  readonly failed: () => void;
+}
+
+export class RunningShard<Request, Response, Notice> {
+  readonly #shard: Shard<Request, Response, Notice> & Partial<Adopter>;
+  readonly #partition: HeldPartition;
+  readonly #epoch: LeaderEpoch;
+  readonly #deps: RunningShardDeps;
+  readonly #reportSizes: ReportSizes;
+  readonly #events: ShardEvents<Notice>;
+  readonly #batches: DecisionBatches;
+  /**
+   * Calls that are held back until the coordinator has loaded its state, and this broker is sure
+   * that the state is not stale.
+   */
+  readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
+  /** Calls that nobody waits for any more, and that must still be decided: see `isSentOnce`. */
+  readonly #postponed: [Request, CallId][] = [];
+  #isCatchingUp = false;
+  /** The reply callbacks of the calls that the shard has accepted but not answered yet. */
+  readonly #callers = new Map<CallId, Answer<Response>>();
+  /** The coordinator's results whose replies wait for the high watermark to reach their records. */
+  readonly #waiting = new ProducePurgatory<Decision<Response, Notice>>();
+  #state: 'loading' | 'serving' | 'closed' = 'loading';
+  #isReplayed = false;
+  /**
+   * The offset of the coordinator's next record. All earlier records are applied to the state in
+   * memory, but may not be appended yet.
+   */
+  #nextOffset: Offset;
+  /** The log end offset once all batches that were handed to the partition are appended. */
+  #appendedTo: Offset;
+  #highWatermark: Offset;
+  /** Whether an append is already scheduled for the next round of `AppendRounds`. */
+  #isAppendDue = false;
+  /** The number of appended batches that still wait for their commit. */
+  #appends = 0;
+  /**
+   * Whether the result of a call or timeout was dropped because its records could not be written.
+   * It may have changed state in memory, so the coordinator is reloaded once the partition is
+   * writable.
+   */
+  #hasDropped = false;
+  /** Whether the partition's replicas were short of disk space at the last call of `review`. */
+  #isShort = false;
+  #timer: TimerHandle | undefined;
+  #timerMs = Infinity;
+  #nextTickMs = 0;
+  /** The ids of `commit` count down, so that they differ from those of the host's calls. */
+  #lastCommit = 0;
+
+  constructor(
+    shard: Shard<Request, Response, Notice>,
+    { held, leaderEpoch, logEndOffset, highWatermark }: LedPartition,
+    deps: RunningShardDeps,
+    events: ShardEvents<Notice>,
+  ) {
+    this.#shard = shard;
+    this.#partition = held;
+    this.#epoch = leaderEpoch;
+    this.#nextOffset = logEndOffset;
+    this.#appendedTo = logEndOffset;
+    this.#highWatermark = highWatermark;
+    this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
+    this.#events = events;
+    this.#batches = new DecisionBatches(deps);
+  }
+
+  get isServing(): boolean {
+    return this.#state === 'serving';
+  }
+
+  get #at(): PartitionAddress {
+    return { topicId: this.#partition.topicId, partition: this.#partition.number };
+  }
+
+  get #led(): LedPartition | undefined {
+    return this.#deps.partitions.led(this.#at);
+  }
+
+  /** Whether this broker has a lease for the partition, from the controller or from the followers. */
+  get #mayAppend(): boolean {
+    const { partitions } = this.#deps;
+    return partitions.hasLease() || partitions.hasExtendedLease(this.#at);
+  }
+
+  // --------------------------------------------------------------------------------------- loading
+
+  async load(from: Offset): Promise<void> {
+    const { clock, metrics, logger } = this.#deps;
+    const startedMs = clock.monotonicMs();
+    const { topicId, number: partition, name } = this.#partition;
+    const leaderEpoch = this.#epoch;
+    const part = { at: { topicId, partition }, leaderEpoch, from, to: this.#nextOffset };
+    let records: number;
+    try {
+      records = await replayLog(this.#deps, part, this.#shard, () => this.#state === 'loading');
+    } catch (error) {
+      this.#failed('its log could not be loaded', error);
+      return;
+    }
+    if (this.#state !== 'loading') return;
+    const tookMs = Math.round(clock.monotonicMs() - startedMs);
+    metrics.loaded(records, tookMs);
+    if (records > 0) logger.info('a coordinator has loaded', { partition: name, records, tookMs });
+    this.#isReplayed = true;
+    this.#serveIfCommitted();
+  }
+
+  #serveIfCommitted(): void {
+    if (this.#state !== 'loading' || !this.#isReplayed) return;
+    if (this.#highWatermark < this.#nextOffset) return;
+    this.#state = 'serving';
+    this.#decide((now) => this.#shard.loaded(now));
+    this.#serveEarly();
+  }
+
+  #serveEarly(): void {
+    const early = [...this.#early];
+    this.#early.clear();
+    for (const [id, { request, answer }] of early) this.call(request, id, answer);
+  }
+
+  get #knowsLatest(): boolean {
+    return this.#deps.partitions.knowsLatest(this.#at);
+  }
+
+  #serveIfLatest(): void {
+    if (this.#state === 'serving' && this.#early.size > 0 && this.#knowsLatest) this.#serveEarly();
+  }
+
+  // --------------------------------------------------------------------------------------- serving
+
+  /**
+   * Passes a request to the shard, holds it back, or refuses it. `answer` is called once, possibly
+   * before this method returns.
+   */
+  call(request: Request, id: CallId, answer: Answer<Response>): void {
+    // Replicas are short of disk space, and earlier records are still uncommitted. Refuse at once,
+    // because the reply would have to wait until those records are replicated.
+    if (this.#isShort && this.#highWatermark < this.#nextOffset) {
+      answer({ refusal: this.#unwritable() });
+      return;
+    }
+    if (this.#state === 'loading') {
+      this.#holdBack(request, id, answer);
+      return;
+    }
+    if (this.#state === 'closed') {
+      answer({ refusal: loadingRefusal(this.#partition) });
+      return;
+    }
+    const hasLease = this.#deps.partitions.hasLease();
+    if (!hasLease && !(this.#shard.worksWithoutController?.(request) === true && this.#mayAppend)) {
+      const message = `the coordinator (${this.#partition.name}) has lost contact with the controllers: try again shortly`;
+      this.#postpone(request, id);
+      answer({ refusal: { code: 'COORDINATOR_NOT_AVAILABLE', message } });
+      return;
+    }
+    if (this.#mustCatchUp) {
+      this.#holdBack(request, id, answer);
+      this.#catchUp();
+      return;
+    }
+    if (this.#hasDropped && this.#shard.needsAllWritten?.(request) === true) {
+      answer({ refusal: this.#unwritable() });
+      return;
+    }
+    if (this.#shard.needsLatest?.(request) === true && !this.#knowsLatest) {
+      this.#holdBack(request, id, answer);
+      void this.#deps.partitions.untilCertain().then(() => this.#serveIfLatest());
+      return;
+    }
+    const refusal = this.#budgetRefusal(request);
+    if (refusal !== undefined) {
+      answer({ refusal });
+      return;
+    }
+    this.#callers.set(id, hasLease ? answer : this.#onceConfirmed(answer));
+    this.#decide((now) => this.#shard.handle(request, id, now));
+  }
+
+  #budgetRefusal(request: Request): CallRefusal | undefined {
+    const wanted = this.#shard.newState?.(request);
+    if (wanted === undefined) return undefined;
+    const { kinds, isGrowth = false, code = 'COORDINATOR_LOAD_IN_PROGRESS' } = wanted;
+    const budgets = this.#deps.stateBudgets;
+    this.#measure();
+    for (const kind of kinds) {
+      const message = isGrowth ? budgets.growthRefusal(kind) : budgets.refusal(kind);
+      if (message !== undefined) return { code, message };
+    }
+    return undefined;
+  }
+
+  #measure(): void {
+    this.#reportSizes(this.#state === 'closed' ? {} : (this.#shard.sizes?.() ?? {}));
+  }
+
+  /**
+   * Makes an answer wait until the followers have confirmed that no other coordinator was at work
+   * when its call arrived (invariant G4). The call itself does not wait, so calls keep their order.
+   */
+  #onceConfirmed(answer: Answer<Response>): Answer<Response> {
+    const confirmation = this.#deps.partitions.confirmLeadership(this.#at);
+    return (outcome) => {
+      // A closed shard sends its callers away, which needs no confirmation.
+      if (this.#state === 'closed') return answer(outcome);
+      void confirmation.then((isConfirmed) =>
+        answer(isConfirmed ? outcome : { refusal: unconfirmedRefusal(this.#partition) }),
+      );
+    };
+  }
+
+  /** Writes the records, and resolves when they and all earlier ones are committed. */
+  commit(records: readonly CoordinatorRecord[]): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#checkLatest();
+      const to = --this.#lastCommit as CallId;
+      this.#callers.set(to, (outcome) => {
+        if ('response' in outcome) resolve();
+        else reject(new ApiError(outcome.refusal.code, outcome.refusal.message));
+      });
+      // The cast is safe, because nobody reads this response.
+      this.#decide(() => ({
+        records,
+        replies: [{ to, outcome: { response: undefined as Response } }],
+        notices: [],
+      }));
+    });
+  }
+
+  async adopt(adoption: Adoption, check: () => void): Promise<void> {
+    this.#checkLatest();
+    check();
+    let [batch, bytes]: [(readonly CoordinatorRecord[])[], number] = [[], 0];
+    for (const records of this.#shard.adopt?.(adoption) ?? []) {
+      for (const { key, value } of records) bytes += key.length + (value?.length ?? 0);
+      if (batch.push(records) < ADOPTION_STEPS && bytes < ADOPTION_BYTES) continue;
+      await this.commit(batch.flat());
+      await nextTurn(this.#deps.timers);
+      [batch, bytes] = [[], 0];
+      check();
+    }
+    await this.commit(batch.flat());
+  }
+
+  #checkLatest(): void {
+    if (this.isServing && this.#knowsLatest) return;
+    const { code, message } = (this.isServing ? unconfirmedRefusal : loadingRefusal)(
+      this.#partition,
+    );
+    throw new ApiError(code, message);
+  }
+
+  #holdBack(request: Request, id: CallId, answer: Answer<Response>): void {
+    const untilMs = this.#deps.clock.monotonicMs() + LOAD_WAIT_MS;
+    this.#early.set(id, { request, answer, untilMs });
+  }
+
+  #postpone(request: Request, id: CallId): void {
+    if (this.#postponed.length < POSTPONED_MAX && this.#shard.isSentOnce?.(request) === true)
+      this.#postponed.push([request, id]);
+  }
+
+  get #mustCatchUp(): boolean {
+    return this.#postponed.length > 0 && this.isServing && this.#deps.partitions.hasLease();
+  }
+
+  /** Decides one postponed call in each turn, because all at once could cost the lease again. */
+  #catchUp(): void {
+    if (this.#isCatchingUp || !this.#mustCatchUp) return;
+    this.#isCatchingUp = true;
+    this.#deps.timers.soon(() => {
+      this.#isCatchingUp = false;
+      const call = this.#mustCatchUp ? this.#postponed.shift() : undefined;
+      if (call !== undefined) this.#decide((now) => this.#shard.handle(...call, now));
+      if (this.#mustCatchUp) this.#catchUp();
+      else this.#serveEarly();
+    });
+  }
+
+  /** Drops a call whose caller no longer waits. Returns false if it was already answered. */
+  forget(id: CallId): boolean {
+    const early = this.#early.get(id);
+    if (early !== undefined) this.#postpone(early.request, id);
+    if (this.#early.delete(id)) return true;
+    const isWaiting = this.#callers.delete(id);
+    if (isWaiting) this.#shard.forget(id);
+    return isWaiting;
+  }
+
+  rightsChanged(): void {
+    if (this.#state === 'serving') this.#decide(() => this.#shard.rightsChanged?.() ?? NOTHING);
+  }
+
+  topicsChanged(names: ReadonlySet<string>): void {
+    if (this.#state === 'serving') this.#decide((now) => this.#shard.topicsChanged(names, now));
+  }
+
+  /**
+   * Sends the replies whose records are now committed. Must be called when the high watermark
+   * advances.
+   */
+  committed(highWatermark: Offset): void {
+    this.#highWatermark = highWatermark;
+    this.#serveIfCommitted();
+    this.#waiting.reach(highWatermark, (decision) => this.#deliver(decision));
+  }
+
+  /**
+   * Times out waiting calls, and retries calls and appends that were held back. Must be called
+   * regularly.
+   */
+  review(): void {
+    this.#measure();
+    this.#isShort = this.#led?.shortage !== undefined;
+    this.#serveIfLatest();
+    this.#refuseEarly();
+    this.#catchUp();
+    this.#waiting.expire(this.#deps.clock.monotonicMs(), ({ replies }) => {
+      const message =
+        'the replicas did not confirm the change in time: it may still take effect. Try again';
+      this.#refuse(replies, { code: 'COORDINATOR_NOT_AVAILABLE', message });
+    });
+    if (this.#hasDropped && this.#isWritable(this.#led)) {
+      this.#failed('some of its decisions could not be written');
+    }
+    this.#appendSoon();
+  }
+
+  /** Stops the shard for good, and refuses all waiting calls. */
+  close(refusal: CallRefusal): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#measure();
+    this.#timer?.cancel();
+    const early = [...this.#early.values()].map(({ answer }) => answer);
+    const callers = [...early, ...this.#callers.values()];
+    this.#early.clear();
+    this.#callers.clear();
+    for (const answer of callers) answer({ refusal });
+  }
+
+  #refuseEarly(): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    for (const [id, { request, answer, untilMs }] of this.#early) {
+      if (nowMs < untilMs) return;
+      this.#early.delete(id);
+      this.#postpone(request, id);
+      const refusal = this.#state === 'loading' ? loadingRefusal : unconfirmedRefusal;
+      answer({ refusal: refusal(this.#partition) });
+    }
+  }
+
+  #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
+    const { sessions, clock, partitions } = this.#deps;
+    try {
+      // All shards share the clock, and without a lease the others may refuse their members.
+      const monotonicMs = sessions.nowMs(partitions.hasLease());
+      const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
+      if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
+      // If the records of a tick (timeout check) could not be written, the coordinator must reload
+      // its state. Unlike a refused request, a tick has no caller who would retry it.
+      if (isTick && !isTaken) this.#hasDropped = true;
+      if (this.#state === 'serving') this.#setTimer();
+    } catch (error) {
+      this.#failed('the coordinator has failed', error);
+    }
+  }
+
+  /**
+   * Writes the records that the coordinator has produced for a call or timeout, and sends the
+   * replies once they are committed. Returns false if the records could not be written; the
+   * decision then has no effect.
+   */
+  #applyDecision(decision: Decision<Response, Notice>): boolean {
+    const { records, marker, replies, notices } = decision;
+    const refusal = records.length > 0 || marker !== undefined ? this.#write(decision) : undefined;
+    if (refusal !== undefined) {
+      this.#refuse(replies, refusal);
+      return false;
+    }
+    if (this.#nextOffset <= this.#highWatermark) this.#deliver(decision);
+    else if (replies.length > 0 || notices.length > 0) {
+      const deadlineMs = this.#deps.clock.monotonicMs() + COMMIT_TIMEOUT_MS;
+      this.#waiting.add(this.#nextOffset, deadlineMs, decision);
+    }
+    return true;
+  }
+
+  /**
+   * Queues a decision's records for the next append, and applies them to the shard's state. Returns
+   * a refusal instead if they cannot be written.
+   */
+  #write({ records, producer, marker }: Decision<Response, Notice>): CallRefusal | undefined {
+    const led = this.#led;
+    if (!this.#isWritable(led)) {
+      this.#hasDropped = true;
+      return this.#unwritable();
+    }
+    if (!this.#batches.add(records, led.batchBytesMax, producer)) {
+      const { name, topic } = this.#partition;
+      const message = `the change needs more than ${led.batchBytesMax} bytes, the max.message.bytes of "${topic}"`;
+      this.#deps.logger.error('a decision of a coordinator is too large', {
+        partition: name,
+        records: records.length,
+        do: `increase max.message.bytes of ${topic}`,
+      });
+      return { code: 'MESSAGE_TOO_LARGE', message };
+    }
+    const { producerId = -1, producerEpoch = -1 } = producer ?? {};
+    const timestampMs = this.#deps.clock.wallMs();
+    for (const record of records) {
+      const offset = this.#nextOffset++;
+      this.#shard.replay(record, { offset, timestampMs, producerId, producerEpoch });
+    }
+    if (marker !== undefined) {
+      this.#batches.addMarker(marker);
+      this.#nextOffset++;
+      this.#shard.replayMarker?.(marker);
+    }
+    this.#appendSoon();
+    return undefined;
+  }
+
+  #isWritable(led: LedPartition | undefined): led is LedPartition {
+    return led?.hasEnoughInSync === true && led.shortage === undefined && this.#mayAppend;
+  }
+
+  #unwritable(): CallRefusal {
+    const shortage = this.#led?.shortage;
+    if (shortage === undefined) return unwritableRefusal(this.#partition);
+    const lasts = this.#deps.clock.monotonicMs() - shortage.sinceMs >= SHORTAGE_GRACE_MS;
+    return { code: lasts ? 'DISK_FULL' : 'COORDINATOR_NOT_AVAILABLE', message: shortage.message };
+  }
+
+  /**
+   * Schedules an append of the queued batches, unless earlier appends still wait for their commit.
+   * Otherwise a busy cluster has so many small appends that commits take seconds.
+   */
+  #appendSoon(): void {
+    if (this.#isAppendDue || this.#appends > 0 || this.#batches.isEmpty) return;
+    this.#isAppendDue = true;
+    this.#deps.rounds.next((done) => {
+      this.#isAppendDue = false;
+      // The append would be refused while this broker has no lease. The periodic `review` then
+      // retries it.
+      if (this.#state === 'serving' && this.#mayAppend) this.#append(done);
+      else done();
+    });
+  }
+
+  #append(done: () => void): void {
+    const batches = this.#batches.take();
+    this.#appends = batches.length;
+    for (const { bytes, count } of batches) {
+      const options = {
+        origin: 'service',
+        acks: -1,
+        baseOffset: this.#appendedTo,
+        leaderEpoch: this.#epoch,
+        timeoutMs: COMMIT_TIMEOUT_MS,
+      } as const;
+      this.#appendedTo = (this.#appendedTo + count) as Offset;
+      this.#deps.metrics.written(count);
+      this.#deps.partitions.append(this.#at, bytes, options, (outcome) => {
+        this.#appends -= 1;
+        if (this.#appends === 0) done();
+        this.#appended(outcome);
+      });
+    }
+  }
+
+  #appended(outcome: AppendOutcome): void {
+    if (this.#state !== 'serving') return;
+    // After a timeout the batch is in the log, and may still be committed. The periodic `review`
+    // times out the calls that wait for it.
+    const isInLog =
+      outcome.kind === 'appended' ||
+      (outcome.written === 'unknown' && outcome.code === 'REQUEST_TIMED_OUT');
+    if (isInLog) this.#appendSoon();
+    // Reload only if this broker still leads the partition. Otherwise `ShardHost` is about to close
+    // the shard.
+    else if (this.#led?.leaderEpoch === this.#epoch) this.#failed(outcome.message);
+  }
+
+  #deliver({ replies, notices }: Decision<Response, Notice>): void {
+    for (const { to, outcome } of replies) this.#answer(to, outcome);
+    for (const notice of notices) this.#events.notify(notice);
+  }
+
+  #refuse(replies: readonly Reply<Response>[], refusal: CallRefusal): void {
+    for (const { to } of replies) this.#answer(to, { refusal });
+  }
+
+  #answer(to: CallId, outcome: Outcome<Response>): void {
+    const answer = this.#callers.get(to);
+    this.#callers.delete(to);
+    answer?.(outcome);
+  }
+
+  // ---------------------------------------------------------------------------------------- timers
+
+  #setTimer(): void {
+    const deadlineMs = this.#shard.nextDeadlineMs() ?? Infinity;
+    // If the timer is already set for an earlier time, leave it. Waking up too early costs less
+    // than resetting the timer whenever a member's heartbeat moves the deadline.
+    if (deadlineMs >= this.#timerMs || deadlineMs === Infinity) return;
+    this.#timer?.cancel();
+    const { sessions, timers } = this.#deps;
+    const nowMs = sessions.nowMs();
+    this.#timerMs = Math.max(deadlineMs, this.#nextTickMs);
+    this.#timer = timers.after(Math.max(0, this.#timerMs - nowMs), () => this.#tick());
+  }
+
+  #tick(): void {
+    if (this.#state !== 'serving') return;
+    this.#timerMs = Infinity;
+    const nowMs = this.#deps.sessions.nowMs();
+    const isDue = (this.#shard.nextDeadlineMs() ?? Infinity) <= nowMs;
+    if (isDue && this.#deps.partitions.hasLease()) {
+      this.#decide((now) => this.#shard.tick(now), true);
+    } else {
+      this.#nextTickMs = nowMs + TICK_EVERY_MS;
+      this.#setTimer();
+    }
+  }
+
+  #failed(reason: string, error?: unknown): void {
+    if (this.#state === 'closed') return;
+    const { name } = this.#partition;
+    const facts = {
+      partition: name,
+      reason,
+      ...(error !== undefined && { error: stackOf(error) }),
+    };
+    this.#deps.logger.warn('a coordinator loads its state again', facts);
+    const message = `the coordinator (${name}) has to load its state again: try again shortly`;
+    this.close({ code: 'COORDINATOR_NOT_AVAILABLE', message });
+    this.#events.failed();
+  }
+}
+
+export function loadingRefusal({ name }: HeldPartition): CallRefusal {
+  const message = `the coordinator (${name}) is loading its state: try again shortly`;
+  return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
+}
+
+function unwritableRefusal({ name }: HeldPartition): CallRefusal {
+  const message = `${name} cannot be written now, because too few of its replicas are in sync: try again when more brokers are up`;
+  return { code: 'COORDINATOR_NOT_AVAILABLE', message };
+}
+
+function unconfirmedRefusal({ name }: HeldPartition): CallRefusal {
+  const message = `this broker cannot confirm that it is still the coordinator (${name}): try again shortly`;
+  return { code: 'COORDINATOR_NOT_AVAILABLE', message };
+}
+
+const stackOf = (error: unknown): string =>
+  error instanceof Error ? (error.stack ?? error.message) : messageOf(error);

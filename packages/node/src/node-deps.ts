@@ -1,0 +1,39 @@
+import type { Cipher, ObjectStore } from '@relevo/base/object-store';
+import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports';
+import type { RegistryGet } from '@relevo/domain/registry-get';
+import type { SourceLogins } from '@relevo/domain/source-logins';
+import type { CompressionCodecs } from '@relevo/record/compression';
+
+/**
+ * What a node gets from outside: the ports (clock, disk, network and so on), the cluster secrets,
+ * and the codecs for checking and reading batches.
+ */
+export interface NodeDeps extends Ports {
+  /**
+   * One or two secrets shared by the nodes of the cluster; this node authenticates itself with the
+   * first. Empty if the cluster has no secret.
+   */
+  readonly clusterSecrets: readonly Uint8Array[];
+  /** The password of the user `admin`, from `sasl.admin.password.file`. */
+  readonly adminPassword?: string | undefined;
+  /** Verifies the tokens of OAUTHBEARER logins. Undefined if that mechanism is not configured. */
+  readonly tokens?: TokenVerifier | undefined;
+  readonly certificates?: () => readonly CertificateExpiry[];
+  /** Returns why the changed TLS files on disk were not loaded, or undefined if they are in use. */
+  readonly tlsRefusal?: () => string | undefined;
+  /** The object store for tiered storage and restore points, from `archive.store`. */
+  readonly objectStore?: ObjectStore | undefined;
+  /**
+   * Encrypts and decrypts the metadata of restore points, with the secrets in
+   * `archive.secret.file`.
+   */
+  readonly archiveCipher?: Cipher | undefined;
+  /** The function with which mirrors read the schema registries of other clusters. */
+  readonly registryGet?: RegistryGet | undefined;
+  readonly sourceLogins?: SourceLogins | undefined;
+  /** The host's IP addresses. Without them, the node does not notice that it has moved. */
+  readonly ipAddresses?: readonly string[] | undefined;
+  /** The size of the heap, which the budgets for clients' state follow. Default: 4 GiB. */
+  readonly heapBytes?: number | undefined;
+  readonly codecs: CompressionCodecs;
+}

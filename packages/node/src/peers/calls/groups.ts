@@ -1,0 +1,269 @@
+/** Calls to the coordinators of groups. */
+import type { ErrorCode } from '@relevo/base/errors';
+import type {
+  CommitInTransaction,
+  CommitOffsets,
+  CommittedOffset,
+  ConsumerHeartbeat,
+  ConsumerHeartbeatAnswer,
+  GroupCalls,
+  GroupSummary,
+  MemberInEpoch,
+  OffsetRefusal,
+  RenewalAnswers,
+} from '@relevo/coordination/groups/group-calls';
+import type { ResponseOf } from '@relevo/coordination/shard';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { CALLER, REFUSAL } from './common.ts';
+import type { Caller } from './common.ts';
+import {
+  array,
+  boolean,
+  bytes,
+  nothing,
+  number,
+  object,
+  oneOf,
+  optional,
+  string,
+} from './schema.ts';
+import type { Call, Fields, Stream } from './schema.ts';
+import { callByKind } from './shard-call.ts';
+import type { KindRequest, Kinds, ShardCall } from './shard-call.ts';
+
+/**
+ * A heartbeat or a commit on a group member's stream to its coordinator. The first call names the
+ * group and the member; later calls may leave both empty.
+ */
+export interface MemberCall {
+  /** Pairs the call with its answer. Must not be 0, which marks the coordinator's own notices. */
+  readonly correlationId: number;
+  readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
+  readonly commit?: CommitOffsets;
+  /**
+   * Renews the sessions of several members of one client, in place of `heartbeat` and `commit`.
+   * Brokers do not send it.
+   */
+  readonly renewal?: readonly MemberInEpoch[];
+}
+
+export interface MemberAnswer {
+  /**
+   * The id of the call that this answers. 0 marks a notice that the member has a new assignment,
+   * and should send a heartbeat now.
+   */
+  readonly correlationId: number;
+  readonly heartbeat?: ConsumerHeartbeatAnswer | undefined;
+  readonly commit?: readonly OffsetRefusal[] | undefined;
+  readonly renewal?: RenewalAnswers;
+  readonly error?: { readonly code: ErrorCode; readonly message: string };
+}
+
+export const COMMITTED_OFFSET: Fields<CommittedOffset> = {
+  topic: string,
+  partition: number,
+  offset: number,
+  leaderEpoch: number,
+  metadata: string,
+};
+
+const group = { group: string };
+const member = { memberId: string, memberEpoch: number };
+const claim = { ...group, ...member, instanceId: optional(string) };
+const caller = object({ clientId: string, host: string });
+const topics = array(object({ topic: string, partitions: array(number) }));
+const assignment = array(object({ topicId: string, topic: string, partitions: array(number) }));
+const refusals = array(object({ topic: string, partition: number, ...REFUSAL }));
+const commit = {
+  ...claim,
+  retentionMs: optional(number),
+  offsets: array(
+    object({ ...COMMITTED_OFFSET, topicId: optional(string), canBeMark: optional(boolean) }),
+  ),
+};
+const session = {
+  ...member,
+  heartbeatIntervalMs: number,
+  sessionTimeoutMs: number,
+  assignment: optional(assignment),
+};
+const summary = {
+  ...group,
+  type: oneOf('classic', 'consumer', 'offsets', 'share'),
+  state: oneOf(
+    'Assigning',
+    'CompletingRebalance',
+    'Dead',
+    'Empty',
+    'PreparingRebalance',
+    'Reconciling',
+    'Stable',
+  ),
+  memberCount: number,
+  protocolType: string,
+};
+
+const anyMember = { ...member, caller, rack: optional(string), silentMs: number };
+const consumer = object({
+  ...anyMember,
+  instanceId: optional(string),
+  subscription: object({ topics: array(string), topicPattern: string }),
+  owned: assignment,
+  target: assignment,
+  joinedMs: number,
+  isDisconnected: boolean,
+  classic: optional(object({ metadata: bytes, assignment: bytes })),
+});
+const committed = object({
+  offset: number,
+  leaderEpoch: number,
+  metadata: string,
+  committedMs: number,
+  movedMs: number,
+});
+const partition = object({
+  topic: string,
+  partition: number,
+  memberId: optional(string),
+  assignedMs: number,
+  reason: string,
+  committed: optional(committed),
+});
+const rebalance = object({
+  epoch: number,
+  startedMs: number,
+  tookMs: optional(number),
+  reason: string,
+  waits: array(object({ memberId: string, forMemberId: string, ms: number })),
+  movedPartitions: number,
+});
+
+/**
+ * The kinds of group calls that any broker forwards to the coordinator. Members of consumer groups
+ * call their coordinator directly.
+ */
+export type PassedOnCall = (typeof PASSED_ON)[number];
+
+const PASSED_ON = [
+  'commitOffsets',
+  'deleteGroup',
+  'deleteOffsets',
+  'describeGroup',
+  'fetchOffsets',
+  'removeMember',
+  'shareHeartbeat',
+  'describeShareGroup',
+  'lockShareGroup',
+  'unlockShareGroup',
+] as const;
+
+export const isPassedOn = (kind: string): kind is PassedOnCall =>
+  PASSED_ON.some((one) => one === kind);
+
+type PassedOnCalls = Pick<GroupCalls, PassedOnCall>;
+export type PassedOnRequest = KindRequest<PassedOnCalls>;
+export type PassedOnResponse = ResponseOf<PassedOnCalls>;
+
+export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('callGroup', {
+  commitOffsets: [object(commit), refusals],
+  deleteGroup: [object(group), nothing],
+  deleteOffsets: [object({ ...group, topics }), refusals],
+  describeGroup: [
+    object(group),
+    object({
+      ...summary,
+      epoch: number,
+      assignor: string,
+      members: array(consumer),
+      partitions: array(partition),
+      rebalances: array(rebalance),
+    }),
+  ],
+  fetchOffsets: [
+    object({
+      ...claim,
+      requireStable: optional(boolean),
+      marksPermanent: optional(boolean),
+      topics: optional(topics),
+    }),
+    array(object({ ...COMMITTED_OFFSET, isUnstable: optional(boolean) })),
+  ],
+  removeMember: [
+    object({ ...group, memberId: optional(string), instanceId: optional(string) }),
+    nothing,
+  ],
+  shareHeartbeat: [
+    object({
+      ...group,
+      ...member,
+      rack: optional(string),
+      topics: optional(array(string)),
+      caller,
+    }),
+    object(session),
+  ],
+  describeShareGroup: [
+    object(group),
+    object({
+      ...group,
+      state: oneOf('Empty', 'Stable'),
+      epoch: number,
+      members: array(object({ ...anyMember, topics: array(string), assignment })),
+    }),
+  ],
+  lockShareGroup: [object({ ...group, topicIds: array(string) }), object({ exists: boolean })],
+  unlockShareGroup: [object({ ...group, deletes: boolean }), nothing],
+} satisfies Kinds<PassedOnCalls>);
+
+/**
+ * Declares the calls to the coordinators of `__consumer_offsets`, because the class `Coordinators`
+ * requires that. It is empty: brokers reach group coordinators through `CALL_GROUP` instead.
+ */
+export const GROUP_SHARDS: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
+
+export const LIST_GROUPS: Call<undefined, readonly GroupSummary[]> = {
+  name: 'listGroups',
+  request: nothing,
+  response: array(object(summary)),
+};
+
+export const REDRIVE_COMMIT: Call<CommitInTransaction, readonly OffsetRefusal[]> = {
+  name: 'redrive.commit',
+  request: object({
+    ...commit,
+    producer: object({ producerId: number, producerEpoch: number }),
+    isAnonymous: boolean,
+  }),
+  response: refusals,
+};
+
+const heartbeat = object({
+  ...claim,
+  rack: optional(string),
+  rebalanceTimeoutMs: optional(number),
+  subscription: optional(
+    object({ topics: optional(array(string)), topicPattern: optional(string) }),
+  ),
+  assignor: optional(string),
+  owned: optional(array(object({ topicId: string, partitions: array(number) }))),
+  actor: optional(object({ user: string, roles: array(string), isAdmin: boolean, host: string })),
+});
+const heartbeatAnswer = optional(object({ ...session, disconnectGraceMs: number, reason: string }));
+
+export const MEMBER: Stream<Caller, MemberCall, MemberAnswer> = {
+  name: 'member',
+  head: CALLER,
+  request: object({
+    correlationId: number,
+    heartbeat: optional(heartbeat),
+    commit: optional(object(commit)),
+    renewal: optional(array(object({ ...group, ...member }))),
+  }),
+  response: object({
+    correlationId: number,
+    heartbeat: heartbeatAnswer,
+    commit: optional(refusals),
+    renewal: optional(array(heartbeatAnswer)),
+    error: optional(object(REFUSAL)),
+  }),
+};

@@ -1,0 +1,216 @@
+/** The calls with which a broker collects data for the web console from the other brokers. */
+import type { BrokerId } from '@relevo/base/ids';
+import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
+import type { ReportedLag, TotalLag } from '@relevo/domain/group-lag';
+import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
+import { COMMITTED_OFFSET } from './groups.ts';
+import {
+  array,
+  boolean,
+  never,
+  nothing,
+  number,
+  object,
+  oneOf,
+  optional,
+  record,
+  string,
+} from './schema.ts';
+import type { Call, Stream } from './schema.ts';
+
+export interface ClusterEvent {
+  readonly kind: EventKind;
+  readonly broker: number;
+  /** The first topic that the event concerns. */
+  readonly topic?: string | undefined;
+  readonly timeMs: number;
+  lastMs: number;
+  count: number;
+}
+
+const EVENT_KINDS = [
+  'died',
+  'silent',
+  'stopped',
+  'up',
+  'removed',
+  'controller',
+  'handedBack',
+  'behind',
+  'caughtUp',
+  'offline',
+  'created',
+  'deleted',
+  'moving',
+  'moved',
+] as const;
+
+export type EventKind = (typeof EVENT_KINDS)[number];
+
+export interface Sample extends Traffic {
+  readonly broker: number;
+  readonly timeMs: number;
+}
+
+export interface Report {
+  readonly samples: readonly Sample[];
+  readonly events: readonly ClusterEvent[];
+}
+
+export interface LagPoint {
+  readonly timeMs: number;
+  readonly lag: number;
+  readonly maxLag: number | undefined;
+  readonly lagMs: number;
+}
+
+type PartitionCount = `${'blocked' | 'uncommitted' | 'unavailable'}Partitions`;
+
+/**
+ * The lag of one group, for the console. Brokers of version 0.1.0 do not send the counts of
+ * blocked, uncommitted and unavailable partitions.
+ */
+export interface GroupLag
+  extends Omit<TotalLag, PartitionCount>, Pick<ReportedLag, PartitionCount> {
+  readonly group: string;
+  readonly topics: readonly string[];
+  readonly lagPerSecond: number | undefined;
+  readonly caughtUpInMs: number | undefined;
+  readonly history: readonly LagPoint[];
+}
+
+export interface Overload {
+  /** `thread`, or the kind of state whose budget is nearly full. */
+  readonly resource: string;
+  readonly problem: string;
+  readonly advice: string;
+}
+
+/** How much of its disk a broker uses, and what it is short of. Older brokers do not send `overloads`. */
+export interface ResourceUse {
+  readonly usedBytes: number;
+  readonly freeBytes: number;
+  readonly overloads?: readonly Overload[] | undefined;
+}
+
+export type GroupOffset = CommittedOffset & { readonly group: string };
+
+/**
+ * The offsets and sizes of a topic's logs, by partition. Tuples keep the message short, because a
+ * broker may have thousands of logs. Older brokers do not send `isContiguous`.
+ */
+export type TopicLogs = readonly [
+  topic: string,
+  logs: Readonly<
+    Record<number, readonly [start: number, end: number, bytes: number, isContiguous?: boolean]>
+  >,
+];
+
+export interface Traffic {
+  /** Produced bytes per second. `bytesOut`, `recordsIn` and `recordsOut` are per second too. */
+  readonly bytesIn: number;
+  readonly bytesOut: number;
+  readonly recordsIn: number;
+  readonly recordsOut: number;
+  /** The median latency of produce requests; undefined if nothing was produced. */
+  readonly p50Ms: number | undefined;
+  readonly p99Ms: number | undefined;
+}
+
+const sample = object({
+  broker: number,
+  timeMs: number,
+  bytesIn: number,
+  bytesOut: number,
+  recordsIn: number,
+  recordsOut: number,
+  p50Ms: optional(number),
+  p99Ms: optional(number),
+});
+const event = object({
+  kind: oneOf(...EVENT_KINDS),
+  broker: number,
+  topic: optional(string),
+  timeMs: number,
+  lastMs: number,
+  count: number,
+});
+
+export const ACTIVITY: Stream<null, never, Report> = {
+  name: 'activity',
+  head: nothing,
+  request: never,
+  response: object({ samples: array(sample), events: array(event) }),
+};
+
+/**
+ * Asks a broker for the offsets and sizes of its logs. The request lists the topics, or is empty
+ * for all.
+ */
+export const OVERVIEW_LOGS: Call<readonly string[], readonly TopicLogs[]> = {
+  name: 'overview.logs',
+  request: array(string),
+  response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
+};
+
+export const OVERVIEW_DISKS: Call<undefined, ResourceUse> = {
+  name: 'overview.disks',
+  request: nothing,
+  response: object({
+    usedBytes: number,
+    freeBytes: number,
+    overloads: optional(array(object({ resource: string, problem: string, advice: string }))),
+  }),
+};
+
+const lag = { lag: number, maxLag: optional(number), lagMs: number };
+
+/**
+ * Asks a broker for the lag of the group that the request names. Without a name, it returns all its
+ * groups, without their histories.
+ */
+export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
+  name: 'overview.lags',
+  request: optional(string),
+  response: array(
+    object({
+      ...lag,
+      group: string,
+      topics: array(string),
+      lagPerSecond: optional(number),
+      caughtUpInMs: optional(number),
+      history: array(object({ ...lag, timeMs: number })),
+      stalls: number,
+      blockedPartitions: optional(number),
+      uncommittedPartitions: optional(number),
+      unavailablePartitions: optional(number),
+    }),
+  ),
+};
+
+/**
+ * Asks a broker for the offsets that its groups have committed in the topic that the request names.
+ */
+export const OVERVIEW_OFFSETS: Call<string, readonly GroupOffset[]> = {
+  name: 'overview.offsets',
+  request: string,
+  response: array(object({ ...COMMITTED_OFFSET, group: string })),
+};
+
+const sourced = { source: oneOf('broker', 'cluster', 'default', 'file'), value: string };
+
+export const OVERVIEW_SETTINGS: Call<BrokerId, readonly DescribedBrokerSetting[]> = {
+  name: 'overview.settings',
+  request: number,
+  response: array(
+    object({
+      ...sourced,
+      name: string,
+      scope: oneOf('broker', 'cluster', 'restart'),
+      meaning: string,
+      sources: array(object(sourced)),
+      brokers: array(object({ broker: number, value: string })),
+      note: string,
+    }),
+  ),
+};

@@ -1,0 +1,78 @@
+/** A call to a coordinator has a `kind`, which selects the schemas of its request and its response. */
+import { ApiError } from '@relevo/base/errors';
+import type { CallTable, ResponseOf } from '@relevo/coordination/shard';
+import { number, object, string } from './schema.ts';
+import type { AnySchema, Call, Schema } from './schema.ts';
+
+/**
+ * The request and response schemas for each kind of call to a coordinator. `local` marks a kind
+ * that only the coordinator's own broker calls.
+ */
+export type Kinds<Calls extends CallTable<Calls>> = {
+  readonly [Kind in keyof Calls]:
+    | readonly [request: Schema<Calls[Kind][0]>, response: Schema<Calls[Kind][1]>]
+    | 'local';
+};
+
+export interface KindRequest<Calls extends CallTable<Calls>> {
+  readonly kind: keyof Calls;
+  readonly request: Calls[keyof Calls][0];
+}
+
+export type ShardRequest<Calls extends CallTable<Calls>> = KindRequest<Calls> & {
+  readonly partition: number;
+};
+
+/**
+ * Declares the calls to the coordinators of an internal topic. The call's name is that of the
+ * topic.
+ */
+export type ShardCall<Calls extends CallTable<Calls>> = Call<
+  ShardRequest<Calls>,
+  ResponseOf<Calls>
+>;
+
+export const shardCall = <Calls extends CallTable<Calls>>(
+  topic: string,
+  kinds: Kinds<NoInfer<Calls>>,
+): ShardCall<Calls> => callByKind(topic, kinds, { partition: number });
+
+/**
+ * Declares a call whose schemas depend on the `kind` in its request. `fields` are further fields of
+ * the message, beside `kind` and `request`.
+ */
+export function callByKind<Request extends { readonly kind: PropertyKey }, Response>(
+  name: string,
+  kinds: Readonly<Record<string, readonly [AnySchema, AnySchema] | 'local'>>,
+  fields: Readonly<Record<string, AnySchema>> = {},
+): Call<Request, Response> {
+  const envelope = object({ ...fields, kind: string });
+  const remote = new Map(
+    Object.entries(kinds).flatMap(([kind, pair]) =>
+      pair === 'local'
+        ? []
+        : [[kind, { request: object({ request: pair[0] }), response: pair[1] }] as const],
+    ),
+  );
+  const schemasOf = ({ kind }: Request): Record<'request' | 'response', AnySchema> => {
+    const schemas = remote.get(String(kind));
+    if (schemas !== undefined) return schemas;
+    const message = `this broker does not know the call "${String(kind)}": it may run an older version`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
+  };
+  return {
+    name,
+    request: {
+      validate: (value) =>
+        envelope.validate(value) ?? schemasOf(value as Request).request.validate(value),
+      describe: (path) => [
+        ...envelope.describe(path),
+        ...[...remote].flatMap(([kind, { request, response }]) => [
+          ...request.describe(`${path}(${kind})`),
+          ...response.describe(`${path}(${kind}) response`),
+        ]),
+      ],
+    },
+    response: (request) => schemasOf(request).response,
+  };
+}

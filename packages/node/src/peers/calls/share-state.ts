@@ -1,0 +1,83 @@
+/** Calls to the coordinators that store the state of queues. */
+import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { ADDRESS } from './common.ts';
+import {
+  array,
+  boolean,
+  bytes,
+  nothing,
+  number,
+  object,
+  oneOf,
+  optional,
+  string,
+} from './schema.ts';
+import type { Fields } from './schema.ts';
+import { shardCall } from './shard-call.ts';
+import type { ShardCall } from './shard-call.ts';
+
+export const SHARE_PARTITION: Fields<SharePartitionId> = { group: string, ...ADDRESS };
+export const JOB_STATUS: Fields<JobStatus> = {
+  state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
+  deliveryCount: number,
+  deliverAtMs: optional(number),
+  member: optional(string),
+  progress: optional(bytes),
+  result: optional(bytes),
+  error: optional(string),
+};
+
+const opener = { ...SHARE_PARTITION, leaderEpoch: number, writerId: string };
+const writer = { ...opener, stateEpoch: number };
+const range = object({
+  state: oneOf('acquired', 'archiving', 'available'),
+  deliveryCount: number,
+  isDue: optional(boolean),
+  firstOffset: number,
+  lastOffset: number,
+});
+const state = {
+  window: object({ startOffset: number, endOffset: number, ranges: array(range) }),
+  deadLetters: optional(
+    object({ ...ADDRESS, producerId: number, sequence: number, offsets: array(number) }),
+  ),
+};
+const pages = array(object({ page: number, jobs: bytes }));
+const event = object({
+  type: oneOf('accepted', 'done', 'error', 'failed', 'progress', 'rejected'),
+  offset: number,
+  deliveryCount: number,
+  data: optional(bytes),
+});
+const starts = array(object({ ...ADDRESS, startOffset: number }));
+
+export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, {
+  open: [
+    object({ ...opener, startOffset: optional(number) }),
+    object({ state: optional(object({ ...state, stateEpoch: number, pageCount: number })) }),
+  ],
+  pages: [object({ ...writer, fromPage: number }), pages],
+  write: [
+    object({
+      ...writer,
+      ...state,
+      sequence: number,
+      resultRetentionMs: number,
+      pages,
+      events: array(event),
+    }),
+    nothing,
+  ],
+  check: [object(writer), nothing],
+  histories: [
+    object({ ...SHARE_PARTITION, offsets: array(number) }),
+    array(object({ ...JOB_STATUS, firstError: optional(string), isRejected: boolean })),
+  ],
+  describe: [object({ group: string }), starts],
+  reset: [object({ group: string, starts }), nothing],
+  delete: [object({ group: string, topicIds: optional(array(string)) }), starts],
+  withDeadLetters: 'local',
+  lowestOffsets: 'local',
+});

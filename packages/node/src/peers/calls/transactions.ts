@@ -1,0 +1,152 @@
+/** Calls to the coordinators of transactions, and to the leaders of their partitions. */
+import type { TransactionCalls } from '@relevo/coordination/transactions/transaction-calls';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import type {
+  KnownProducer,
+  PartitionAddress,
+  TransactionMarker,
+} from '@relevo/replicas/partition-io';
+import { ADDRESS } from './common.ts';
+import {
+  array,
+  boolean,
+  nothing,
+  number,
+  object,
+  oneOf,
+  optional,
+  string,
+  union,
+} from './schema.ts';
+import type { Call } from './schema.ts';
+import { shardCall } from './shard-call.ts';
+import type { ShardCall } from './shard-call.ts';
+
+export interface NamedPartition {
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export interface PartitionProducer extends KnownProducer, NamedPartition {}
+
+export interface HangingFilter {
+  /** The topic to search for hanging transactions; undefined for all topics. */
+  readonly topic: string | undefined;
+  readonly minOpenMs: number;
+}
+
+/** Names an open transaction in a partition: by its first offset, or by its producer. */
+export type HangingTransaction = NamedPartition &
+  (
+    | { readonly firstOffset: number }
+    | { readonly producerId: number; readonly producerEpoch: number }
+  );
+
+/** A transaction coordinator's request to a partition leader to write a marker. */
+export interface OrderedMarker extends PartitionAddress {
+  readonly leaderEpoch: number;
+  /**
+   * A sequence number by which the partition leader recognises a delayed duplicate of a marker
+   * request. It rises with each transaction, within one coordinator epoch.
+   */
+  readonly orderId: number;
+  readonly marker: TransactionMarker;
+}
+
+const id = { transactionalId: string };
+const producer = { producerId: number, producerEpoch: number };
+const result = oneOf('abort', 'commit');
+const description = object({
+  ...id,
+  ...producer,
+  state: oneOf(
+    'CompleteAbort',
+    'CompleteCommit',
+    'Empty',
+    'Ongoing',
+    'PrepareAbort',
+    'PrepareCommit',
+  ),
+  timeoutMs: number,
+  startedMs: number,
+  updatedMs: number,
+  topics: array(object({ topic: string, partitions: array(number) })),
+});
+
+export const TRANSACTION_SHARDS: ShardCall<TransactionCalls> = shardCall(TRANSACTIONS_TOPIC, {
+  initProducer: [
+    object({
+      ...id,
+      timeoutMs: number,
+      current: optional(object(producer)),
+      spareProducerId: number,
+    }),
+    object(producer),
+  ],
+  addPartitions: [
+    object({
+      ...id,
+      ...producer,
+      partitions: array(object(ADDRESS)),
+      verifyOnly: boolean,
+      version: number,
+    }),
+    nothing,
+  ],
+  endTransaction: [
+    object({ ...id, ...producer, result, version: number, spareProducerId: number }),
+    object(producer),
+  ],
+  abortTransaction: [object({ ...id, isCut: optional(boolean) }), description],
+  describeTransaction: [object(id), description],
+  listTransactions: [
+    object({
+      states: optional(array(string)),
+      producerIds: optional(array(number)),
+      minOpenMs: optional(number),
+      withTopics: optional(boolean),
+    }),
+    array(description),
+  ],
+  countTransactions: 'local',
+  markersWritten: 'local',
+});
+
+export const WRITE_MARKER: Call<OrderedMarker, void> = {
+  name: 'writeMarker',
+  request: object({
+    ...ADDRESS,
+    leaderEpoch: number,
+    orderId: number,
+    marker: object({ ...producer, result, coordinatorEpoch: number, transactionVersion: number }),
+  }),
+  response: nothing,
+};
+
+const named = { topic: string, partition: number };
+const partitionProducer = object({
+  ...named,
+  ...producer,
+  lastSequence: number,
+  lastTimestampMs: number,
+  coordinatorEpoch: number,
+  transaction: optional(object({ firstOffset: number, startedMs: number })),
+});
+
+export const DESCRIBE_PRODUCERS: Call<readonly NamedPartition[], readonly PartitionProducer[]> = {
+  name: 'describeProducers',
+  request: array(object(named)),
+  response: array(partitionProducer),
+};
+
+export const FIND_HANGING: Call<HangingFilter, readonly PartitionProducer[]> = {
+  name: 'findHanging',
+  request: object({ topic: optional(string), minOpenMs: number }),
+  response: array(partitionProducer),
+};
+
+export const ABORT_HANGING: Call<HangingTransaction, PartitionProducer> = {
+  name: 'abortHanging',
+  request: union(object({ ...named, firstOffset: number }), object({ ...named, ...producer })),
+  response: partitionProducer,
+};

@@ -1,0 +1,127 @@
+/**
+ * The calls to partition leaders with which a broker produces and consumes on behalf of its clients
+ * (the relay). A call rejects if there is no answer, but may still be carried out. These types
+ * travel as JSON, so older brokers must understand any change.
+ */
+import type { ErrorCode } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
+
+export interface Leaders {
+  /**
+   * Appends a batch at a partition's leader. The leader owns the batch from now on, and changes its
+   * bytes.
+   */
+  readonly append: (leader: BrokerId, request: LeaderAppend) => Promise<AppendAnswer>;
+  /**
+   * Fetches from several partitions of one leader. The answers come in any order, and the caller
+   * owns their bytes.
+   */
+  readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
+  /** Looks up offsets at a leader. Returns one answer per lookup, in order. */
+  readonly offsets: (leader: BrokerId, request: LeaderLookUps) => Promise<readonly OffsetAnswer[]>;
+}
+
+interface Address {
+  readonly topicId: string;
+  readonly partition: number;
+}
+
+interface Refused {
+  readonly kind: 'refused';
+  readonly code: ErrorCode;
+  readonly message: string;
+}
+
+export interface LeaderAppend extends Address {
+  readonly acks: number;
+  readonly timeoutMs: number;
+  readonly batch: Uint8Array;
+  /** The producer's transactional id, if the batch belongs to a transaction. */
+  readonly transactionalId?: string;
+  readonly fence?: Fence | undefined;
+  /**
+   * The validation error, if the batch's records are invalid. The leader then refuses the batch,
+   * unless it is a producer's retry of a batch that is already in the log.
+   */
+  readonly invalid?: string | undefined;
+}
+
+/**
+ * The epochs of a batch's writers, such as MQTT connections. They let the leader refuse the records
+ * of a writer that was replaced. See `services/src/relay/writer-epochs.ts`.
+ */
+export interface Fence {
+  readonly writers: readonly (readonly [id: string, epoch: number])[];
+  /**
+   * The last fencing token that the leader has returned, or empty if there is none yet. The leader
+   * refuses the batch unless the token is current. If undefined, the batch fences writers with
+   * older epochs, but is never fenced itself.
+   */
+  readonly guard?: string;
+}
+
+export interface Appended {
+  readonly kind: 'appended';
+  readonly baseOffset: number;
+  readonly leaderEpoch: number;
+  readonly logAppendTimeMs: number;
+  readonly repeatedTimestampMs: number | undefined;
+  readonly syncedOn: readonly number[];
+}
+
+export type AppendAnswer =
+  | Appended
+  | (Refused & {
+      readonly written: 'no' | 'unknown';
+      /**
+       * The leader's current fencing token, to send as `fence.guard` when the append is retried.
+       */
+      readonly guard?: string;
+    });
+
+export interface FetchPosition extends Address {
+  readonly offset: number;
+  readonly lastEpoch: number | undefined;
+  readonly maxBytes: number;
+  readonly damaged: boolean;
+}
+
+export interface LeaderFetch {
+  readonly partitions: readonly FetchPosition[];
+  readonly upTo: 'stable' | 'committed';
+  readonly maxWaitMs: number;
+  readonly maxBytes: number;
+}
+
+export interface FetchedBatches extends Address {
+  readonly kind: 'records';
+  readonly batches: Uint8Array;
+  readonly aborted: readonly AbortedTransaction[];
+}
+
+export type Fetched =
+  | FetchedBatches
+  | (Address & { readonly kind: 'diverging'; readonly endOffset: number })
+  | (Address & Refused);
+
+export interface OffsetLookUp extends Address {
+  /**
+   * The offset to look up. A number means the first record at or after that time, in ms since 1970.
+   */
+  readonly spec: 'earliest' | 'latest' | number;
+  /** Asks for the last stable offset of a hidden (deleted, but restorable) topic instead. */
+  readonly isHidden?: boolean;
+  /** Asks for the offset after the records up to this leader epoch instead; -1 if it is unknown. */
+  readonly endOfEpoch?: number;
+}
+
+export interface LeaderLookUps {
+  readonly lookUps: readonly OffsetLookUp[];
+  readonly upTo: 'stable' | 'committed';
+}
+
+/**
+ * The result of an offset lookup. The offset is -1 if no record is as recent as the requested time.
+ */
+export type OffsetAnswer = { readonly kind: 'found'; readonly offset: number } | Refused;

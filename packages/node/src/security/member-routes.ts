@@ -1,0 +1,368 @@
+/**
+ * The server side of the authentication between nodes. The caller of an internal service must first
+ * prove that it knows the cluster secret (`handshake.ts`). A call goes through these states:
+ *
+ *     hello ──MemberHello──▶ proof ──MemberProof──▶ request (unary, server stream) ──▶ open
+ *                                       └─────────── bidi ─────────────────────────────▲
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { RpcError, route as makeRoute } from '@relevo/base/ports';
+import type {
+  Allocate,
+  Codec,
+  HmacSha256,
+  Logger,
+  MessageStream,
+  Method,
+  MethodKind,
+  CallContext,
+  Random,
+  Route,
+  StreamEvents,
+  Timers,
+} from '@relevo/base/ports';
+import {
+  MemberChallengeCodec,
+  MemberHelloCodec,
+  MemberProofCodec,
+} from '@relevo/rpc/gen/cluster/membership';
+import { rpcErrorOf } from '@relevo/base/rpc-error';
+import { NONCE_BYTES, isProved, proofOf } from './handshake.ts';
+import type { Encounter } from './handshake.ts';
+
+/** Timeout of the handshake: a caller that has not authenticated by then is disconnected. */
+const HANDSHAKE_MS = 5000;
+/**
+ * Limit for handshakes in progress; a cluster has a few per node. Above the limit the oldest is
+ * cancelled, so a real node, which needs one round trip, is not kept out by callers that send
+ * nothing.
+ */
+const PENDING_MAX = 2000;
+
+/**
+ * A codec that leaves messages as bytes, because their type depends on the state of the handshake.
+ */
+const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
+
+/** Returns the path at which a cluster method is called with the authentication handshake. */
+export const memberPath = (path: string): string => path.replace(/^\/relevo\./, '/relevo.member.');
+
+/** A method whose messages stay encoded. */
+export const rawMethod = <Kind extends MethodKind>(
+  path: string,
+  kind: Kind,
+): Method<Uint8Array, Uint8Array, Kind> => ({
+  path,
+  kind,
+  audience: 'cluster',
+  request: RAW,
+  response: RAW,
+});
+
+/**
+ * A function that encodes a response straight into the transport's memory. That matters because
+ * replication sends most of a broker's bytes.
+ */
+type Response = (allocate?: Allocate) => Uint8Array;
+
+const RESPONSE: Codec<Response> = {
+  encode: (response, allocate) => response(allocate),
+  decode: (bytes) => () => bytes,
+};
+
+const responseOf =
+  <Out>(codec: Codec<Out>, message: Out): Response =>
+  (allocate) =>
+    codec.encode(message, allocate);
+
+export interface MemberRoutesDeps {
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly hmacSha256: HmacSha256;
+  readonly refusals: Pick<Logger, 'warn'>;
+}
+
+export interface MemberRoutesOptions {
+  readonly nodeId: BrokerId;
+  readonly clusterId: string;
+  readonly secrets: readonly Uint8Array[];
+  /** Whether callers that do not authenticate with the cluster secret are refused. */
+  readonly required: () => boolean;
+}
+
+type State = 'hello' | 'proof' | 'request' | 'open' | 'over';
+
+export class MemberRoutes {
+  readonly #deps: MemberRoutesDeps;
+  readonly #options: MemberRoutesOptions;
+  /** A cancel function for each handshake in progress, oldest first. */
+  readonly #pending = new Set<() => void>();
+
+  constructor(deps: MemberRoutesDeps, options: MemberRoutesOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /**
+   * Returns the routes with those of the cluster's internal services behind the authentication
+   * handshake.
+   */
+  guard(routes: readonly Route[]): readonly Route[] {
+    return routes.flatMap((each) =>
+      each.method.audience === 'client' ? [each] : [this.#proven(each), this.#unproven(each)],
+    );
+  }
+
+  #proven(served: Route): Route {
+    const path = memberPath(served.method.path);
+    return makeRoute({ ...rawMethod(path, 'bidi'), response: RESPONSE }, (stream, caller) =>
+      this.#accept(served, path, stream, caller),
+    );
+  }
+
+  /**
+   * Serves a cluster method at its plain path, for callers that do not support the handshake or
+   * have no secret. They are refused if authentication is required.
+   */
+  #unproven(served: Route): Route {
+    const { method } = served;
+    const check = (caller: CallContext): void => {
+      if (!this.#options.required()) return;
+      const { address } = caller;
+      this.#deps.refusals.warn('refused an unauthenticated caller', {
+        address,
+        method: method.path,
+      });
+      throw notProved(`callers of ${method.path} must prove that they hold the cluster's secret`);
+    };
+    // Each kind of route needs its own case, because the handler types differ.
+    switch (served.kind) {
+      case 'unary':
+        return {
+          ...served,
+          handler: async (request: unknown, caller: CallContext) => {
+            check(caller);
+            return served.handler(request, caller);
+          },
+        };
+      case 'serverStream':
+        return {
+          ...served,
+          handler: (request: unknown, stream: MessageStream<unknown>, caller: CallContext) => {
+            check(caller);
+            return served.handler(request, stream, caller);
+          },
+        };
+      case 'bidi':
+        return {
+          ...served,
+          handler: (stream: MessageStream<unknown>, caller: CallContext) => {
+            check(caller);
+            return served.handler(stream, caller);
+          },
+        };
+    }
+  }
+
+  #accept(
+    served: Route,
+    path: string,
+    stream: MessageStream<Response>,
+    caller: CallContext,
+  ): StreamEvents<Uint8Array> {
+    if (this.#pending.size >= PENDING_MAX) {
+      const [oldest] = this.#pending;
+      oldest?.();
+    }
+    let state: State = 'hello';
+    let encounter: Encounter | undefined;
+    let events: StreamEvents<unknown> | undefined;
+    const cancel = (why: string): void => {
+      settle('over');
+      stream.cancel(rpcErrorOf(notProved(why)));
+    };
+    const evict = (): void => cancel('too many callers are authenticating; retry');
+    this.#pending.add(evict);
+    const settle = (next: State): void => {
+      if (state === 'hello' || state === 'proof') {
+        this.#pending.delete(evict);
+        timer.cancel();
+      }
+      state = next;
+    };
+    const refuse = (why: string): never => {
+      settle('over');
+      this.#deps.refusals.warn('refused a caller that could not authenticate', {
+        address: caller.address,
+        method: served.method.path,
+        why,
+      });
+      throw notProved(why);
+    };
+    let endTold = false;
+    const tellEnd = (error: RpcError | undefined): void => {
+      settle('over');
+      if (endTold) return;
+      endTold = true;
+      events?.onEnd(error);
+    };
+    const timer = this.#deps.timers.after(HANDSHAKE_MS, () =>
+      cancel(`the caller did not authenticate in ${HANDSHAKE_MS} ms`),
+    );
+    return {
+      onMessage: (bytes) => {
+        switch (state) {
+          case 'hello':
+            encounter = this.#openSession(path, bytes, stream, refuse, settle);
+            state = 'proof';
+            return;
+          case 'proof':
+            if (encounter === undefined || !this.#proves(encounter, bytes)) {
+              return refuse('the proof is wrong: the caller has another cluster secret');
+            }
+            caller.onProved?.();
+            settle(served.kind === 'bidi' ? 'open' : 'request');
+            if (served.kind !== 'bidi') return;
+            events = served.handler(
+              encoding(stream, served.method.response),
+              memberOf(caller, encounter),
+            );
+            return;
+          case 'request':
+            state = 'open';
+            if (encounter === undefined || served.kind === 'bidi') return;
+            events = this.#request(served, bytes, stream, memberOf(caller, encounter));
+            return;
+          case 'open':
+            if (served.kind === 'bidi') events?.onMessage(decoded(served.method.request, bytes));
+            return;
+          case 'over':
+            return;
+        }
+      },
+      onDrain: () => events?.onDrain?.(),
+      onHalfClose: () => {
+        if (events?.onHalfClose !== undefined) return events.onHalfClose();
+        // The caller has finished sending. Keep a unary or server-streaming call open anyway,
+        // because its response is still being sent.
+        if (served.kind !== 'bidi' && state === 'open') return;
+        tellEnd(undefined);
+        stream.end();
+      },
+      onEnd: tellEnd,
+    };
+  }
+
+  #openSession(
+    path: string,
+    bytes: Uint8Array,
+    stream: MessageStream<Response>,
+    refuse: (why: string) => never,
+    settle: (next: State) => void,
+  ): Encounter {
+    const { clusterId, nodeId, secrets } = this.#options;
+    const hello = decoded(MemberHelloCodec, bytes);
+    if (hello.clusterId !== clusterId) {
+      settle('over');
+      const theirs = hello.clusterId.slice(0, 100);
+      throw new ApiError(
+        'INCONSISTENT_CLUSTER_ID',
+        `node ${hello.nodeId} is configured for cluster "${theirs}", but this is "${clusterId}": correct ` +
+          'cluster.id or the addresses of the controllers',
+      );
+    }
+    // The node id may be our own: a broker also calls the controller in its own process.
+    if (hello.nodeId < 0 || hello.nonce.length !== NONCE_BYTES) {
+      return refuse(`invalid node id ${hello.nodeId}, or nonce of ${hello.nonce.length} bytes`);
+    }
+    const encounter: Encounter = {
+      path,
+      clusterId,
+      callerId: hello.nodeId,
+      listenerId: nodeId,
+      callerNonce: hello.nonce.slice(),
+      listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
+    };
+    stream.send(
+      responseOf(MemberChallengeCodec, {
+        nodeId,
+        nonce: encounter.listenerNonce,
+        proof: proofOf('listener', encounter, secrets, this.#deps.hmacSha256),
+      }),
+    );
+    return encounter;
+  }
+
+  #proves(encounter: Encounter, bytes: Uint8Array): boolean {
+    const { proof } = decoded(MemberProofCodec, bytes);
+    const { secrets } = this.#options;
+    return isProved('caller', encounter, proof, secrets, this.#deps.hmacSha256);
+  }
+
+  #request(
+    served: Exclude<Route, { readonly kind: 'bidi' }>,
+    bytes: Uint8Array,
+    stream: MessageStream<Response>,
+    caller: CallContext,
+  ): StreamEvents<never> {
+    const request = decoded(served.method.request, bytes);
+    if (served.kind === 'serverStream') {
+      const events = served.handler(request, encoding(stream, served.method.response), caller);
+      return {
+        onMessage: () => undefined,
+        onDrain: () => events.onDrain?.(),
+        onEnd: (error) => events.onEnd(error),
+      };
+    }
+    const failed = (thrown: unknown): void => {
+      if (!(thrown instanceof RpcError) && !(thrown instanceof ApiError)) {
+        this.#deps.logger.error('rpc handler failed', {
+          method: served.method.path,
+          error: thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown),
+        });
+      }
+      stream.cancel(rpcErrorOf(thrown));
+    };
+    served
+      .handler(request, caller)
+      .then((response) => {
+        stream.send(responseOf(served.method.response, response));
+        stream.end();
+      })
+      .catch(failed);
+    return { onMessage: () => undefined, onEnd: () => undefined };
+  }
+}
+
+const notProved = (message: string): ApiError =>
+  new ApiError(
+    'CLUSTER_AUTHORIZATION_FAILED',
+    `${message}. All nodes of a cluster need the same secret (cluster.secret.file)`,
+  );
+
+const memberOf = (caller: CallContext, { callerId }: Encounter): CallContext => ({
+  ...caller,
+  principal: { kind: 'node', nodeId: brokerId(callerId) },
+});
+
+/** Decodes a request, and reports a malformed one in the same way as the transports do. */
+function decoded<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
+  try {
+    return codec.decode(bytes);
+  } catch (error) {
+    const message = `the request is malformed: ${messageOf(error)}`;
+    throw new RpcError('INVALID_ARGUMENT', message, { code: 'INVALID_REQUEST' });
+  }
+}
+
+const encoding = <Out>(stream: MessageStream<Response>, codec: Codec<Out>): MessageStream<Out> => ({
+  send: (message) => stream.send(responseOf(codec, message)),
+  queuedBytes: () => stream.queuedBytes(),
+  end: () => stream.end(),
+  cancel: (error) => stream.cancel(error),
+  pause: () => stream.pause(),
+  resume: () => stream.resume(),
+});

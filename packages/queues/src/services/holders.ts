@@ -1,0 +1,84 @@
+/**
+ * Tracks the queue workers that hold job locks on this leader. A worker keeps its locks for a while
+ * after its stream has broken, so that it can reconnect.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
+import { SILENCE_MS } from '@relevo/groups/member-stream';
+import type { ShareMember } from '@relevo/node/peers/calls/queues';
+import type { QueueCall, WorkerDeps } from './queue-stream.ts';
+
+/**
+ * Limit for the disconnected lock holders that are remembered. The jobs of further holders are
+ * delivered again when their locks expire.
+ */
+const AWAY_MAX = 20_000;
+
+type Call = Pick<QueueCall<never>, 'fail'>;
+
+export class Holders {
+  readonly graceMs: number;
+  readonly #deps: WorkerDeps;
+  readonly #connected = new Map<string, Call>();
+  readonly #away = new Map<string, TimerHandle>();
+
+  constructor(graceMs: number, deps: WorkerDeps) {
+    this.graceMs = graceMs;
+    this.#deps = deps;
+  }
+
+  /**
+   * Registers the stream of a share group member that may hold record locks, and ends the member's
+   * earlier stream. Throws INVALID_RECORD_STATE if the member wants to resume, but its locks were
+   * already released.
+   */
+  connect(holder: ShareMember, call: Call, resumes: boolean): void {
+    const key = keyOf(holder);
+    const earlier = this.#connected.get(key);
+    if (resumes && earlier === undefined && !this.#away.has(key)) {
+      const message = `the jobs of "${holder.member}" were released: the worker was away for too long, or the broker has restarted`;
+      throw new ApiError('INVALID_RECORD_STATE', message);
+    }
+    this.#away.get(key)?.cancel();
+    this.#away.delete(key);
+    this.#connected.set(key, call);
+    earlier?.fail(
+      new ApiError(
+        'INVALID_REQUEST',
+        `"${holder.member}" has opened another stream: use one per holder`,
+      ),
+    );
+  }
+
+  /**
+   * Starts the grace period after which the holder's jobs are released. `silentMs` is the time
+   * since the worker's last message.
+   */
+  disconnect(holder: ShareMember, call: Call, silentMs: number): void {
+    const key = keyOf(holder);
+    if (this.#connected.get(key) !== call) return;
+    this.#connected.delete(key);
+    if (this.#away.size >= AWAY_MAX) return;
+    const { queueSettings, timers } = this.#deps;
+    // After a long silence the transport may have closed the connection of a worker that is only
+    // busy. Such a worker keeps its locks for their full duration.
+    const lockMs = silentMs < SILENCE_MS ? 0 : queueSettings.of(holder.group).recordLockDurationMs;
+    this.#away.set(
+      key,
+      timers.after(Math.max(this.graceMs, lockMs), () => this.release(holder)),
+    );
+  }
+
+  release(holder: ShareMember): void {
+    this.#connected.delete(keyOf(holder));
+    this.#away.delete(keyOf(holder));
+    this.#deps.shares.releaseAll(holder);
+  }
+
+  close(): void {
+    for (const timer of this.#away.values()) timer.cancel();
+    this.#away.clear();
+  }
+}
+
+const keyOf = ({ group, member }: ShareMember): string => JSON.stringify([group, member]);

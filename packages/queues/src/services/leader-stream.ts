@@ -1,0 +1,300 @@
+/**
+ * The stream on which one queue worker gets and acknowledges the jobs of the partitions that this
+ * broker leads.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
+import type {
+  JobAction,
+  JobOutcome,
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+  LockedJobs,
+  OpenLeaderWork,
+  RangeAcknowledgement,
+} from '@relevo/client-core/work/leader-messages';
+import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
+import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
+import type { ShareMember } from '@relevo/node/peers/calls/queues';
+import type { Refusal } from '@relevo/replicas/partition-io';
+import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '@relevo/services/core/request-limits';
+import type { Holders } from './holders.ts';
+import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
+import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
+import { TopicFeed } from './topic-feed.ts';
+import type { FeedOwner } from './topic-feed.ts';
+
+/**
+ * To estimate a worker's clock between its messages, the broker assumes that it runs at least at
+ * this fraction of the speed of the broker's own clock.
+ */
+const CLOCK_RATE_MIN = 0.99;
+/** Limit for the clock value that a worker sends. Larger values might not fit into an answer. */
+const CLOCK_MAX_MS = 2 ** 50;
+
+export class LeaderStream implements QueueStream<LeaderWorkRequest> {
+  readonly #call: QueueCall<LeaderWorkResponse>;
+  readonly #holders: Holders;
+  readonly #deps: WorkerDeps;
+  #holder: ShareMember | undefined;
+  #feeds: readonly TopicFeed[] = [];
+  #state: 'working' | 'stopping' | 'ended' = 'working';
+  /**
+   * When the last request arrived. `#workerMs` is a lower bound of the worker's clock at that time.
+   */
+  #heardMs = 0;
+  #workerMs = -Infinity;
+  /**
+   * The time, on the worker's clock, at which this broker last confirmed that the worker holds its
+   * jobs. Without a newer confirmation, the worker gives them up shortly before the grace period
+   * for disconnected workers has passed.
+   */
+  #vouchedMs = 0;
+  #unanswered = 0;
+  #isBlocked = false;
+  #isPaused = false;
+  /** The content collected for the next message to the worker, or undefined if none is due. */
+  #outbox: Outbox | undefined;
+
+  constructor(call: QueueCall<LeaderWorkResponse>, holders: Holders, deps: WorkerDeps) {
+    this.#call = call;
+    this.#holders = holders;
+    this.#deps = deps;
+  }
+
+  onMessage({ open, clockMs, credits, acknowledgements, stop, leave }: LeaderWorkRequest): void {
+    if (this.#state === 'ended') return;
+    checkCount('acknowledgements', acknowledgements.length, ENTRIES_PER_TURN);
+    checkCount('credits', credits.length, WORKER_TOPICS_MAX);
+    if (Math.abs(clockMs) > CLOCK_MAX_MS) {
+      throw new ApiError('INVALID_REQUEST', `clock_ms is ${clockMs}: it must count milliseconds`);
+    }
+    const wasSilent = this.#isSilent;
+    this.#workerMs = Math.max(clockMs, this.#workerClockMs());
+    this.#heardMs = this.#deps.clock.monotonicMs();
+    const holder = this.#holderOf(open);
+    for (const acknowledgement of acknowledgements) this.#acknowledge(holder, acknowledgement);
+    if (stop || leave) {
+      this.#state = leave ? 'ended' : 'stopping';
+      this.#reviewFeeds();
+    }
+    if (leave) {
+      this.#holders.release(holder);
+      this.#call.stream.end();
+      return;
+    }
+    for (const { topic, change } of credits) {
+      const feed = this.#feeds[topic];
+      if (feed === undefined) {
+        throw new ApiError(
+          'INVALID_REQUEST',
+          `the credit has the topic index ${topic}, but the highest valid index is ${this.#feeds.length - 1}`,
+        );
+      }
+      feed.changeCredit(change);
+    }
+    if (wasSilent || open !== undefined) this.#reviewFeeds();
+    if (stop || credits.length + acknowledgements.length === 0) this.#next();
+    this.#reviewPause();
+  }
+
+  onDrain(): void {
+    this.#isBlocked = false;
+    this.#reviewPause();
+    this.#reviewFeeds();
+  }
+
+  imageChanged(): void {
+    this.#reviewFeeds();
+  }
+
+  /**
+   * Does nothing when the worker ends its side of the stream. A connection reset can look the same,
+   * so only a `leave` message releases the jobs at once.
+   */
+  finish(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  revoke(): void {
+    this.#state = 'ended';
+    this.#reviewFeeds();
+    if (this.#holder !== undefined) this.#holders.release(this.#holder);
+  }
+
+  stop(): void {
+    this.#state = 'ended';
+    this.#reviewFeeds();
+    if (this.#holder === undefined) return;
+    this.#holders.disconnect(
+      this.#holder,
+      this.#call,
+      this.#deps.clock.monotonicMs() - this.#heardMs,
+    );
+  }
+
+  #holderOf(open: OpenLeaderWork | undefined): ShareMember {
+    if (open === undefined && this.#holder !== undefined) return this.#holder;
+    if (open === undefined || this.#holder !== undefined) {
+      throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
+    }
+    if (this.#deps.image().index < open.metadataIndex) {
+      throw new ApiError(
+        'LEADER_NOT_AVAILABLE',
+        'this broker does not have the settings of the queue yet: retry shortly',
+      );
+    }
+    this.#call.admit(open);
+    if (open.holder === '' || open.holder.length > NAME_MAX) {
+      throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
+    }
+    const holder = { group: open.group, member: open.holder };
+    this.#holders.connect(holder, this.#call, open.resumes);
+    this.#holder = holder;
+    const owner = this.#feedOwner(holder, open.receiveBytesMax || EARLIER_RPC_MESSAGE_BYTES_MAX);
+    this.#feeds = open.topics.map((name, index) => new TopicFeed(name, index, owner, this.#deps));
+    return holder;
+  }
+
+  #feedOwner(holder: ShareMember, receiveBytesMax: number): FeedOwner {
+    return {
+      caller: this.#call.caller,
+      holder,
+      receiveBytesMax,
+      wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,
+      isOpen: () => this.#state !== 'ended' && !this.#isSilent,
+      workerClockMs: () => this.#workerClockMs(),
+      onJobs: (jobs, bytes) => {
+        if ((this.#outbox?.bytes ?? 0) + bytes > JOBS_BYTES_AIM) this.#flush();
+        const outbox = this.#next();
+        outbox.bytes += bytes;
+        outbox.jobs.push(...jobs);
+        for (const { topic } of jobs) outbox.drained.delete(topic);
+      },
+      onDrained: (topic) => this.#next().drained.add(topic),
+      onWarning: (warning) => (this.#next().warning = warning),
+      onIdle: () => {
+        if (this.#state === 'stopping') this.#next();
+      },
+      onFailed: this.#call.fail,
+    };
+  }
+
+  #acknowledge(holder: ShareMember, range: RangeAcknowledgement): void {
+    const { id, topicId, partition, firstOffset, lastOffset } = range;
+    this.#unanswered++;
+    const done = (refusal: Refusal | undefined): void => {
+      this.#unanswered--;
+      this.#next().outcomes.push(outcomeOf(id, refusal));
+    };
+    // Authorize each acknowledgement for its own topic. The client chooses its member id, so under
+    // that id it may hold jobs of topics that this stream has not subscribed to.
+    const action =
+      this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
+      checkedAction(range.action);
+    if ('code' in action) done(action);
+    else {
+      const acknowledgements = [{ ...shareAction(action), firstOffset, lastOffset }];
+      this.#deps.shares.acknowledge(
+        { ...holder, at: { topicId, partition }, acknowledgements },
+        done,
+      );
+    }
+  }
+
+  /**
+   * Whether the worker has missed its heartbeats. It may be frozen or cut off, so new jobs go to
+   * other workers.
+   */
+  get #isSilent(): boolean {
+    return this.#deps.clock.monotonicMs() - this.#heardMs > this.#holders.graceMs / 2;
+  }
+
+  #workerClockMs(): number {
+    return Math.floor(
+      this.#workerMs + (this.#deps.clock.monotonicMs() - this.#heardMs) * CLOCK_RATE_MIN,
+    );
+  }
+
+  /** Returns the message being collected, which is sent at the end of this event-loop turn. */
+  #next(): Outbox {
+    if (this.#outbox === undefined) {
+      this.#outbox = { jobs: [], bytes: 0, drained: new Set(), outcomes: [], warning: '' };
+      this.#deps.timers.soon(() => this.#flush());
+    }
+    return this.#outbox;
+  }
+
+  #flush(): void {
+    const outbox = this.#outbox;
+    this.#outbox = undefined;
+    if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
+    const settings = this.#deps.queueSettings.of(this.#holder.group);
+    this.#call.caller.allowSilence?.(settings.recordLockDurationMs);
+    // In a queue that is ordered by key, extend the worker's hold on its jobs only while this
+    // broker is sure that it still leads. Otherwise the worker must stop before a new leader hands
+    // out the same keys.
+    if (settings.ordering !== 'key' || this.#deps.partitions.hasLease())
+      this.#vouchedMs = this.#workerClockMs();
+    const hasRoom = this.#call.stream.send({
+      clockMs: this.#vouchedMs,
+      lockMs: settings.recordLockDurationMs,
+      attemptsMax: settings.deliveryCountLimit,
+      graceMs: this.#holders.graceMs,
+      jobs: outbox.jobs,
+      drained: [...outbox.drained],
+      outcomes: outbox.outcomes,
+      stopped: this.#state === 'stopping' && this.#feeds.every(({ isIdle }) => isIdle),
+      warning: outbox.warning,
+    });
+    if (!hasRoom) this.#isBlocked = true;
+    this.#reviewPause();
+  }
+
+  #reviewFeeds(): void {
+    for (const feed of this.#feeds) feed.review();
+  }
+
+  /** The stream is paused while too many acknowledgements wait, or the worker does not read. */
+  #reviewPause(): void {
+    const isPaused = this.#isBlocked || this.#unanswered >= ENTRIES_MAX;
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    if (isPaused) this.#call.stream.pause();
+    else this.#call.stream.resume();
+  }
+}
+
+interface Outbox {
+  readonly jobs: LockedJobs[];
+  bytes: number;
+  readonly drained: Set<number>;
+  readonly outcomes: JobOutcome[];
+  warning: string;
+}
+
+/**
+ * Converts a worker's action on a job into an acknowledgement for the share partition. Bytes are
+ * copied, because a view would keep the whole message in memory.
+ */
+export function shareAction(action: JobAction): AcknowledgeAction {
+  switch (action.case) {
+    case 'accept': {
+      const { result } = action.value;
+      return { type: 'accept', result: result && new Uint8Array(result) };
+    }
+    case 'renew': {
+      const { progress } = action.value;
+      return progress === undefined
+        ? { type: 'renew' }
+        : { type: 'progress', progress: new Uint8Array(progress) };
+    }
+    case 'release':
+      return { type: 'release', ...action.value };
+    case 'reject':
+      return { type: 'reject', ...action.value };
+    case 'giveBack':
+      return { type: 'giveBack' };
+  }
+}

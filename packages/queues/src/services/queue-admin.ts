@@ -1,0 +1,410 @@
+/**
+ * What operators do with queues (share groups). Any broker serves it: the group coordinator has the members, the share
+ * coordinator the offsets, and the metadata the settings. All calls reject with an ApiError.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
+import type { DescribedGroupSetting } from '@relevo/controller/group-config';
+import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
+import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
+import { ResetPlanner, checkPlans } from '@relevo/groups/reset-planner';
+import type {
+  Named,
+  OffsetReset,
+  ResetPartition,
+  ResetPlannerDeps,
+} from '@relevo/groups/reset-planner';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import { checkShareLevel } from '@relevo/node/coordinators/share-level';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { PeekedJob, SharePartitionDescription } from '@relevo/node/peers/calls/queues';
+import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { checkCount, distinct } from '@relevo/services/core/request-limits';
+import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
+import type { ShareIo, ShareStart } from '../shares/share-io.ts';
+import {
+  authorizeDeadLetters,
+  checkNotOwnTopic,
+  checkReadable,
+  deadLetterOwner,
+  deadLetterTopicIn,
+  whyUnreadable,
+} from './queue-checks.ts';
+import type { QueueSettings } from './queue-settings.ts';
+
+const PEEK_MAX = 1_000;
+/** The values reported for a partition that the group has not read, or that does not exist. */
+const NO_STATE = { startOffset: -1, leaderEpoch: -1, lag: -1 };
+const UNKNOWN_TOPIC: Refusal = {
+  code: 'UNKNOWN_TOPIC_OR_PARTITION',
+  message: 'the topic does not exist',
+};
+
+export interface QueueAdminDeps extends ResetPlannerDeps {
+  readonly access: Access;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
+  readonly groups: Pick<GroupHost, 'call'>;
+  readonly shares: ShareIo;
+  readonly queueSettings: QueueSettings;
+}
+
+export interface QueuePartition extends SharePartitionDescription {
+  readonly topic: string;
+}
+
+export interface QueueDescription extends ShareGroupDescription {
+  readonly settings: readonly DescribedGroupSetting[];
+  readonly partitions: readonly QueuePartition[];
+}
+
+/**
+ * The outcome for one topic of a request. `topicId` is missing if the topic is unknown or refused.
+ */
+export interface TopicOutcome {
+  readonly topic: string;
+  readonly topicId?: string;
+  readonly refusal?: Refusal;
+}
+
+export interface TopicOffsets extends TopicOutcome {
+  readonly partitions: readonly Pick<QueuePartition, 'partition' | keyof typeof NO_STATE>[];
+}
+
+export interface TopicStarts {
+  readonly topic: string;
+  readonly partitions: readonly Omit<ShareStart, 'topicId'>[];
+}
+
+export interface StartOutcomes extends TopicOutcome {
+  readonly partitions: readonly { partition: number; refusal: Refusal | undefined }[];
+}
+
+interface InQueue {
+  readonly group: string;
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export class QueueAdmin {
+  readonly #deps: QueueAdminDeps;
+  readonly #access: Access;
+  readonly #settings: QueueSettings;
+  readonly #planner: ResetPlanner;
+
+  constructor(deps: QueueAdminDeps) {
+    this.#deps = deps;
+    this.#access = deps.access;
+    this.#settings = deps.queueSettings;
+    this.#planner = new ResetPlanner(deps);
+  }
+
+  /**
+   * Describes a share group and its members. Rejects with GROUP_ID_NOT_FOUND. As in Kafka, the
+   * caller must be allowed to see the topics of all members.
+   */
+  async members(caller: Caller, group: string): Promise<ShareGroupDescription> {
+    this.#access.check(caller, 'describeGroup', 'group', group);
+    const description = await this.#deps.groups.call('describeShareGroup', { group });
+    const all = description.members.flatMap(({ topics }) => topics);
+    if (all.every((topic) => this.#sees(caller, topic))) return description;
+    const message = `group "${group}" reads a topic that you may not describe: ask an operator for that right`;
+    throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
+  }
+
+  /**
+   * Describes a queue's members, settings and offsets. A group that only has settings is described
+   * as empty. Rejects like `members`.
+   */
+  async describe(caller: Caller, group: string): Promise<QueueDescription> {
+    this.#access.check(caller, 'describeGroup', 'group', group);
+    checkShareLevel(this.#deps);
+    const all = await this.#settings.describe(group);
+    const description = await this.members(caller, group).catch((error: unknown) => {
+      const isUnknown = error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND';
+      if (!isUnknown || all.every(({ isDefault }) => isDefault)) throw error;
+      return { group, state: 'Empty', epoch: 0, members: [] } as const;
+    });
+    const settings = this.#access.allows(caller, 'describeSettings', 'group', group) ? all : [];
+    return { ...description, settings, partitions: await this.#visibleOffsets(caller, group) };
+  }
+
+  /** Returns the settings of a share group. The group need not exist. */
+  async describeSettings(caller: Caller, group: string): Promise<readonly DescribedGroupSetting[]> {
+    this.#access.check(caller, 'describeSettings', 'group', group);
+    return this.#settings.describe(group);
+  }
+
+  /**
+   * Changes a share group's settings atomically, and returns all its settings. The group need not
+   * exist.
+   */
+  async alter(
+    caller: Caller,
+    group: string,
+    changeOf: (present: PresentSettings) => WholeValues,
+    validateOnly = false,
+  ): Promise<readonly DescribedGroupSetting[]> {
+    this.#access.check(caller, 'alterSettings', 'group', group);
+    const { set, unset } = changeOf(await this.#settings.describe(group));
+    authorizeDeadLetters(this.#access, caller, set);
+    if (deadLetterTopicIn(set) !== '') {
+      const topics = (await this.#offsets(group)).map(({ topic }) => topic);
+      checkNotOwnTopic(set, topics);
+    }
+    const change = { group, set, unset, validateOnly };
+    const owner = deadLetterOwner(this.#access, caller);
+    await this.#access.audited(
+      caller,
+      'alterGroupSettings',
+      change,
+      this.#settings.change({ ...change, owner }, caller),
+    );
+    return this.#settings.known(group);
+  }
+
+  /**
+   * Returns the group's start offsets and lag in `topics`. Without `topics`, it returns them for
+   * all partitions that the group has started to read, sorted.
+   */
+  async offsets(
+    caller: Caller,
+    group: string,
+    topics?: readonly Named[],
+  ): Promise<readonly TopicOffsets[]> {
+    this.#access.check(caller, 'describeGroup', 'group', group);
+    const all = await this.#visibleOffsets(caller, group);
+    const byName = new Map(all.map((one) => [partitionName(one.topic, one.partition), one]));
+    return (topics ?? topicsOf(all)).map(({ topic, partitions }) => ({
+      ...this.#find(caller, 'describeGroup', topic),
+      partitions: partitions.map(
+        (partition) => byName.get(partitionName(topic, partition)) ?? { partition, ...NO_STATE },
+      ),
+    }));
+  }
+
+  /** The first `limit` unfinished jobs of a partition. Nothing is locked. */
+  async peek(
+    caller: Caller,
+    request: InQueue & { readonly limit: number },
+  ): Promise<readonly PeekedJob[]> {
+    const { group, limit } = request;
+    if (limit < 1 || limit > PEEK_MAX) {
+      throw new ApiError('INVALID_REQUEST', `the limit must be 1 to ${PEEK_MAX}, not ${limit}`);
+    }
+    return this.#deps.shares.peek(group, await this.#peekAt(caller, request), limit);
+  }
+
+  /** State, progress and result of one job. */
+  async job(caller: Caller, request: InQueue & { readonly offset: number }): Promise<PeekedJob> {
+    const { group, offset } = request;
+    if (offset < 0) throw new ApiError('INVALID_REQUEST', `offset ${offset} is below 0`);
+    const at = await this.#peekAt(caller, request);
+    return { ...(await this.#deps.shares.status(group, at, offset)), offset };
+  }
+
+  /**
+   * Resets a share group's start offsets, or only previews the reset if `execute` is false. A real
+   * reset changes nothing and fails if one offset cannot be determined. A preview reports errors
+   * per partition, and also works while the group has members.
+   */
+  async reset(caller: Caller, reset: OffsetReset): Promise<readonly ResetPartition[]> {
+    const { group, topics, to, execute } = reset;
+    this.#access.check(caller, 'commitOffsets', 'group', group);
+    const present = await this.#visibleOffsets(caller, group);
+    const moved = topics.length > 0 ? topics : to.kind === 'exact' ? to.offsets : present;
+    for (const { topic } of moved) this.#access.check(caller, 'commitOffsets', 'topic', topic);
+    // If the request names no topics, the group must exist: this call rejects otherwise.
+    if (moved === present) await this.#deps.groups.call('describeShareGroup', { group });
+    const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
+    const plans = await this.#planner.plan(reset, offsets);
+    if (!execute) return plans;
+    checkPlans(plans);
+    const starts = plans.map(({ topic, partition, after: startOffset }) => {
+      const topicId = checkReadable(this.#deps, caller, topic, partition);
+      return { topicId, partition, startOffset };
+    });
+    await this.#access.audited(caller, 'resetOffsets', reset, this.#start(group, starts));
+    return plans;
+  }
+
+  /**
+   * Sets the start offsets that are valid and authorized, and forgets the attempts, delays and
+   * results in these partitions. Creates the group if needed. Rejects with NON_EMPTY_GROUP.
+   */
+  async setStarts(
+    caller: Caller,
+    group: string,
+    topics: readonly TopicStarts[],
+  ): Promise<readonly StartOutcomes[]> {
+    this.#access.check(caller, 'commitOffsets', 'group', group);
+    const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
+    checkCount('partitions', count);
+    const starts: ShareStart[] = [];
+    const outcomes = topics.map(({ topic, partitions: wanted }) => {
+      const found = this.#find(caller, 'commitOffsets', topic);
+      const { topicId = '' } = found;
+      const partitions = wanted.map(({ partition, startOffset }) => {
+        const refusal =
+          found.refusal ??
+          whyUnreadable(this.#deps.image(), topic, partition) ??
+          whyNoOffset(startOffset);
+        if (refusal === undefined) starts.push({ topicId, partition, startOffset });
+        return { partition, refusal };
+      });
+      return { ...found, partitions };
+    });
+    await this.#access.audited(
+      caller,
+      'resetOffsets',
+      { group, starts },
+      this.#start(group, starts),
+    );
+    return outcomes;
+  }
+
+  /**
+   * Deletes the group's offsets in these topics, so that it starts them anew, as
+   * `share.auto.offset.reset` says. Rejects with NON_EMPTY_GROUP.
+   */
+  async deleteOffsets(
+    caller: Caller,
+    group: string,
+    topics: readonly string[],
+  ): Promise<readonly TopicOutcome[]> {
+    this.#access.check(caller, 'deleteGroup', 'group', group);
+    const found = distinct('topics', topics).map((name) => this.#find(caller, 'deleteGroup', name));
+    const topicIds = found.flatMap(({ topicId }) => topicId ?? []);
+    await this.#whileEmpty(group, [], async (exists) => {
+      if (!exists) throw unknownGroup(group);
+      if (topicIds.length > 0)
+        await this.#access.audited(
+          caller,
+          'deleteOffsets',
+          { group, topics },
+          this.#deps.shares.delete(group, topicIds),
+        );
+    });
+    return found.map((one) =>
+      one.topicId === undefined ? { refusal: UNKNOWN_TOPIC, ...one } : one,
+    );
+  }
+
+  /**
+   * Deletes the group with its offsets and settings. The group goes last, so a call that failed can be repeated. Rejects
+   * with NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
+   */
+  async delete(
+    caller: Caller,
+    group: string,
+    options: { readonly keepsSettings?: boolean } = {},
+  ): Promise<void> {
+    this.#access.check(caller, 'deleteGroup', 'group', group);
+    const deletesSettings =
+      options.keepsSettings !== true &&
+      (await this.#settings.describe(group)).some(({ isDefault }) => !isDefault);
+    await this.#whileEmpty(group, [], async (exists) => {
+      // A client that fetches without joining leaves offsets without a group.
+      const isKnown = exists || deletesSettings || (await this.#offsets(group)).length > 0;
+      if (!isKnown) throw unknownGroup(group);
+      await this.#access.audited(caller, 'deleteGroup', { group }, this.#deps.shares.delete(group));
+      if (deletesSettings)
+        await this.#settings.change({ group, set: new Map(), unset: 'others' }, caller);
+      return 'delete';
+    });
+  }
+
+  #sees(caller: Caller, topic: string): boolean {
+    return this.#access.allows(caller, 'describeGroup', 'topic', topic);
+  }
+
+  #find(
+    caller: Caller,
+    operation: 'describeGroup' | 'commitOffsets' | 'deleteGroup',
+    topic: string,
+  ): TopicOutcome {
+    const refusal = this.#access.refusal(caller, operation, 'topic', topic);
+    if (refusal !== undefined) return { topic, refusal };
+    const known = this.#deps.image().topicsByName.get(topic);
+    return known === undefined || known.internal ? { topic } : { topic, topicId: known.id };
+  }
+
+  async #peekAt(caller: Caller, { group, topic, partition }: InQueue): Promise<PartitionAddress> {
+    const { image, freshness } = this.#deps;
+    this.#access.check(caller, 'peekJobs', 'group', group);
+    this.#access.check(caller, 'peekJobs', 'topic', topic);
+    // The partition may just have been created through another broker.
+    if (image().topicsByName.get(topic)?.partitions[partition] === undefined)
+      await freshness.untilCurrent();
+    checkShareGroupsLevel(image());
+    checkGroupId(group);
+    return { topicId: checkReadable(this.#deps, caller, topic, partition), partition };
+  }
+
+  async #visibleOffsets(caller: Caller, group: string): Promise<readonly QueuePartition[]> {
+    return (await this.#offsets(group)).filter(({ topic }) => this.#sees(caller, topic));
+  }
+
+  /** The partitions that the group has started to read, sorted. None for an unknown group. */
+  async #offsets(group: string): Promise<readonly QueuePartition[]> {
+    const { shares, image } = this.#deps;
+    checkGroupId(group);
+    checkShareLevel(this.#deps);
+    const named = (await shares.describe(group)).flatMap((partition) => {
+      const topic = image().topicsById.get(partition.topicId as Uuid)?.name;
+      return topic === undefined ? [] : [{ ...partition, topic }];
+    });
+    return named.toSorted((a, b) =>
+      a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1,
+    );
+  }
+
+  async #start(group: string, starts: readonly ShareStart[]): Promise<void> {
+    const topicIds = [...new Set(starts.map(({ topicId }) => topicId))];
+    await this.#whileEmpty(group, topicIds, async () => {
+      if (starts.length > 0) await this.#deps.shares.reset(group, starts);
+    });
+  }
+
+  /**
+   * Locks an empty group at its coordinator, so that no member can join while `work` runs. If
+   * `work` returns `delete`, the group is deleted.
+   */
+  async #whileEmpty(
+    group: string,
+    topicIds: readonly string[],
+    work: (exists: boolean) => Promise<'delete' | void>,
+  ): Promise<void> {
+    const { groups } = this.#deps;
+    checkShareLevel(this.#deps);
+    const { exists } = await groups.call('lockShareGroup', { group, topicIds });
+    let deletes = false;
+    try {
+      deletes = (await work(exists)) === 'delete';
+    } finally {
+      await groups.call('unlockShareGroup', { group, deletes }).catch((error: unknown) => {
+        // A failed unlock matters only for a deletion, because the lock expires by itself.
+        if (deletes || !(error instanceof ApiError)) throw error;
+      });
+    }
+  }
+}
+
+const whyNoOffset = (offset: number): Refusal | undefined =>
+  Number.isSafeInteger(offset) && offset >= 0
+    ? undefined
+    : { code: 'INVALID_REQUEST', message: `${offset} is not a valid start offset` };
+
+/** Groups partitions by topic. `all` must be sorted by topic. */
+function topicsOf(all: readonly QueuePartition[]): Named[] {
+  const topics: { topic: string; partitions: number[] }[] = [];
+  for (const { topic, partition } of all) {
+    const last = topics.at(-1);
+    if (last?.topic === topic) last.partitions.push(partition);
+    else topics.push({ topic, partitions: [partition] });
+  }
+  return topics;
+}

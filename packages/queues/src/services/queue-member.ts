@@ -1,0 +1,177 @@
+/**
+ * Keeps a worker in its share group by sending heartbeats on its behalf. Job locks do not depend on
+ * membership, so a failed heartbeat is simply retried.
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
+import { retrying } from '@relevo/node/coordinators/retries';
+import {
+  authorizeDeadLetters,
+  checkNotOwnTopic,
+  checkReadable,
+  deadLetterOwner,
+  deadLetterTopicIn,
+} from './queue-checks.ts';
+import type { QueueCall, WorkerDeps } from './queue-stream.ts';
+
+const JOIN_EPOCH = 0;
+const LEAVE_EPOCH = -1;
+/** How long to wait for a coordinator or controller when joining. */
+const JOIN_TIMEOUT_MS = 10_000;
+const ISOLATION = 'share.isolation.level';
+
+export interface Subscription {
+  readonly group: string;
+  readonly topics: readonly string[];
+  /** If true, a topic is served only while the topics before it in `topics` have no jobs. */
+  readonly prioritized: boolean;
+  /** Group settings that are stored for the whole group when the worker joins. */
+  readonly settings: ReadonlyMap<string, string>;
+  readonly clientId: string;
+}
+
+type Call = Pick<QueueCall<never>, 'caller' | 'admit'>;
+
+export class QueueMember {
+  readonly #call: Call;
+  readonly #subscription: Subscription;
+  readonly #memberId: string;
+  readonly #deps: WorkerDeps;
+  #epoch = JOIN_EPOCH;
+  #timer: TimerHandle | undefined;
+  /** The latest heartbeat; undefined: none was sent. */
+  #heartbeat: Promise<unknown> | undefined;
+  #leaving: Promise<void> | undefined;
+
+  constructor(call: Call, subscription: Subscription, memberId: string, deps: WorkerDeps) {
+    this.#call = call;
+    this.#subscription = subscription;
+    this.#memberId = memberId;
+    this.#deps = deps;
+  }
+
+  /**
+   * Joins the share group, and stores the group settings that the worker has asked for. Returns a
+   * metadata version that includes them, or undefined if the worker has left meanwhile.
+   */
+  async join(): Promise<number | undefined> {
+    const { access, freshness, image, queueSettings } = this.#deps;
+    const { group, settings: set } = this.#subscription;
+    await this.#retrying(() => freshness.untilCurrent());
+    this.#admit();
+    const owner = deadLetterOwner(access, this.#call.caller);
+    const steps = [
+      () => queueSettings.change({ group, set, validateOnly: true }),
+      // Join before storing the settings: the heartbeat fails if the name belongs to a consumer
+      // group, and then nothing must be stored.
+      () => this.#beat(),
+      () => queueSettings.change({ group, set, owner }),
+      () => this.#storeDefaults(),
+    ];
+    for (const step of steps) {
+      await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
+    }
+    if (this.#leaving !== undefined) return undefined;
+    this.#beatLater();
+    return image().index;
+  }
+
+  /** Leaves the group. Never rejects: if the coordinator is not reached, the session expires. */
+  leave(): Promise<void> {
+    this.#timer?.cancel();
+    this.#leaving ??= this.#leave();
+    return this.#leaving;
+  }
+
+  async #leave(): Promise<void> {
+    if (this.#heartbeat === undefined) return;
+    await Promise.allSettled([this.#heartbeat]);
+    await this.#send(LEAVE_EPOCH).catch((error: unknown) => this.#log(error));
+  }
+
+  #admit(): void {
+    const { access } = this.#deps;
+    const { caller, admit } = this.#call;
+    const { group, topics, settings } = this.#subscription;
+    admit(this.#subscription);
+    if (settings.size > 0) access.check(caller, 'alterSettings', 'group', group);
+    authorizeDeadLetters(access, caller, settings);
+    for (const topic of topics) checkReadable(this.#deps, caller, topic);
+    if (deadLetterTopicIn(settings) === '') return;
+    checkReadable(this.#deps, caller, deadLetterTopicIn(settings));
+    checkNotOwnTopic(settings, topics);
+  }
+
+  /**
+   * Sets `earliest` and `read_committed` for a group that has not chosen otherwise. Kafka's
+   * defaults would skip the jobs that are already waiting, and deliver those of aborted
+   * transactions.
+   */
+  async #storeDefaults(): Promise<void> {
+    const { queueSettings, shares, image } = this.#deps;
+    const { group } = this.#subscription;
+    const set = new Map([['share.auto.offset.reset', 'earliest']]);
+    const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
+    // Default to `read_committed` only for a group without any state yet, so that a group which
+    // Kafka clients already use keeps its isolation level.
+    if (!hasIsolation && (await shares.describe(group)).length === 0)
+      set.set(ISOLATION, 'read_committed');
+    await queueSettings.change({ group, set, onlyIfUnset: true });
+  }
+
+  async #beat(): Promise<void> {
+    const heartbeat = this.#send(this.#epoch);
+    this.#heartbeat = heartbeat;
+    // After any failure, the next heartbeat joins again.
+    this.#epoch = JOIN_EPOCH;
+    this.#epoch = await heartbeat;
+  }
+
+  #beatLater(): void {
+    if (this.#leaving !== undefined) return;
+    const { heartbeatIntervalMs, sessionTimeoutMs } = this.#deps.queueSettings.of(
+      this.#subscription.group,
+    );
+    this.#call.caller.allowSilence?.(sessionTimeoutMs);
+    this.#timer = this.#deps.timers.after(
+      Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3),
+      () => {
+        void this.#beat()
+          .catch((error: unknown) => this.#log(error))
+          .then(() => this.#beatLater());
+      },
+    );
+  }
+
+  async #send(memberEpoch: number): Promise<number> {
+    const { group, topics, clientId } = this.#subscription;
+    const answer = await this.#deps.groups.call('shareHeartbeat', {
+      group,
+      memberId: this.#memberId,
+      memberEpoch,
+      topics: memberEpoch === JOIN_EPOCH ? topics : undefined,
+      rack: undefined,
+      caller: { clientId, host: this.#call.caller.address },
+    });
+    return answer.memberEpoch;
+  }
+
+  #retrying(step: () => Promise<void>): Promise<void> {
+    const { clock } = this.#deps;
+    const endMs = clock.monotonicMs() + JOIN_TIMEOUT_MS;
+    return retrying(
+      this.#deps,
+      ({ code }) =>
+        code !== 'DISK_FULL' && this.#leaving === undefined && clock.monotonicMs() < endMs,
+      step,
+    );
+  }
+
+  #log(error: unknown): void {
+    this.#deps.logger.debug('a heartbeat for a worker failed', {
+      group: this.#subscription.group,
+      memberId: this.#memberId,
+      error: messageOf(error),
+    });
+  }
+}

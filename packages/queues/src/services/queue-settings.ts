@@ -1,0 +1,86 @@
+/**
+ * Reads and changes the settings of share groups, on any broker. The group need not exist. The
+ * calling services check rights.
+ */
+import type { Actor } from '@relevo/base/rights';
+import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
+import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group-config';
+import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
+import type { ShareGroupConfig } from '@relevo/node/config/share-group-config';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { Admin } from '@relevo/services/core/admin';
+import type { Caller } from '@relevo/services/core/caller';
+import { SETTINGS_MAX, checkCount } from '@relevo/services/core/request-limits';
+
+export interface QueueSettingsDeps {
+  readonly image: () => ClusterImage;
+  readonly controller: Pick<ControllerAdminClient, 'for'>;
+  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+}
+
+interface QueueSettingsChange {
+  readonly group: string;
+  readonly set: ReadonlyMap<string, string>;
+  /** Settings to reset to their defaults. `others`: all that are not in `set`. Default: none. */
+  readonly unset?: readonly string[] | 'others';
+  /** If true, `set` does not overwrite values that the group already has. Default: false. */
+  readonly onlyIfUnset?: boolean;
+  /**
+   * The user who sets the dead-letter topic in `set`, and with whose rights dead letters are
+   * written. Default: nobody is known.
+   */
+  readonly owner?: Actor | undefined;
+  /** Checks the change without making it. Default: false. */
+  readonly validateOnly?: boolean;
+}
+
+export class QueueSettings {
+  readonly #deps: QueueSettingsDeps;
+  readonly #defaults: ShareSettings;
+
+  constructor(config: ShareGroupConfig, deps: QueueSettingsDeps) {
+    this.#defaults = shareDefaultsOf(config);
+    this.#deps = deps;
+  }
+
+  /** The effective settings, as far as this broker knows. */
+  of(group: string): ShareSettings {
+    return shareSettingsOf(this.#deps.image(), group, this.#defaults);
+  }
+
+  async describe(group: string): Promise<readonly DescribedGroupSetting[]> {
+    checkGroupId(group);
+    await this.#deps.freshness.untilCurrent();
+    return this.known(group);
+  }
+
+  /** Describes a group's settings as far as this broker knows, without asking the controller. */
+  known(group: string): readonly DescribedGroupSetting[] {
+    return describeGroupSettings(this.#deps.image(), group, this.#defaults);
+  }
+
+  /**
+   * Changes a group's settings atomically. Resolves when this broker has the change; other brokers
+   * may lag behind. Rejects with INVALID_CONFIG for an unknown setting or an invalid value. A
+   * change without an effect normally writes nothing. With `operator` (the caller of an admin call)
+   * it still goes to the controller, so that an earlier, delayed change cannot be applied after it.
+   */
+  async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
+    const { image, controller, admin, freshness } = this.#deps;
+    const { group, set, unset = [], onlyIfUnset = false, owner } = wanted;
+    await freshness.untilCurrent();
+    const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
+    const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
+    checkCount('settings', set.size + reset.length, SETTINGS_MAX);
+    const change = { group, set, unset: reset, onlyIfUnset, owner };
+    const { records } = decideAlterGroupConfig(image(), change);
+    if (wanted.validateOnly === true || (records.length === 0 && operator === undefined)) return;
+    const changedAt = await controller.for(operator ?? {}).alterGroupConfig(change);
+    await admin.untilImage(({ index }) => index >= changedAt);
+  }
+}

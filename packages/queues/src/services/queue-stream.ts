@@ -1,0 +1,133 @@
+/** The types, limits and checks that all streams between queue workers and a broker share. */
+import { ApiError, ERRORS } from '@relevo/base/errors';
+import type { MessageStream, Ports } from '@relevo/base/ports';
+import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
+import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/work/leader-messages';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import {
+  DELAY_MAX_MS,
+  JOB_ERROR_LENGTH_MAX,
+  JOB_RESULT_BYTES_MAX,
+} from '@relevo/domain/queue-headers';
+import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import { checkShareLevel } from '@relevo/node/coordinators/share-level';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import type { PartitionIo, Refusal } from '@relevo/replicas/partition-io';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { Topics } from '@relevo/services/core/topics';
+import type { ShareIo } from '../shares/share-io.ts';
+import type { QueueSettings } from './queue-settings.ts';
+
+export interface WorkerDeps extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'> {
+  readonly codecs: CompressionCodecs;
+  readonly nodeId: number;
+  readonly image: () => ClusterImage;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
+  readonly partitions: Pick<PartitionIo, 'hasLease'>;
+  readonly groups: Pick<GroupHost, 'call'>;
+  readonly shares: ShareIo;
+  readonly access: Access;
+  readonly fetchBudget: FetchBudget;
+  readonly topics: Topics;
+  readonly queueSettings: QueueSettings;
+}
+
+export type Wanted = { readonly group: string; readonly topics: readonly string[] };
+
+export interface QueueCall<Response> {
+  readonly stream: MessageStream<Response>;
+  readonly caller: Caller;
+  /**
+   * Throws unless the caller may take jobs from this group and these topics (see `admitWorker`).
+   * From then on, the rights are checked again for each message in either direction.
+   */
+  readonly admit: (wanted: Wanted) => void;
+  /** Ends the call with this error. */
+  readonly fail: (error: unknown) => void;
+}
+
+export interface QueueStream<Request> {
+  /** Handles a message from the worker. May throw an ApiError, which ends the call. */
+  onMessage(request: Request): void;
+  onDrain?(): void;
+  imageChanged?(): void;
+  /** The caller has ended its side. The call ends when this resolves. */
+  finish(): Promise<void>;
+  /** The caller has lost its login or its rights: releases its jobs. `stop` follows. */
+  revoke?(): Promise<void> | void;
+  /** The call has ended. */
+  stop(): void;
+}
+
+/** The target size of a message with jobs, in bytes. A larger job is sent alone. */
+export const JOBS_BYTES_AIM: number = 1024 * 1024;
+
+/** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
+export function admitWorker(
+  { access, image, freshness }: WorkerDeps,
+  caller: Caller,
+  { group, topics }: Wanted,
+): void {
+  access.check(caller, 'takeJobs', 'group', group);
+  checkShareLevel({ image, freshness }, 'LEADER_NOT_AVAILABLE');
+  checkGroupId(group);
+  const { length } = topics;
+  if (length === 0 || length > WORKER_TOPICS_MAX || new Set(topics).size < length) {
+    const message = `a worker must name 1 to ${WORKER_TOPICS_MAX} topics, each once`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  for (const topic of topics) {
+    checkNameLength(topic);
+    access.check(caller, 'takeJobs', 'topic', topic);
+  }
+}
+
+/**
+ * Validates a worker's action on a job. Returns it with its error text cut to the limit, or a
+ * refusal if it is invalid.
+ */
+export function checkedAction(action: GivenAction): JobAction | Refusal {
+  switch (action.case) {
+    case 'accept':
+      return tooLarge('result', action.value.result) ?? action;
+    case 'renew':
+      return tooLarge('progress', action.value.progress) ?? action;
+    case 'release': {
+      const { delayMs, error } = action.value;
+      if ((delayMs ?? 0) <= DELAY_MAX_MS)
+        return { case: 'release', value: { delayMs, error: cut(error) } };
+      return invalid(
+        `a delay of ${delayMs} ms is too long: at most ${DELAY_MAX_MS} ms (30 days) are allowed`,
+      );
+    }
+    case 'reject':
+      return { case: 'reject', value: { reason: cut(action.value.reason) } };
+    case 'giveBack':
+      return action;
+    case undefined:
+      return invalid(
+        'the acknowledgement has no action: set accept, release, reject, renew or give_back',
+      );
+  }
+}
+
+export const outcomeOf = (id: number, refusal: Refusal | undefined): JobOutcome => ({
+  id,
+  error: ERRORS[refusal?.code ?? 'NONE'].number,
+  message: refusal?.message ?? '',
+});
+
+const invalid = (message: string): Refusal => ({ code: 'INVALID_REQUEST', message });
+
+const tooLarge = (what: string, bytes: Uint8Array | undefined): Refusal | undefined =>
+  bytes === undefined || bytes.length <= JOB_RESULT_BYTES_MAX
+    ? undefined
+    : invalid(`the ${what} has ${bytes.length} bytes: at most ${JOB_RESULT_BYTES_MAX} are allowed`);
+
+const cut = (text: string | undefined): string | undefined =>
+  text?.slice(0, JOB_ERROR_LENGTH_MAX).replace(/\p{Surrogate}$/u, '');

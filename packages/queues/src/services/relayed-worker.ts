@@ -1,0 +1,316 @@
+/**
+ * Lets a client take queue jobs through any broker, which acts as a worker on its behalf. The
+ * broker runs the SDK's `WorkSession`, with a stream to each leader. It fetches only as many jobs
+ * as the client has asked for (credit-based flow control).
+ */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import { GIVE_BACK, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
+import type { HeldJob, OnOutcome } from '@relevo/client-core/work/held-job';
+import type {
+  GivenAction,
+  JobOutcome,
+  JobRecord,
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+} from '@relevo/client-core/work/leader-messages';
+import { WorkSession } from '@relevo/client-core/work/work-session';
+import type {
+  PartitionLeader,
+  SessionDeps,
+  SessionOptions,
+} from '@relevo/client-core/work/work-session';
+import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
+import { QUEUES_WORK } from '@relevo/node/peers/calls/queues';
+import { olderWork } from '@relevo/node/peers/older-work';
+import { CLUSTER } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import type { Reservation } from '@relevo/services/core/memory-pool';
+import { checkCount } from '@relevo/services/core/request-limits';
+import { sizeOf } from '@relevo/services/relay/consumed-messages';
+import { QueueMember } from './queue-member.ts';
+import type { Subscription } from './queue-member.ts';
+import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
+import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
+import type { Workers } from './workers.ts';
+
+/** At most this many characters of the client id go into the member id. */
+const CLIENT_ID_LENGTH = 100;
+/**
+ * How long memory stays reserved for a job that was given back for lack of memory. The job may
+ * never return, because another worker may have taken it.
+ */
+const ROOM_KEPT_MS = 1_000;
+
+export interface WorkRequest {
+  /** The queue and topics to work on. It is set in the first message, and only there. */
+  readonly subscribe: Subscription | undefined;
+  /** The broker may send this many more jobs. */
+  readonly credit: number;
+  readonly acknowledgements: readonly JobAcknowledgement[];
+}
+
+interface JobAcknowledgement {
+  readonly id: number;
+  readonly action: GivenAction;
+}
+
+export interface WorkResponse {
+  readonly jobs: readonly QueueJob[];
+  /** One outcome for each acknowledgement, in any order. */
+  readonly outcomes: readonly JobOutcome[];
+  /** Jobs whose locks were lost. */
+  readonly lost: readonly JobOutcome[];
+}
+
+interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
+  /** Names this delivery on this stream. */
+  readonly id: number;
+  readonly topic: string;
+  readonly attempt: number;
+  readonly lockMs: number;
+}
+
+/**
+ * Serves one worker. When the worker ends its side of the stream, its unacknowledged jobs are
+ * released.
+ */
+export type Work = (
+  caller: Caller,
+  stream: MessageStream<WorkResponse>,
+) => StreamEvents<WorkRequest>;
+
+interface RelayDeps extends WorkerDeps {
+  readonly openAt: BrokerStream<Caller, LeaderWorkRequest, LeaderWorkResponse>;
+}
+
+export function relayWork(
+  workers: Workers,
+  deps: WorkerDeps & { readonly brokerCalls: BrokerCalls },
+): Work {
+  const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
+    QUEUES_WORK,
+    // The caller's broker has authorized the work.
+    (_: Caller, stream) => workers.workAtLeader(CLUSTER, stream),
+    olderWork(deps.brokerCalls),
+  );
+  return (caller, stream) =>
+    workers.serve(caller, stream, (call) => new RelayedWorker(call, { ...deps, openAt }));
+}
+
+class RelayedWorker implements QueueStream<WorkRequest> {
+  readonly #call: QueueCall<WorkResponse>;
+  readonly #deps: RelayDeps;
+  /** The jobs that the caller holds, by their ids. */
+  readonly #jobs = new Map<number, HeldJob>();
+  /** Maps the addresses of partition leaders, which `WorkSession` uses, back to broker ids. */
+  readonly #leaders = new Map<string, BrokerId>();
+  readonly #outcomes: JobOutcome[] = [];
+  readonly #lost: JobOutcome[] = [];
+  /** The memory reserved for the jobs of the next response, until that is passed to the stream. */
+  readonly #room: Reservation;
+  #lacksRoom = false;
+  #lastJobBytes = Infinity;
+  #member: QueueMember | undefined;
+  #session: WorkSession | undefined;
+  #credit = 0;
+  #nextId = 1;
+  #unanswered = 0;
+  #isBlocked = false;
+  #isFlushDue = false;
+  #isEnding = false;
+
+  constructor(call: QueueCall<WorkResponse>, deps: RelayDeps) {
+    this.#call = call;
+    this.#deps = deps;
+    this.#room = deps.fetchBudget.responses.reservation();
+  }
+
+  onMessage({ subscribe, credit, acknowledgements }: WorkRequest): void {
+    if ((subscribe === undefined) === (this.#member === undefined)) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'send `subscribe` in the first message, and only there',
+      );
+    }
+    checkCount('acknowledgements', acknowledgements.length, WORKER_JOBS_MAX);
+    if (subscribe !== undefined) this.#join(subscribe).catch(this.#call.fail);
+    for (const acknowledgement of acknowledgements) this.#acknowledge(acknowledgement);
+    this.#credit += credit;
+    this.#session?.demandChanged();
+    this.#reviewPause();
+  }
+
+  onDrain(): void {
+    this.#isBlocked = false;
+    this.#flush();
+  }
+
+  imageChanged(): void {
+    this.#session?.leadersChanged();
+  }
+
+  async finish(): Promise<void> {
+    this.#isEnding = true;
+    await this.#session?.leave();
+    await this.#member?.leave();
+    this.#flush();
+  }
+
+  revoke(): Promise<void> {
+    return this.finish();
+  }
+
+  stop(): void {
+    this.#isEnding = true;
+    this.#room.release();
+    this.#session?.abort('the call of the worker has ended');
+    void this.#member?.leave();
+  }
+
+  async #join(subscription: Subscription): Promise<void> {
+    const { group, topics, clientId, prioritized: isPrioritized } = subscription;
+    const name = clientId.replaceAll(/[^\w.-]/g, '').slice(0, CLIENT_ID_LENGTH) || 'worker';
+    const memberId = `${name}-${uuidFromBytes(this.#deps.random.bytes(16))}`;
+    this.#member = new QueueMember(this.#call, subscription, memberId, this.#deps);
+    const metadataIndex = await this.#member.join();
+    if (metadataIndex === undefined || this.#isEnding) return;
+    this.#start({ group, memberId, topics, isPrioritized, metadataIndex });
+  }
+
+  #start(options: SessionOptions): void {
+    const { caller } = this.#call;
+    const deps: SessionDeps = {
+      ...this.#deps,
+      leadersOf: (topic) => this.#leadersOf(topic),
+      open: (address, events) =>
+        this.#deps.openAt(this.#leaders.get(address) ?? NO_BROKER, caller, events),
+    };
+    this.#session = new WorkSession(options, deps, {
+      demand: () => ({ free: Math.min(this.#free, this.#jobsWithRoom), prefetch: 0 }),
+      onHeard: () => this.#flush(),
+      onFailed: this.#call.fail,
+    });
+    this.#session.leadersChanged();
+  }
+
+  #leadersOf(topic: string): readonly PartitionLeader[] {
+    const { topicsByName, brokers } = this.#deps.image();
+    return (topicsByName.get(topic)?.partitions ?? []).map(({ leader, leaderEpoch }) => {
+      const address = brokers.get(leader)?.peerAddress;
+      if (address !== undefined) this.#leaders.set(address, leader);
+      return { address, leaderEpoch };
+    });
+  }
+
+  /**
+   * An estimate of how many jobs fit into memory now. No more are requested from the partition
+   * leaders, because they send all that is requested, and jobs that do not fit must be given back.
+   */
+  get #jobsWithRoom(): number {
+    const { isTight, readBytes } = this.#deps.fetchBudget.responses;
+    return isTight ? Math.max(1, Math.floor(readBytes / this.#lastJobBytes)) : Infinity;
+  }
+
+  get #free(): number {
+    return this.#isBlocked || this.#lacksRoom || this.#call.caller.isSilent?.() === true
+      ? 0
+      : Math.min(this.#credit, WORKER_JOBS_MAX - this.#jobs.size);
+  }
+
+  #acknowledge({ id, action: given }: JobAcknowledgement): void {
+    this.#unanswered++;
+    const done: OnOutcome = (failure) => {
+      this.#unanswered--;
+      this.#outcomes.push(outcomeOf(id, failure));
+      this.#flushSoon();
+    };
+    const action = checkedAction(given);
+    const job = this.#jobs.get(id);
+    if ('code' in action) done(action);
+    else if (job === undefined) {
+      const why =
+        id > 0 && id < this.#nextId
+          ? 'it was already acknowledged, or its lock was lost'
+          : 'use the id of a job from this stream';
+      done({
+        code: 'INVALID_RECORD_STATE',
+        message: `this worker does not hold job ${id}: ${why}`,
+      });
+    } else {
+      job.origin.acknowledge(job, action, done);
+      if (job.ended !== undefined) this.#jobs.delete(id);
+    }
+  }
+
+  #flushSoon(): void {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    this.#deps.timers.soon(() => {
+      this.#isFlushDue = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    for (;;) {
+      const jobs = this.#takeJobs();
+      if (jobs.length + this.#outcomes.length + this.#lost.length === 0) break;
+      const response = { jobs, outcomes: this.#outcomes.splice(0), lost: this.#lost.splice(0) };
+      if (!this.#call.stream.send(response)) this.#isBlocked = true;
+      if (!this.#lacksRoom) this.#room.release();
+    }
+    this.#reviewPause();
+  }
+
+  /**
+   * Collects the jobs for the next message to the worker: no more than the worker has asked for
+   * (its credit), and than fit into free memory.
+   */
+  #takeJobs(): QueueJob[] {
+    const jobs: QueueJob[] = [];
+    for (let bytes = 0; this.#free > 0 && bytes < JOBS_BYTES_AIM;) {
+      const job = this.#session?.take();
+      if (job === undefined) break;
+      const size = sizeOf(job.record);
+      bytes += size;
+      this.#lastJobBytes = size;
+      if (!this.#room.trySet(bytes)) {
+        job.origin.acknowledge(job, GIVE_BACK);
+        void this.#awaitRoom(size);
+        break;
+      }
+      const id = this.#nextId++;
+      this.#credit--;
+      this.#jobs.set(id, job);
+      job.onLost = (failure) => {
+        this.#jobs.delete(id);
+        this.#lost.push(outcomeOf(id, failure));
+        this.#flushSoon();
+      };
+      const lockMs = Math.max(0, Math.floor(job.lockEndMs - this.#deps.clock.monotonicMs()));
+      this.#call.caller.allowSilence?.(lockMs);
+      jobs.push({ ...job.record, id, topic: job.topic, attempt: job.attempt, lockMs });
+      job.record = { ...job.record, key: undefined, value: undefined, headers: [] };
+    }
+    return jobs;
+  }
+
+  async #awaitRoom(bytes: number): Promise<void> {
+    this.#lacksRoom = true;
+    await this.#room.wait(bytes, Infinity);
+    this.#lacksRoom = false;
+    this.#session?.demandChanged();
+    this.#deps.timers.after(ROOM_KEPT_MS, () => {
+      if (!this.#lacksRoom) this.#room.release();
+    });
+  }
+
+  /** The stream is paused while too many acknowledgements wait, or the caller does not read. */
+  #reviewPause(): void {
+    if (this.#isBlocked || this.#unanswered >= WORKER_JOBS_MAX) this.#call.stream.pause();
+    else this.#call.stream.resume();
+  }
+}

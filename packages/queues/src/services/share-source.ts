@@ -1,0 +1,37 @@
+/** Where a share session gets its records: from this broker's partitions, or through the relay from all leaders. */
+import type {
+  AcknowledgeRequest,
+  AcquireOutcome,
+  AcquireRequest,
+  OfCaller,
+  ShareMember,
+} from '@relevo/node/peers/calls/queues';
+import type { Refusal } from '@relevo/replicas/partition-io';
+
+/** Where a share session acquires and acknowledges records. See `ShareIo` for the methods. */
+export interface ShareSource {
+  acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void;
+  acknowledge(
+    request: OfCaller<AcknowledgeRequest>,
+    done: (refusal: Refusal | undefined) => void,
+  ): void;
+  releaseAll(member: OfCaller<ShareMember>): void;
+}
+
+/**
+ * Releases records that were acquired for a share group member but will never reach it, without
+ * raising their delivery count. If this fails, their acquisition locks expire later.
+ */
+export function giveBack(
+  source: ShareSource,
+  { caller, group, member }: OfCaller<ShareMember>,
+  parts: AcquireOutcome['partitions'],
+): void {
+  for (const part of parts) {
+    if (part.kind !== 'acquired') continue;
+    const acknowledgements = part.ranges.map(
+      ({ firstOffset, lastOffset }) => ({ type: 'giveBack', firstOffset, lastOffset }) as const,
+    );
+    source.acknowledge({ caller, group, member, at: part.at, acknowledgements }, () => undefined);
+  }
+}

@@ -1,0 +1,210 @@
+/**
+ * Proxies share fetches for consumers that connect only to this broker. Their sessions stay here,
+ * and this broker acquires and acknowledges records at the leaders. A response has records of one
+ * leader only, so that it stays within the limits of the request:
+ *
+ *     ask the leaders in turn, without waiting ──> records: respond
+ *         └─> none: wait at all leaders ──> respond with the first records; the other leaders get theirs back
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Logger, Random, Timers } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { partitionImage } from '@relevo/controller/partition-image';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type {
+  AcknowledgeRequest,
+  AcquireOutcome,
+  AcquireRequest,
+  OfCaller,
+  ShareMember,
+} from '@relevo/node/peers/calls/queues';
+import {
+  PROXY_ACKNOWLEDGE,
+  PROXY_ACQUIRE,
+  PROXY_CANCEL_ACQUIRE,
+  PROXY_RELEASE_ALL,
+} from '@relevo/node/peers/calls/queues';
+import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import { acquireWithin } from './budgeted-acquire.ts';
+import { giveBack } from './share-source.ts';
+import type { ShareSource } from './share-source.ts';
+
+/** How long a leader may take to answer, beyond the request's `maxWaitMs`. */
+const ANSWER_MS = 10_000;
+const NOTHING: AcquireOutcome = { partitions: [], lockDurationMs: 0 };
+
+export interface SharesOfLeadersDeps {
+  readonly nodeId: BrokerId;
+  readonly image: () => ClusterImage;
+  readonly logger: Logger;
+  readonly random: Random;
+  readonly timers: Timers;
+  readonly brokerCalls: Pick<BrokerCalls, 'define'>;
+  readonly shares: ShareSource;
+  readonly fetchBudget: FetchBudget;
+}
+
+interface Search {
+  /**
+   * Identifies one proxied share fetch, uniquely across brokers. It is used to cancel the calls
+   * that still wait for records at partition leaders.
+   */
+  readonly id: string;
+  readonly request: OfCaller<AcquireRequest>;
+  /** The leaders that have not answered. */
+  readonly asked: Set<BrokerId>;
+  isOver: boolean;
+}
+
+type Led = readonly [leader: BrokerId, partitions: readonly PartitionAddress[]];
+
+export class SharesOfLeaders implements ShareSource {
+  readonly #deps: SharesOfLeadersDeps;
+  readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, AcquireOutcome>;
+  readonly #cancel: BrokerCall<string, void>;
+  readonly #acknowledge: BrokerCall<OfCaller<AcknowledgeRequest>, Refusal | undefined>;
+  readonly #release: BrokerCall<OfCaller<ShareMember>, void>;
+  #searches = 0;
+
+  constructor(deps: SharesOfLeadersDeps) {
+    const { brokerCalls: calls, shares } = deps;
+    this.#deps = deps;
+    // Functions that cancel the proxied share fetches waiting at this leader, by request id. Each
+    // proxied share session has at most one.
+    const cancels = new Map<string, () => void>();
+    this.#acquire = calls.define(PROXY_ACQUIRE, ({ id, request }) => {
+      const pool = deps.fetchBudget.responses;
+      const reservation = pool.reservation();
+      // A call from this broker itself needs no memory reservation here: its caller has one.
+      const acquire: ShareSource['acquire'] = (...call) =>
+        id.startsWith(`${deps.nodeId}:`)
+          ? shares.acquire(...call)
+          : acquireWithin({ source: shares, pool, reservation }, ...call);
+      return new Promise<AcquireOutcome>((resolve) =>
+        cancels.set(id, acquire(request, resolve)),
+      ).finally(() => {
+        cancels.delete(id);
+        if (reservation.bytes > 0) deps.timers.soon(() => reservation.release());
+      });
+    });
+    this.#cancel = calls.define(PROXY_CANCEL_ACQUIRE, async (id) => cancels.get(id)?.());
+    this.#acknowledge = calls.define(
+      PROXY_ACKNOWLEDGE,
+      (request) => new Promise((resolve) => shares.acknowledge(request, resolve)),
+    );
+    this.#release = calls.define(PROXY_RELEASE_ALL, async (member) => shares.releaseAll(member));
+  }
+
+  acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void {
+    const id = `${this.#deps.nodeId}:${++this.#searches}`;
+    const search: Search = { id, request, asked: new Set(), isOver: false };
+    const end = (outcome: AcquireOutcome): void => {
+      if (search.isOver) {
+        giveBack(this, request, outcome.partitions);
+        return;
+      }
+      search.isOver = true;
+      for (const leader of search.asked) this.#tell(this.#cancel(leader, id));
+      done(outcome);
+    };
+    void this.#search(search, end);
+    return () => end(NOTHING);
+  }
+
+  acknowledge(
+    request: OfCaller<AcknowledgeRequest>,
+    answer: (refusal: Refusal | undefined) => void,
+  ): void {
+    this.#acknowledge(this.#leaderOf(request.at), request).then(answer, (error: unknown) => {
+      const message = `it is unknown whether the leader received the acknowledgement: ${messageOf(error)}`;
+      answer({ code: 'REQUEST_TIMED_OUT', message });
+    });
+  }
+
+  releaseAll(member: OfCaller<ShareMember>): void {
+    for (const { id, fenced } of this.#deps.image().brokers.values()) {
+      if (!fenced) this.#tell(this.#release(id, member));
+    }
+  }
+
+  /**
+   * Asks the leaders for records: first in turn without waiting, then all at once with the
+   * request's wait. `end` may be called several times, and the first call decides.
+   */
+  async #search(search: Search, end: (outcome: AcquireOutcome) => void): Promise<void> {
+    const leaders = this.#leadersOf(search.request);
+    const { maxWaitMs } = search.request;
+    if (leaders.length > 1) {
+      const refused: AcquireOutcome['partitions'][] = [];
+      for (const led of leaders) {
+        const outcome = await this.#ask(search, led, 0);
+        if (search.isOver || outcome.partitions.some(({ kind }) => kind === 'acquired'))
+          return end(outcome);
+        refused.push(outcome.partitions);
+      }
+      const partitions = refused.flat();
+      if (partitions.length > 0 || maxWaitMs === 0) return end({ ...NOTHING, partitions });
+    }
+    await Promise.all(leaders.map((led) => this.#ask(search, led, maxWaitMs).then(end)));
+    return end(NOTHING);
+  }
+
+  async #ask(
+    { id, request, asked }: Search,
+    [leader, led]: Led,
+    maxWaitMs: number,
+  ): Promise<AcquireOutcome> {
+    const part = { ...request, partitions: [led], maxWaitMs };
+    asked.add(leader);
+    try {
+      return await this.#acquire(leader, { id, request: part }, maxWaitMs + ANSWER_MS);
+    } catch (error) {
+      const code = error instanceof ApiError ? error.code : 'UNKNOWN_SERVER_ERROR';
+      const message = messageOf(error);
+      return { ...NOTHING, partitions: led.map((at) => ({ kind: 'refused', at, code, message })) };
+    } finally {
+      asked.delete(leader);
+    }
+  }
+
+  /**
+   * Groups the request's partitions by leader. A random leader comes first, so that the backlog of
+   * one does not starve the others.
+   */
+  #leadersOf({ partitions }: AcquireRequest): Led[] {
+    const byLeader = new Map<BrokerId, PartitionAddress[]>();
+    for (const at of partitions.flat()) {
+      const leader = this.#leaderOf(at);
+      const led = byLeader.get(leader) ?? [];
+      led.push(at);
+      byLeader.set(leader, led);
+    }
+    const all = [...byLeader];
+    const first = Math.floor(this.#deps.random.float() * all.length);
+    return [...all.slice(first), ...all.slice(0, first)];
+  }
+
+  /**
+   * Returns the partition's leader. If there is none, returns this broker, which then answers with
+   * the error.
+   */
+  #leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
+    const leader = partitionImage(this.#deps.image(), topicId, partition)?.leader ?? NO_BROKER;
+    return leader === NO_BROKER ? this.#deps.nodeId : leader;
+  }
+
+  /**
+   * Sends a best-effort call to a leader, to cancel a share fetch or release record locks. A
+   * failure is only logged, because the fetch and the locks also time out at the leader.
+   */
+  #tell(call: Promise<void>): void {
+    call.catch((error: unknown) => {
+      this.#deps.logger.debug('a leader was not told about a share consumer', {
+        reason: messageOf(error),
+      });
+    });
+  }
+}

@@ -1,0 +1,175 @@
+/**
+ * Serves one request of a share group member for records. It waits for records, locks them in order
+ * of the partitions' priority, reads them, and answers.
+ */
+import type { TimerHandle } from '@relevo/base/ports';
+import { sizeOf } from '@relevo/coordination/shares/offset-ranges';
+import type { Grant } from '@relevo/coordination/shares/share-partition';
+import type {
+  AcquireOutcome,
+  AcquireRefusal,
+  AcquireRequest,
+  AcquiredRecords,
+} from '@relevo/node/peers/calls/queues';
+import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import { NO_RECORDS } from './running-share.ts';
+import type { GrantedRecords, RunningShare, Waiter } from './running-share.ts';
+import type { ShareDeps } from './share-deps.ts';
+
+/**
+ * How long a request waits for a share partition that is still loading or reading its log, before
+ * it turns to partitions of lower priority or answers without records.
+ */
+const LOAD_WAIT_MS = 1_000;
+const WAIT_MAX_MS = 5 * 60_000;
+
+export interface Source {
+  readonly at: PartitionAddress;
+  readonly share: RunningShare;
+}
+
+interface Granted extends Source {
+  readonly grant: Grant;
+}
+
+export interface Sources {
+  readonly levels: readonly Source[][];
+  readonly refusals: AcquireRefusal[];
+}
+
+export class Acquisition implements Waiter {
+  readonly request: AcquireRequest;
+  isDeferred = false;
+  readonly #sources: Sources;
+  readonly #deps: ShareDeps;
+  readonly #done: (outcome: AcquireOutcome) => void;
+  #waitsForLoads = true;
+  #isOverdue: boolean;
+  #isWaiting = true;
+  readonly #timers: TimerHandle[] = [];
+  #hasLoadTimer = false;
+
+  constructor(
+    request: AcquireRequest,
+    sources: Sources,
+    deps: ShareDeps,
+    done: (outcome: AcquireOutcome) => void,
+  ) {
+    this.request = request;
+    this.#sources = sources;
+    this.#deps = deps;
+    this.#done = done;
+    this.#isOverdue = !(request.maxWaitMs > 0) || sources.refusals.length > 0;
+  }
+
+  start(): void {
+    for (const { share } of this.#sources.levels.flat()) share.addWaiter(this);
+    this.attempt();
+    if (!this.#isWaiting || this.#isOverdue) return;
+    this.#after(Math.min(this.request.maxWaitMs, WAIT_MAX_MS), () => (this.#isOverdue = true));
+  }
+
+  attempt(): void {
+    if (!this.#isWaiting) return;
+    const granted = this.#lock();
+    if (granted.length > 0) {
+      this.#stopWaiting();
+      void this.#deliver(granted);
+    } else if (this.#isOverdue && !this.isDeferred) this.cancel();
+    else if (this.isDeferred && !this.#hasLoadTimer) {
+      this.#hasLoadTimer = true;
+      this.#after(LOAD_WAIT_MS, () => (this.#waitsForLoads = false));
+    }
+  }
+
+  abort(share: RunningShare, refusal: Refusal | undefined): void {
+    const source = this.#sources.levels.flat().find((each) => each.share === share);
+    if (this.#isWaiting && source !== undefined) this.#refuse(source.at, refusal);
+    this.cancel();
+  }
+
+  /** Ends the wait, and answers without records. Does nothing once records are locked. */
+  cancel(): void {
+    if (!this.#isWaiting) return;
+    this.#stopWaiting();
+    this.#answer([]);
+  }
+
+  #lock(): Granted[] {
+    const { member, isStrict } = this.request;
+    const { levels } = this.#sources;
+    const granted: Granted[] = [];
+    let maxRecords = Math.max(1, this.request.maxRecords);
+    this.isDeferred = false;
+    for (const level of levels) {
+      level.sort((a, b) => a.share.turn - b.share.turn);
+      const before = granted.length;
+      for (const { at, share } of level) {
+        const grant = share.acquire({ member, maxRecords, isStrict });
+        if (grant === undefined) continue;
+        // Partitions of equal priority are served round-robin. Only the first one that grants
+        // records goes to the back of that order, because the records of later partitions may not
+        // fit into the response.
+        if (granted.length === before) {
+          share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
+        }
+        granted.push({ at, share, grant });
+        maxRecords -= grant.ranges.reduce((sum, range) => sum + sizeOf(range), 0);
+        if (maxRecords <= 0) return granted;
+      }
+      const holdsUp = this.#waitsForLoads && (this.#isOverdue || level !== levels.at(-1));
+      this.isDeferred = holdsUp && level.some(({ share }) => share.isPreparing);
+      if (this.isDeferred) break;
+    }
+    return granted;
+  }
+
+  async #deliver(granted: readonly Granted[]): Promise<void> {
+    // Some records may be delivered only after the share coordinator has stored their state. Wait
+    // for that before reading them from the log, so that they occupy no memory during the wait.
+    const failures = await Promise.all(
+      granted.map(async ({ share, grant }) => (grant.needsWrite ? share.stored() : undefined)),
+    );
+    const found: GrantedRecords[] = [];
+    await this.#deps.reads.run(async () => {
+      let bytes = 0;
+      for (const [index, { share, grant }] of granted.entries()) {
+        const room = Math.min(this.request.maxBytes, this.#deps.readBytes()) - bytes;
+        const isWanted = failures[index] === undefined && (room > 0 || bytes === 0);
+        const records = isWanted ? await share.recordsOf(grant, room, bytes === 0) : NO_RECORDS;
+        found.push(records);
+        bytes += records.plainBytes;
+      }
+    });
+    const acquired = granted.flatMap(({ at, share, grant }, index): AcquiredRecords[] => {
+      const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_RECORDS;
+      const ranges = share.deliver(grant, endOffset);
+      this.#refuse(at, refusal);
+      return ranges.length === 0 ? [] : [{ kind: 'acquired', at, batches, plainBytes, ranges }];
+    });
+    this.#answer(acquired);
+  }
+
+  #after(delayMs: number, change: () => void): void {
+    const timer = this.#deps.timers.after(delayMs, () => {
+      change();
+      this.attempt();
+    });
+    this.#timers.push(timer);
+  }
+
+  #refuse(at: PartitionAddress, refusal: Refusal | undefined): void {
+    if (refusal !== undefined) this.#sources.refusals.push({ ...refusal, kind: 'refused', at });
+  }
+
+  #stopWaiting(): void {
+    this.#isWaiting = false;
+    for (const timer of this.#timers) timer.cancel();
+    for (const { share } of this.#sources.levels.flat()) share.waiters.delete(this);
+  }
+
+  #answer(acquired: readonly AcquiredRecords[]): void {
+    const lockDurationMs = this.#deps.settingsOf(this.request.group).recordLockDurationMs;
+    this.#done({ partitions: [...acquired, ...this.#sources.refusals], lockDurationMs });
+  }
+}

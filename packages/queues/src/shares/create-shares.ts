@@ -1,0 +1,142 @@
+/** Makes the share partitions and the share coordinators a component of the node. */
+import { brokerId, uuidFromBytes } from '@relevo/base/ids';
+import { SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
+import { shareSettingsOf } from '@relevo/controller/group-config';
+import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
+import type { RequestOf } from '@relevo/coordination/shard';
+import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import { ShareShard } from '@relevo/coordination/shares/share-shard';
+import type { Component } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
+import { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { CreateGroupsDeps } from '@relevo/node/coordinators/create-groups';
+import { ImageCatalog } from '@relevo/node/coordinators/image-catalog';
+import {
+  MinOffsetSender,
+  offsetsOfCoordinators,
+} from '@relevo/node/coordinators/min-offset-sender';
+import { SHARE_SHARDS } from '@relevo/node/peers/calls/share-state';
+import { BatchCache } from './batch-cache.ts';
+import { DeadLetterReminders } from './dead-letter-reminders.ts';
+import { DeadLetterTopics } from './dead-letter-topics.ts';
+import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
+import { DeliveryLease } from './delivery-lease.ts';
+import type { DeliveryLeaseDeps } from './delivery-lease.ts';
+import { LedShares } from './led-shares.ts';
+import { ReadTurns } from './read-turns.ts';
+import { ShareAdmin } from './share-admin.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type { ShareIo } from './share-io.ts';
+import { ShareMetrics } from './share-metrics.ts';
+
+/**
+ * The estimated memory overhead of each item, such as an offset range, in a request that writes
+ * state to the share coordinator.
+ */
+const ITEM_BYTES = 64;
+/**
+ * How long `__share_group_state` keeps tombstones. The stored result of each queue job leaves a
+ * tombstone. If they were kept for a whole day, a coordinator would need minutes to load.
+ */
+const TOMBSTONE_RETENTION_MS = 10 * 60_000;
+
+type CreateSharesDeps = CreateGroupsDeps &
+  DeadLetterTopicsDeps &
+  DeliveryLeaseDeps &
+  Pick<ShareDeps, 'freshness' | 'producerIds' | 'readBytes'>;
+
+export function createShares(
+  config: NodeConfig,
+  nodeDeps: CreateSharesDeps,
+): { readonly shares: ShareIo; readonly component: Component } {
+  const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
+  const defaults = shareDefaultsOf(config);
+  const deps: ShareDeps = {
+    ...nodeDeps,
+    coordinators,
+    settingsOf: (group) => shareSettingsOf(nodeDeps.image(), group, defaults),
+    graceMs: config['group.consumer.disconnect.grace.ms'],
+    deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
+    cache: new BatchCache(),
+    reads: new ReadTurns(nodeDeps),
+    deadLetterTopics: new DeadLetterTopics(nodeDeps),
+    shareMetrics: new ShareMetrics(nodeDeps.metrics, () =>
+      [...led.all].flatMap(({ jobs }) => jobs ?? []),
+    ),
+  };
+  const led = new LedShares(deps);
+  const admin = new ShareAdmin(led, nodeDeps.brokerCalls, deps);
+  const reminders = new DeadLetterReminders(led, nodeDeps.brokerCalls, deps);
+  const shares: ShareIo = {
+    start: (group, at) => led.start(group, at),
+    acquire: (request, done) => led.acquire(request, done),
+    acknowledge: (request, done) => led.acknowledge(request, done),
+    releaseAll: (member, partitions) => led.releaseAll(member, partitions),
+    describe: (group) => admin.describe(group),
+    status: (group, at, offset) => admin.status(group, at, offset),
+    peek: (group, at, limit) => admin.peek(group, at, limit),
+    reset: (group, starts) => admin.reset(group, starts),
+    delete: (group, topicIds) => admin.delete(group, topicIds),
+  };
+  const component: Component = {
+    name: 'share partitions and their coordinators',
+    start: () => minOffsets.start(),
+    imageChanged: (delta) => {
+      coordinators.imageChanged(delta);
+      reminders.schedule();
+      for (const share of led.all) share.settingsChanged();
+    },
+    stop: () => {
+      reminders.stop();
+      led.stop();
+      minOffsets.close();
+      coordinators.stop();
+    },
+  };
+  return { shares, component };
+}
+
+function createCoordinators(
+  config: NodeConfig,
+  deps: CreateSharesDeps,
+): { coordinators: Coordinators<ShareCalls, LowestOffset>; minOffsets: MinOffsetSender } {
+  const localId = brokerId(config['node.id']);
+  const topics = new ImageCatalog(deps.image);
+  const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
+  const noteBytesMax = config['share.coordinator.results.max.bytes'];
+  const replicationSetting = 'share.coordinator.state.topic.replication.factor';
+  const coordinators = new Coordinators<ShareCalls, LowestOffset>(deps, {
+    call: SHARE_SHARDS,
+    brokerId: localId,
+    level: SHARE_GROUPS_LEVEL,
+    partitions: config['share.coordinator.state.topic.num.partitions'],
+    replicationFactor: config[replicationSetting] ?? config['offsets.topic.replication.factor'],
+    segmentBytes: config['share.coordinator.state.topic.segment.bytes'],
+    topicConfig: { 'delete.retention.ms': String(TOMBSTONE_RETENTION_MS) },
+    names: { feature: 'share groups', key: 'share group', replicationSetting },
+    newShard: () =>
+      new ShareShard({ noteBytesMax }, { topics, newUuid, stateBudgets: deps.stateBudgets }),
+    notify: (start) => minOffsets.committed([start]),
+    sizeOf,
+  });
+  const minOffsets: MinOffsetSender = new MinOffsetSender({
+    ...deps,
+    localId,
+    isOfShareGroups: true,
+    brokerEpoch: () => deps.lifecycle?.brokerEpoch,
+    lowestOffsets: (names) =>
+      offsetsOfCoordinators(coordinators.topic, deps.partitions, (partition) =>
+        coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
+      ),
+  });
+  return { coordinators, minOffsets };
+}
+
+function sizeOf({ kind, request }: RequestOf<ShareCalls>): number {
+  if (kind !== 'write') return 0;
+  let bytes = request.window.ranges.length * ITEM_BYTES;
+  for (const { jobs } of request.pages) bytes += ITEM_BYTES + jobs.length;
+  for (const { data } of request.events) bytes += ITEM_BYTES + (data?.length ?? 0);
+  return bytes;
+}

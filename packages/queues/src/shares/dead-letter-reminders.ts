@@ -1,0 +1,87 @@
+/**
+ * Share coordinators regularly tell partition leaders to load the share partitions that have failed
+ * records still to be written to a dead-letter topic. A new leader does not know which share groups
+ * read its partitions, so it would otherwise never write those of a group without consumers.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { TimerHandle } from '@relevo/base/ports';
+import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { LOAD_SHARES } from '@relevo/node/peers/calls/queues';
+import type { LedShares } from './led-shares.ts';
+import { topicAt } from './partition-leaders.ts';
+import type { ShareDeps } from './share-deps.ts';
+
+const REMIND_EVERY_MS = 5_000;
+const ANSWER_MS = 2_000;
+
+export class DeadLetterReminders {
+  readonly #deps: ShareDeps;
+  readonly #load: BrokerCall<readonly SharePartitionId[], null>;
+  #timer: TimerHandle | undefined;
+  #isStopped = false;
+
+  constructor(shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+    this.#deps = deps;
+    this.#load = brokerCalls.define(LOAD_SHARES, (ids: readonly SharePartitionId[]) => {
+      for (const id of ids) shares.open(id.group, id);
+      return Promise.resolve(null);
+    });
+  }
+
+  /**
+   * Schedules the next time that partition leaders are reminded of dead letters that they have yet
+   * to write. Does nothing until `__share_group_state` exists.
+   */
+  schedule(): void {
+    const { coordinators, timers } = this.#deps;
+    if (this.#isStopped || coordinators.topic === undefined) return;
+    this.#timer ??= timers.after(REMIND_EVERY_MS, () => void this.#round());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  async #round(): Promise<void> {
+    const { id: topicId = '', partitions = [] } = this.#deps.coordinators.topic ?? {};
+    const shards = [...partitions.keys()].filter(
+      (partition) => this.#deps.partitions.led({ topicId, partition }) !== undefined,
+    );
+    await Promise.all(shards.map((shard) => this.#remindFor(shard).catch(this.#failed)));
+    this.#timer = undefined;
+    this.schedule();
+  }
+
+  async #remindFor(shard: number): Promise<void> {
+    const { coordinators, image } = this.#deps;
+    const byLeader = new Map<BrokerId, SharePartitionId[]>();
+    for (const id of await coordinators.callShard(shard, 'withDeadLetters', null)) {
+      const leader = topicAt(image(), id)?.partitions[id.partition]?.leader ?? NO_BROKER;
+      if (leader === NO_BROKER) continue;
+      const ids = byLeader.get(leader) ?? [];
+      ids.push(id);
+      byLeader.set(leader, ids);
+    }
+    await Promise.all(
+      [...byLeader].map(([leader, ids]) => this.#tell(leader, ids).catch(this.#failed)),
+    );
+  }
+
+  async #tell(leader: BrokerId, ids: SharePartitionId[]): Promise<void> {
+    while (ids.length > 0 && !this.#isStopped)
+      await this.#load(leader, ids.splice(0, PARTITIONS_PER_CALL_MAX), ANSWER_MS);
+  }
+
+  /** Logs a failed reminder. The next round tries again. */
+  readonly #failed = (error: unknown): void => {
+    const level = error instanceof ApiError ? 'debug' : 'warn';
+    this.#deps.logger[level]('could not remind a leader of its dead letters', {
+      why: messageOf(error),
+    });
+  };
+}

@@ -1,0 +1,109 @@
+/** Appends dead letters on whichever broker leads their partition. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import type { Actor } from '@relevo/base/rights';
+import type { ClusterImage } from '@relevo/controller/image';
+import { sizeLimits } from '@relevo/controller/size-limits';
+import {
+  DEAD_LETTER_HEADERS,
+  DEAD_LETTER_HEADER_PREFIX,
+  DELIVER_AT_HEADER,
+} from '@relevo/domain/queue-headers';
+import type { DeadLetterReason } from '@relevo/domain/queue-headers';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { APPEND_DEAD_LETTERS } from '@relevo/node/peers/calls/queues';
+import type { HeaderInput } from '@relevo/record/batch-builder';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
+import { leaderOf } from './partition-leaders.ts';
+
+/** Like a relay, a queue never reuses a sequence. So a repeat is recognized after a promotion or a restore too. */
+const APPEND = {
+  origin: 'client',
+  producerKind: 'relay',
+  acks: -1,
+  leaderEpoch: -1,
+  timeoutMs: 5_000,
+} as const;
+
+export interface DeadLetterTopicsDeps {
+  readonly image: () => ClusterImage;
+  readonly partitions: PartitionIo;
+  readonly brokerCalls: BrokerCalls;
+  readonly mayWrite: (actor: Actor, topic: string) => boolean;
+}
+
+interface Append extends PartitionAddress {
+  readonly batch: Uint8Array;
+}
+
+export class DeadLetterTopics {
+  readonly #image: () => ClusterImage;
+  readonly #mayWrite: DeadLetterTopicsDeps['mayWrite'];
+  readonly #append: BrokerCall<Append, null>;
+
+  constructor({ image, partitions, brokerCalls, mayWrite }: DeadLetterTopicsDeps) {
+    this.#image = image;
+    this.#mayWrite = mayWrite;
+    const appendHere = (request: Append): Promise<null> =>
+      new Promise((resolve, reject) => {
+        // A dead letter has more headers than the original record and is not compressed, so a
+        // single dead letter may exceed `max.message.bytes`.
+        const { bytes } = sizeLimits(image().features).deadLetter;
+        const maxBytes = readBatchHeader(request.batch).recordCount === 1 ? bytes : undefined;
+        partitions.append(request, request.batch, { ...APPEND, maxBytes }, (outcome) => {
+          if (outcome.kind === 'appended') resolve(null);
+          else reject(new ApiError(outcome.code, outcome.message));
+        });
+      });
+    this.#append = brokerCalls.define(APPEND_DEAD_LETTERS, appendHere);
+  }
+
+  /** Throws an ApiError if whoever has set the dead-letter topic of `group` may not write to `name` now. */
+  checkRight(group: string, name: string): void {
+    const owner = this.#image().deadLetterOwners.get(group);
+    if (owner === undefined || this.#mayWrite(owner, name)) return;
+    const message = `user "${owner.user}" has set the dead-letter topic "${name}", and may no longer write to it: grant that right, or set the topic as another user`;
+    throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
+  }
+
+  /** The partition of the topic `name` that gets the dead letters of `source`. Throws an ApiError. */
+  targetOf(name: string, source: PartitionAddress): PartitionAddress {
+    const topic = this.#image().topicsByName.get(name);
+    if (topic === undefined) {
+      throw new ApiError(
+        'UNKNOWN_TOPIC_OR_PARTITION',
+        `the dead-letter topic "${name}" does not exist: create it`,
+      );
+    }
+    if (topic.id === source.topicId) {
+      const message = `the group reads its own dead-letter topic "${name}": change errors.deadletterqueue.topic.name`;
+      throw new ApiError('INVALID_CONFIG', message);
+    }
+    return { topicId: topic.id, partition: source.partition % topic.partitions.length };
+  }
+
+  async append({ topicId, partition }: PartitionAddress, batch: Uint8Array): Promise<void> {
+    await this.#append(leaderOf(this.#image(), { topicId, partition }), {
+      topicId,
+      partition,
+      batch,
+    });
+  }
+}
+
+type Facts = Record<keyof typeof DEAD_LETTER_HEADERS, string | number | undefined> & {
+  reason: DeadLetterReason;
+};
+
+export function deadLetterHeaders(original: readonly HeaderInput[], facts: Facts): HeaderInput[] {
+  const headers = original.filter(
+    ([name]) => name !== DELIVER_AT_HEADER && !name.startsWith(DEAD_LETTER_HEADER_PREFIX),
+  );
+  const values = new Map(Object.entries(facts));
+  for (const [fact, name] of Object.entries(DEAD_LETTER_HEADERS)) {
+    const value = values.get(fact);
+    if (value !== undefined) headers.push([name, utf8Encode(String(value))]);
+  }
+  return headers;
+}

@@ -1,0 +1,55 @@
+/**
+ * A lease that lets a partition's leader hand out share group records (jobs) without asking the
+ * share coordinator, yet keep invariant S1: a finished job is never delivered again. A leader holds
+ * the lease while its knowledge of leader elections is no older than a third of the broker session
+ * timeout. A new leader waits that long before it opens the share state, so the old and the new
+ * leader never hold the lease at the same time.
+ */
+import type { Clock } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { CERTAIN_PART } from '@relevo/node/lifecycle/broker-lifecycle';
+import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
+import type { HeldPartition, LedPartition, LogQuery } from '@relevo/replicas/partition-io';
+import { topicAt } from './partition-leaders.ts';
+
+export interface DeliveryLeaseDeps {
+  readonly clock: Clock;
+  readonly image: () => ClusterImage;
+  readonly lifecycle: Pick<BrokerLifecycle, 'knowsElections'> | undefined;
+}
+
+export class DeliveryLease {
+  readonly durationMs: number;
+  readonly #deps: DeliveryLeaseDeps;
+  readonly #electedMs = new WeakMap<HeldPartition, number>();
+
+  constructor(sessionTimeoutMs: number, deps: DeliveryLeaseDeps) {
+    this.durationMs = sessionTimeoutMs * CERTAIN_PART;
+    this.#deps = deps;
+  }
+
+  /**
+   * Whether this leader holds the lease, so that no successor can have opened the share state yet.
+   */
+  isHeld(at: LogQuery): boolean {
+    const { lifecycle, image } = this.#deps;
+    const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch;
+    return lifecycle?.knowsElections === true && leaderEpoch === at.leaderEpoch;
+  }
+
+  elected(held: HeldPartition): void {
+    this.#electedMs.set(held, this.#deps.clock.monotonicMs());
+  }
+
+  /**
+   * How long this leader must still wait before it hands out share group records, because the
+   * partition's previous leader may hold its lease for handing them out until then.
+   */
+  takeoverInMs({ held, leaderEpoch }: LedPartition): number {
+    const { clock, image } = this.#deps;
+    const hasPredecessor = leaderEpoch > 0 && image().brokers.size > 1;
+    if (!hasPredecessor) return 0;
+    const nowMs = clock.monotonicMs();
+    return Math.max(0, (this.#electedMs.get(held) ?? nowMs) + this.durationMs - nowMs);
+  }
+}

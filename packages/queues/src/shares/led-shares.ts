@@ -1,0 +1,228 @@
+/** The share partitions of the partitions that this broker leads. Each is loaded when it is first used. */
+import type { TimerHandle } from '@relevo/base/ports';
+import type { ReportSizes } from '@relevo/base/state-budgets';
+import { holdOn } from '@relevo/node/coordinators/held-topics';
+import type {
+  AcknowledgeRequest,
+  AcquireOutcome,
+  AcquireRefusal,
+  AcquireRequest,
+  ShareMember,
+} from '@relevo/node/peers/calls/queues';
+import type { HeldPartition, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import { notLeaderRefusal } from '@relevo/replicas/refusals';
+import { Acquisition } from './acquisition.ts';
+import type { Source, Sources } from './acquisition.ts';
+import { topicAt } from './partition-leaders.ts';
+import { NO_LEASE, REVIEW_EVERY_MS, RunningShare } from './running-share.ts';
+import type { ShareDeps } from './share-deps.ts';
+
+const SHARES_MAX = 20_000;
+const ACQUISITIONS_MAX = 100_000;
+const GROUP_LENGTH_MAX = 1_024;
+
+const STOPPING: Refusal = {
+  code: 'NOT_LEADER_OR_FOLLOWER',
+  message: 'this broker is stopping: refresh the metadata and ask the new leader',
+};
+/** About the heap of a share partition, and of one of its ranges or pages of jobs. */
+const [SHARE_BYTES, RANGE_BYTES] = [6_000, 150];
+
+const OVERLOADED: Refusal = {
+  code: 'THROTTLED',
+  message: `this broker serves at most ${SHARES_MAX} share partitions and ${ACQUISITIONS_MAX} waiting requests: try again later, or add brokers`,
+};
+
+export class LedShares {
+  readonly #deps: ShareDeps;
+  readonly #reportSizes: ReportSizes;
+  /** The share partitions of the current leader epochs, by partition and group. */
+  readonly #shares = new Map<HeldPartition, Map<string, RunningShare>>();
+  /**
+   * Share partitions of a leader epoch that has ended, whose members may still acknowledge the
+   * records that they have acquired. The key comes from `keyOf`.
+   */
+  readonly #ending = new Map<string, RunningShare>();
+  readonly #all = new Set<RunningShare>();
+  readonly #acquisitions = new Set<Acquisition>();
+  readonly #unwatch: () => void;
+  #timer: TimerHandle | undefined;
+  #isStopped = false;
+
+  constructor(deps: ShareDeps) {
+    this.#deps = deps;
+    this.#reportSizes = deps.stateBudgets.reporter();
+    const unload = (held: HeldPartition): void => {
+      const message = `the leader of ${held.name} has changed, or its topic was deleted: refresh the metadata`;
+      const refusal: Refusal = { code: 'NOT_LEADER_OR_FOLLOWER', message };
+      const at = { topicId: held.topicId, partition: held.number };
+      const groups = [...(this.#shares.get(held) ?? [])];
+      this.#shares.delete(held);
+      for (const [group, share] of groups) {
+        if (topicAt(deps.image(), at) === undefined) share.close(refusal);
+        else if (share.end(refusal)) this.#ending.set(keyOf(group, at), share);
+      }
+    };
+    this.#unwatch = deps.partitions.watch({
+      led: (held) => {
+        deps.deliveryLease.elected(held);
+        unload(held);
+      },
+      lost: unload,
+      committed: (held) => this.#shares.get(held)?.forEach((share) => share.advance()),
+    });
+  }
+
+  get all(): ReadonlySet<RunningShare> {
+    return this.#all;
+  }
+
+  /** Gives the group its start offset in a partition. See `ShareIo.start`. */
+  async start(group: string, at: PartitionAddress): Promise<boolean> {
+    const share = this.open(group, at);
+    if (!(share instanceof RunningShare)) return false;
+    share.usedByMember();
+    await share.loaded;
+    return share.jobs !== undefined;
+  }
+
+  /** Locks records for a member. See `ShareIo.acquire`. */
+  acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
+    const acquisition = new Acquisition(
+      request,
+      this.#sourcesOf(request),
+      this.#deps,
+      (outcome) => {
+        this.#acquisitions.delete(acquisition);
+        done(outcome);
+      },
+    );
+    this.#acquisitions.add(acquisition);
+    acquisition.start();
+    return () => acquisition.cancel();
+  }
+
+  /** Applies a member's acknowledgements, all or none. See `ShareIo.acknowledge`. */
+  acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
+    const { group, at, acknowledgements } = request;
+    const hold = this.#holdOn(at, 'finish jobs');
+    if (hold !== undefined && acknowledgements.length > 0) return done(hold);
+    const share = this.find(group, at);
+    if (share?.jobs !== undefined) return share.acknowledge(request, done);
+    const ending = this.#ending.get(keyOf(group, at));
+    if (ending?.finishes(request) === true) return ending.acknowledge(request, done);
+    const led = this.#deps.partitions.led(at);
+    if (led === undefined) return done(this.#notLeaderRefusal(at));
+    const message = `${led.held.name}: the member holds no records here. Locks end when the leader changes or the group is reset; unfinished jobs are delivered again`;
+    done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
+  }
+
+  /** Makes the records that a member holds available again. See `ShareIo.releaseAll`. */
+  releaseAll({ group, member }: ShareMember, partitions?: readonly PartitionAddress[]): void {
+    if (partitions !== undefined) {
+      for (const at of partitions) this.find(group, at)?.releaseAll(member);
+      return;
+    }
+    for (const each of [...this.#acquisitions]) {
+      if (each.request.group === group && each.request.member === member) each.cancel();
+    }
+    for (const groups of this.#shares.values()) groups.get(group)?.releaseAll(member);
+  }
+
+  find(group: string, at: PartitionAddress): RunningShare | undefined {
+    const led = this.#deps.partitions.led(at);
+    return led && this.#shares.get(led.held)?.get(group);
+  }
+
+  /** Finds the share partition, or starts to load it. */
+  open(group: string, at: PartitionAddress): RunningShare | Refusal {
+    const { partitions, image } = this.#deps;
+    if (this.#isStopped) return STOPPING;
+    const led = partitions.led(at);
+    if (led === undefined) return this.#notLeaderRefusal(at);
+    if (!partitions.hasLease()) return NO_LEASE;
+    const groups = this.#shares.get(led.held) ?? new Map<string, RunningShare>();
+    const known = groups.get(group) ?? groupRefusal(group);
+    if (known !== undefined) return known;
+    if (this.#all.size >= SHARES_MAX) return OVERLOADED;
+    if (topicAt(image(), at)?.internal === true) {
+      const message = `"${led.held.topic}" is an internal topic: read it with a plain consumer, not a share group`;
+      return { code: 'INVALID_TOPIC_EXCEPTION', message };
+    }
+    const share = new RunningShare(group, led, this.#deps, () => {
+      this.#all.delete(share);
+      groups.delete(group);
+      if (groups.size === 0 && this.#shares.get(led.held) === groups) this.#shares.delete(led.held);
+      if (this.#ending.get(keyOf(group, at)) === share) this.#ending.delete(keyOf(group, at));
+    });
+    this.#shares.set(led.held, groups.set(group, share));
+    this.#all.add(share);
+    this.#reviewLater();
+    return share;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#unwatch();
+    this.#timer?.cancel();
+    for (const share of this.#all) share.close(STOPPING);
+    for (const acquisition of [...this.#acquisitions]) acquisition.cancel();
+  }
+
+  /**
+   * Returns the error for a partition that this broker does not lead. If the broker's lease from
+   * the controller has expired, its metadata may be stale, so it must not say that a topic does not
+   * exist.
+   */
+  #notLeaderRefusal(at: PartitionAddress): Refusal {
+    const { partitions, image } = this.#deps;
+    return partitions.hasLease() ? notLeaderRefusal(image(), at, undefined) : NO_LEASE;
+  }
+
+  #holdOn({ topicId }: PartitionAddress, action: string): Refusal | undefined {
+    return holdOn(this.#deps.image(), topicId, action);
+  }
+
+  #sourcesOf({ group, partitions }: AcquireRequest): Sources {
+    const refusals: AcquireRefusal[] = [];
+    const seen = new Set<RunningShare>();
+    const levels = partitions.map((level) => {
+      const sources: Source[] = [];
+      for (const at of level) {
+        const share =
+          this.#acquisitions.size < ACQUISITIONS_MAX
+            ? (this.#holdOn(at, 'take jobs') ?? this.open(group, at))
+            : OVERLOADED;
+        if (!(share instanceof RunningShare)) refusals.push({ ...share, kind: 'refused', at });
+        else if (!seen.has(share)) {
+          seen.add(share);
+          sources.push({ at, share });
+        }
+      }
+      return sources;
+    });
+    return { levels, refusals };
+  }
+
+  #reviewLater(): void {
+    this.#timer ??= this.#deps.timers.after(REVIEW_EVERY_MS, () => {
+      this.#timer = undefined;
+      for (const share of this.#all) share.review();
+      // A leader cannot tell a new queue from a failover, so only coordinators refuse at the budget.
+      let queues = SHARE_BYTES * this.#all.size;
+      for (const { jobs } of this.#all)
+        if (jobs) queues += RANGE_BYTES * (jobs.window.ranges.length + jobs.delayed.pageCount);
+      this.#reportSizes({ queues });
+      if (this.#all.size > 0) this.#reviewLater();
+    });
+  }
+}
+
+const keyOf = (group: string, { topicId, partition }: PartitionAddress): string =>
+  `${topicId} ${partition} ${group}`;
+
+export function groupRefusal({ length }: string): Refusal | undefined {
+  if (length > 0 && length <= GROUP_LENGTH_MAX) return undefined;
+  const message = `the group id has ${length} characters: use 1 to ${GROUP_LENGTH_MAX}`;
+  return { code: 'INVALID_GROUP_ID', message };
+}

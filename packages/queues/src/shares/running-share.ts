@@ -1,0 +1,501 @@
+/**
+ * One share partition, while this broker leads its partition under one epoch:
+ *
+ *     loading ──(the coordinator has sent the state)──> serving ──(the epoch ends)──> ending ──> closed
+ *
+ * While it is ending, members can still finish the jobs that they hold. In any state it closes when a write is refused or the
+ * group is reset, and it closes when nobody uses it. The next request loads it again.
+ */
+import { concatBytes } from '@relevo/base/bytes';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
+import { nextTurn, sleep } from '@relevo/base/sleep';
+import type { ShareSettings } from '@relevo/controller/group-config';
+import type { Demand } from '@relevo/coordination/shares/job-choice';
+import type { OpenedState, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import { SharePartition } from '@relevo/coordination/shares/share-partition';
+import type { Grant } from '@relevo/coordination/shares/share-partition';
+import type { AcquiredRange } from '@relevo/coordination/shares/share-types';
+import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+import { holdOn } from '@relevo/node/coordinators/held-topics';
+import { isFenced, retrying } from '@relevo/node/coordinators/retries';
+import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
+import type { LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
+import { DeadLetters } from './dead-letters.ts';
+import { JobReader } from './job-reader.ts';
+import { nowOf } from './share-deps.ts';
+import type { ShareDeps } from './share-deps.ts';
+import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
+import { StateStore } from './state-store.ts';
+
+/** How often `review` must be called. */
+export const REVIEW_EVERY_MS = 250;
+/** Jobs that become due within this time share one delivery and one write of the state. */
+const TICK_GAP_MS = 10;
+const LOAD_TIMEOUT_MS = 10_000;
+/** How long a share partition whose leader epoch has ended waits for its last state write. */
+const LAST_WRITE_MS = 10_000;
+/** A share partition is unloaded this long after the last request. */
+const IDLE_MS = 5 * 60_000;
+
+/** A request that waits for records. */
+export interface Waiter {
+  /**
+   * Whether the request is held back for a share partition that is still loading its state or
+   * reading its log, and so may have records in a moment.
+   */
+  readonly isDeferred: boolean;
+  attempt(): void;
+  /**
+   * Ends the request, because the share partition cannot serve it. Without a refusal, the member
+   * can simply ask again.
+   */
+  abort(share: RunningShare, refusal: Refusal | undefined): void;
+}
+
+export interface GrantedRecords {
+  readonly batches: Uint8Array;
+  readonly plainBytes: number;
+  /** The granted records from this offset on are not included in `batches`. */
+  readonly endOffset: number;
+  readonly refusal?: Refusal | undefined;
+}
+
+export const NO_RECORDS: GrantedRecords = {
+  batches: new Uint8Array(0),
+  plainBytes: 0,
+  endOffset: 0,
+};
+
+export class RunningShare {
+  /** The requests that wait for records, longest waiting first. */
+  readonly waiters: Set<Waiter> = new Set();
+  /**
+   * Resolves when the share partition serves or has closed. A refusal says why it could not be
+   * loaded.
+   */
+  readonly loaded: Promise<Refusal | undefined>;
+  /**
+   * This partition's place in the round robin of acquiring records. Among partitions of equal
+   * priority, the one with the lowest value is asked first.
+   */
+  turn = 0;
+  readonly #id: SharePartitionId & LogQuery;
+  readonly #name: string;
+  readonly #deps: ShareDeps;
+  readonly #onClosed: () => void;
+  readonly #core: SharePartition;
+  readonly #store: StateStore;
+  readonly #reader: JobReader;
+  readonly #deadLetters: DeadLetters;
+  #settings: ShareSettings;
+  #state: 'loading' | 'serving' | 'ending' | 'closed' = 'loading';
+  /**
+   * The monotonic time from which the next leader may open the share state, and fence this leader.
+   */
+  #takeoverMs = Infinity;
+  #whyClosed: Refusal | undefined;
+  /** The state of reading jobs from the log. After `failed`, the next `review` tries again. */
+  #reading: 'idle' | 'busy' | 'failed' = 'idle';
+  /**
+   * Whether a member has used this share partition. Only then is state created at the coordinator;
+   * queries of operators create none.
+   */
+  #hasMembers = false;
+  #usedMs: number;
+  #timer: TimerHandle | undefined;
+  #tickedMs = -Infinity;
+  #timerMs = Infinity;
+
+  constructor(group: string, led: LedPartition, deps: ShareDeps, onClosed: () => void) {
+    const { held, leaderEpoch } = led;
+    const id = { group, topicId: held.topicId, partition: held.number, leaderEpoch };
+    this.#id = id;
+    this.#name = held.name;
+    this.#deps = deps;
+    this.#onClosed = onClosed;
+    this.#usedMs = deps.clock.monotonicMs();
+    this.#settings = deps.settingsOf(group);
+    const core = new SharePartition(rulesOf(this.#settings), (outcome, records) =>
+      deps.shareMetrics.count(outcome, records),
+    );
+    this.#core = core;
+    this.#store = new StateStore(id, core.jobs, deps, {
+      written: this.advance,
+      failed: this.#failed,
+    });
+    this.#reader = new JobReader(id, core, deps);
+    this.#deadLetters = new DeadLetters(
+      { id, topic: held.topic, core, store: this.#store, reader: this.#reader },
+      deps,
+    );
+    this.loaded = this.#load(deps.deliveryLease.takeoverInMs(led)).catch(this.#failed);
+  }
+
+  /** The unfinished jobs, or undefined while the share partition is loading, ending or closed. */
+  get jobs(): UnfinishedJobs | undefined {
+    return this.#state === 'serving' ? this.#core.jobs : undefined;
+  }
+
+  /**
+   * Whether the share partition is loading or reading the log, and so may have records in a moment.
+   */
+  get isPreparing(): boolean {
+    return this.#state === 'loading' || this.#reading === 'busy';
+  }
+
+  /**
+   * Resolves when the coordinator has replicated the share partition's current state, or with the
+   * error that prevents this.
+   */
+  stored(): Promise<Refusal | undefined> {
+    this.#usedMs = this.#deps.clock.monotonicMs();
+    return this.#store.stored();
+  }
+
+  // --------------------------------------------------------------------------------------- members
+
+  usedByMember(): void {
+    this.#hasMembers = true;
+    this.#usedMs = this.#deps.clock.monotonicMs();
+  }
+
+  addWaiter(waiter: Waiter): void {
+    this.usedByMember();
+    this.waiters.add(waiter);
+  }
+
+  /**
+   * Locks available records for a member. The caller must then read them with `recordsOf`, and hand
+   * them over with `deliver`.
+   */
+  acquire(demand: Omit<Demand, 'highWatermark'>): Grant | undefined {
+    const led = this.#led();
+    if (led === undefined || !this.#isOpenToMembers) return undefined;
+    const grant = this.#core.acquire(
+      { ...demand, highWatermark: led.highWatermark },
+      nowOf(this.#deps),
+    );
+    // If another broker may lead already, the coordinator must confirm that these jobs are still unfinished.
+    const isInDoubt = grant !== undefined && !this.#deps.deliveryLease.isHeld(this.#id);
+    if (isInDoubt) this.#core.jobs.changed();
+    this.#startWork();
+    return isInDoubt ? { ...grant, needsWrite: true } : grant;
+  }
+
+  async recordsOf(grant: Grant, maxBytes: number, atLeastOne: boolean): Promise<GrantedRecords> {
+    try {
+      const { batches, ...rest } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
+      const [first] = batches;
+      return { batches: first && batches.length === 1 ? first : concatBytes(batches), ...rest };
+    } catch (error) {
+      return { ...NO_RECORDS, refusal: this.#readRefusal(error) };
+    }
+  }
+
+  /**
+   * Marks the acquired records below `endOffset` as delivered, which starts their lock timeout, and
+   * returns them. The rest of `grant` becomes available again.
+   */
+  deliver(grant: Grant, endOffset: number): AcquiredRange[] {
+    if (this.#state !== 'serving') return [];
+    // A leader answers only while it holds a lease (invariant P7). Check the lease again, because
+    // the process may have been frozen since the records were locked.
+    const { partitions, deliveryLease } = this.#deps;
+    const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
+    const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, nowOf(this.#deps));
+    this.advance();
+    return ranges;
+  }
+
+  /**
+   * Whether the share partition still accepts these acknowledgements although its leader epoch has
+   * ended. Locks cannot be renewed then.
+   */
+  finishes({ acknowledgements }: AcknowledgeRequest): boolean {
+    return (
+      this.#state === 'ending' &&
+      this.#deps.clock.monotonicMs() < this.#takeoverMs &&
+      acknowledgements.every(({ type }) => type !== 'renew' && type !== 'progress')
+    );
+  }
+
+  /**
+   * Applies a member's acknowledgements. Call it only while the share partition is serving, or if
+   * `finishes(request)` is true. Acknowledgements that are written to the share coordinator do not
+   * need this broker's leader lease, because the coordinator refuses a leader that was replaced.
+   */
+  acknowledge(
+    { member, acknowledgements }: AcknowledgeRequest,
+    done: (refusal: Refusal | undefined) => void,
+  ): void {
+    // If jobs are ordered by key, even a lock renewal is written to the coordinator, which refuses
+    // a replaced leader. That leader must not extend a lock on a key that its successor is about to
+    // hand out.
+    const needsWrite =
+      this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
+    if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
+    const refusal = this.#store.isFull
+      ? STORE_FULL
+      : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));
+    if (refusal === undefined && needsWrite) {
+      this.#core.jobs.changed();
+      this.#store.whenStored(done);
+    }
+    this.advance();
+    if (refusal !== undefined) done({ ...refusal, message: `${this.#name}: ${refusal.message}` });
+    else if (!needsWrite) done(undefined);
+  }
+
+  releaseAll(member: string): void {
+    if (this.#state !== 'serving') return;
+    this.#core.releaseAll(member);
+    this.advance();
+  }
+
+  // ---------------------------------------------------------------------------------------- events
+
+  /** Serves waiting members and starts the work that is due. Call it after any change. */
+  readonly advance = (): void => {
+    if (this.#state !== 'serving') return;
+    this.#startWork();
+    for (const waiter of [...this.waiters]) {
+      if (waiter.isDeferred || (this.#core.mayDeliver && this.#isOpenToMembers)) waiter.attempt();
+    }
+  };
+
+  settingsChanged(): void {
+    const settings = this.#deps.settingsOf(this.#id.group);
+    if (settings === this.#settings) return;
+    this.#settings = settings;
+    this.#core.configure(rulesOf(settings));
+    this.advance();
+  }
+
+  /**
+   * Stops handing out jobs, because the leader epoch has ended. Returns false if the share
+   * partition had nothing to finish, and has closed.
+   */
+  end(refusal: Refusal): boolean {
+    if (
+      this.#state !== 'serving' ||
+      (this.#store.isStored && this.#core.jobs.window.counts.acquired === 0)
+    ) {
+      this.close(refusal);
+      return false;
+    }
+    this.#state = 'ending';
+    this.#takeoverMs = this.#deps.clock.monotonicMs() + this.#deps.deliveryLease.durationMs;
+    this.#whyClosed = refusal;
+    this.#timer?.cancel();
+    this.#abortWaiters(refusal);
+    return true;
+  }
+
+  review(): void {
+    if (this.#state === 'ending') {
+      this.#store.flush();
+      const untilMs = this.#takeoverMs + (this.#store.isStored ? 0 : LAST_WRITE_MS);
+      if (this.#deps.clock.monotonicMs() >= untilMs) this.close(this.#whyClosed);
+    }
+    if (this.#state !== 'serving') return;
+    const { acquired, archiving } = this.#core.jobs.window.counts;
+    const isUsed = this.waiters.size + acquired + archiving > 0 || !this.#store.isStored;
+    if (!isUsed && this.#deps.clock.monotonicMs() - this.#usedMs > IDLE_MS) return this.close();
+    if (this.#reading === 'failed') this.#reading = 'idle';
+    if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE);
+    if (this.waiters.size > 0 && this.#hold !== undefined) this.#abortWaiters(this.#hold);
+    this.#store.review();
+    this.#readAhead();
+    this.advance();
+  }
+
+  close(refusal?: Refusal): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#whyClosed = refusal;
+    this.#timer?.cancel();
+    this.#onClosed();
+    this.#reader.close();
+    this.#store.close(refusal?.message ?? 'the group was reset or deleted');
+    this.#abortWaiters(refusal);
+  }
+
+  // ------------------------------------------------------------------------------------------ work
+
+  async #load(takeoverInMs: number): Promise<Refusal | undefined> {
+    const deps = this.#deps;
+    const untilMs = deps.clock.monotonicMs() + takeoverInMs + LOAD_TIMEOUT_MS;
+    const shouldContinue = (): boolean =>
+      this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
+    // Yield once, so that the code that created this share partition can call `usedByMember` first.
+    await Promise.resolve();
+    const takeover = takeoverInMs > 0 ? sleep(deps.timers, takeoverInMs) : undefined;
+    const open = async (startOffset?: number): Promise<OpenedState | undefined> => {
+      await takeover;
+      return this.#state === 'loading' ? this.#store.open(startOffset, shouldContinue) : undefined;
+    };
+    let state = this.#hasMembers ? undefined : await open();
+    if (state === undefined && this.#hasMembers) {
+      // The start offset is looked up before the state is opened, so that `latest` includes what is
+      // produced while the coordinator starts.
+      const offset = await retrying(deps, shouldContinue, () =>
+        firstOffsetOf(this.#id.group, this.#id, deps),
+      );
+      state = await open(offset);
+    }
+    const led = deps.partitions.led(this.#id);
+    if (this.#state !== 'loading' || state === undefined || led === undefined) {
+      this.close();
+      return this.#whyClosed;
+    }
+    this.#core.restore(
+      state,
+      { logEndOffset: led.logEndOffset, graceMs: deps.graceMs },
+      nowOf(deps),
+    );
+    this.#state = 'serving';
+    this.#readAhead();
+    this.#tick();
+    return undefined;
+  }
+
+  get #hold(): Refusal | undefined {
+    return holdOn(this.#deps.image(), this.#id.topicId, 'take jobs');
+  }
+
+  get #isOpenToMembers(): boolean {
+    if (this.#hold !== undefined) return false;
+    return !this.#settings.paused && !this.#store.isBehind && this.#deps.partitions.hasLease();
+  }
+
+  /**
+   * Returns the leader's state of the underlying topic partition, or undefined unless this share
+   * partition is serving. Also drops the jobs whose records are below the log start offset.
+   */
+  #led(): LedPartition | undefined {
+    const led = this.#state === 'serving' ? this.#deps.partitions.led(this.#id) : undefined;
+    const deleted = led === undefined ? 0 : this.#core.logStartsAt(led.logStartOffset);
+    if (deleted > 0) {
+      this.#deps.logger.warn('records were deleted before a share group had finished them', {
+        group: this.#id.group,
+        partition: this.#name,
+        offsets: deleted,
+        do: 'check the retention and group.protects.retention of the topic',
+      });
+    }
+    return led;
+  }
+
+  #startWork(): void {
+    if (this.#hold !== undefined) return;
+    if (this.#reading === 'idle' && this.#nextRead() !== undefined) void this.#read();
+    if (this.#deadLetters.isDue) this.#deadLetters.writeSome().then(this.advance, this.#failed);
+    this.#store.flush();
+    const now = nowOf(this.#deps);
+    const nextMs = this.#core.nextDeadlineMs(now);
+    const hasBacklog = nextMs < this.#tickedMs - TICK_GAP_MS;
+    const deadlineMs = hasBacklog ? nextMs : Math.max(nextMs, this.#tickedMs + TICK_GAP_MS);
+    const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
+    // Only a near deadline gets a timer. A distant one is computed again by the periodic `review`,
+    // so that a jump of the wall clock does not delay jobs.
+    if (waitMs > 2 * REVIEW_EVERY_MS || deadlineMs + 1 >= this.#timerMs) return;
+    this.#timer?.cancel();
+    this.#timerMs = deadlineMs;
+    this.#timer = this.#deps.timers.after(waitMs, () => this.#tick());
+  }
+
+  #tick(): void {
+    this.#timerMs = Infinity;
+    const now = nowOf(this.#deps);
+    this.#tickedMs = now.monotonicMs;
+    this.#core.tick(now);
+    this.advance();
+  }
+
+  #nextRead(): (() => Promise<void>) | undefined {
+    const led = this.#led();
+    if (led === undefined || this.#store.isBehind) return undefined;
+    const offset = this.#core.firstUnknownKey;
+    if (offset !== undefined)
+      return offset < led.highWatermark
+        ? () => this.#deps.reads.run(() => this.#reader.readKeys(offset))
+        : undefined;
+    const upTo = readLimitOf(this.#settings);
+    const end = upTo === 'stable' ? led.lastStableOffset : led.highWatermark;
+    return this.#core.jobs.endOffset < end && this.#core.wantsMore
+      ? () => this.#deps.reads.run(() => this.#reader.scan(upTo))
+      : undefined;
+  }
+
+  async #read(): Promise<void> {
+    this.#reading = 'busy';
+    try {
+      for (let read = this.#nextRead(); read !== undefined; read = this.#nextRead()) {
+        await read();
+        if (this.#nextRead() === undefined) break;
+        this.advance();
+        await nextTurn(this.#deps.timers);
+      }
+      this.#reading = 'idle';
+    } catch (error) {
+      this.#reading = 'failed';
+      this.#abortWaiters(this.#readRefusal(error));
+    }
+    this.advance();
+  }
+
+  #readAhead(): void {
+    // A failed read-ahead is not reported to members: they get the error when they need these
+    // records.
+    if (this.#hasMembers)
+      this.#reader.readAhead().catch((error: unknown) => this.#readRefusal(error));
+  }
+
+  /**
+   * Turns the error of a log read into a refusal. Returns undefined if the bounds of the log have
+   * just moved, so that the next attempt will work.
+   */
+  #readRefusal(error: unknown): Refusal | undefined {
+    if (!(error instanceof ApiError)) return this.#failed(error);
+    const { code, message } = error;
+    return code === 'OFFSET_OUT_OF_RANGE' || code === 'OFFSET_NOT_AVAILABLE'
+      ? undefined
+      : { code, message };
+  }
+
+  #abortWaiters(refusal: Refusal | undefined): void {
+    for (const waiter of [...this.waiters]) waiter.abort(this, refusal);
+  }
+
+  readonly #failed = (error: unknown): Refusal => {
+    const { group } = this.#id;
+    const why = messageOf(error);
+    const isKnown = error instanceof ApiError;
+    if (this.#state !== 'closed' && !isFenced(error)) {
+      this.#deps.logger[isKnown ? 'warn' : 'error']('a share partition was unloaded', {
+        group,
+        partition: this.#name,
+        why,
+      });
+    }
+    const code = isKnown ? error.code : 'UNKNOWN_SERVER_ERROR';
+    const refusal: Refusal = {
+      code: isFenced(error) ? 'NOT_LEADER_OR_FOLLOWER' : code,
+      message: `share group "${group}" cannot read ${this.#name} here now: ${why}`,
+    };
+    this.close(refusal);
+    return refusal;
+  };
+}
+
+export const NO_LEASE: Refusal = {
+  code: 'NOT_LEADER_OR_FOLLOWER',
+  message: 'this broker has lost contact with the controllers: refresh the metadata and try again',
+};
+
+const STORE_FULL: Refusal = {
+  code: 'THROTTLED',
+  message:
+    'too many changes wait for the share coordinator, so nothing was acknowledged: try again shortly',
+};

@@ -1,0 +1,208 @@
+/**
+ * Queries and changes of a share group's state that work on any broker. They go to the group's
+ * coordinator and to the leaders of its partitions.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
+import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+import { retrying } from '@relevo/node/coordinators/retries';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type {
+  LeaderView,
+  PeekedJob,
+  SharePartitionDescription,
+  ShareQuery,
+} from '@relevo/node/peers/calls/queues';
+import { INSPECT_SHARE, UNLOAD_SHARE } from '@relevo/node/peers/calls/queues';
+import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import { groupRefusal } from './led-shares.ts';
+import type { LedShares } from './led-shares.ts';
+import { leaderOf, topicAt } from './partition-leaders.ts';
+import { RunningShare } from './running-share.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type { ShareStart } from './share-io.ts';
+
+const PEEK_MAX = 1_000;
+/**
+ * Limit for the job histories in one call to the coordinator. Each can have large progress data.
+ */
+const HISTORIES_PER_CALL_MAX = 100;
+/** How long to wait for a leader, and to try again during a failover. */
+const RETRY_TIMEOUT_MS = 3_000;
+const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
+
+/** Inspects, resets and deletes the state of share groups. See `ShareIo` for the methods. */
+export class ShareAdmin {
+  readonly #shares: LedShares;
+  readonly #deps: ShareDeps;
+  readonly #inspect: BrokerCall<ShareQuery, LeaderView>;
+  readonly #unload: BrokerCall<SharePartitionId, null>;
+
+  constructor(shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+    this.#shares = shares;
+    this.#deps = deps;
+    this.#inspect = brokerCalls.define(INSPECT_SHARE, (question: ShareQuery) =>
+      this.#inspectHere(question),
+    );
+    this.#unload = brokerCalls.define(UNLOAD_SHARE, (id: SharePartitionId) => {
+      shares.find(id.group, id)?.close();
+      return Promise.resolve(null);
+    });
+  }
+
+  async describe(group: string): Promise<readonly SharePartitionDescription[]> {
+    if (!(await this.#hasState())) return [];
+    const starts = await this.#call(group, 'describe', { group });
+    const described = starts.map(async (start) => {
+      const view = await this.#ask(this.#inspect, idOf(group, start)).catch(ignoreApiError);
+      const leaderEpoch =
+        topicAt(this.#deps.image(), start)?.partitions[start.partition]?.leaderEpoch ?? -1;
+      return { ...start, leaderEpoch, lag: -1, held: 0, delayed: 0, ...view?.figures };
+    });
+    return Promise.all(described);
+  }
+
+  async status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus> {
+    checkOffset(offset);
+    const [job] = await this.#jobs({ ...idOf(group, at), offset });
+    return job ?? UNKNOWN_JOB;
+  }
+
+  peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]> {
+    return this.#jobs({ ...idOf(group, at), limit: Math.min(limit, PEEK_MAX) });
+  }
+
+  async reset(group: string, all: readonly ShareStart[]): Promise<void> {
+    throwIfRefused(groupRefusal(group));
+    for (const { startOffset } of all) checkOffset(startOffset);
+    for (let from = 0; from < all.length; from += PARTITIONS_PER_CALL_MAX) {
+      const starts = all.slice(from, from + PARTITIONS_PER_CALL_MAX);
+      await this.#call(group, 'reset', { group, starts });
+      await this.#tellLeaders(group, starts);
+    }
+  }
+
+  async delete(group: string, topicIds?: readonly string[]): Promise<void> {
+    for (let hasMore = await this.#hasState(); hasMore;) {
+      const deleted = await this.#call(group, 'delete', { group, topicIds });
+      await this.#tellLeaders(group, deleted);
+      hasMore = deleted.length === PARTITIONS_PER_CALL_MAX;
+    }
+  }
+
+  /**
+   * Whether `__share_group_state` exists. Queries check this first, so that they do not create it.
+   */
+  async #hasState(): Promise<boolean> {
+    const { coordinators, freshness } = this.#deps;
+    if (coordinators.topic === undefined) await freshness.untilCurrent();
+    return coordinators.topic !== undefined;
+  }
+
+  async #jobs(question: ShareQuery): Promise<PeekedJob[]> {
+    if (!(await this.#hasState())) return [];
+    const { jobs } = await this.#withRetries(() => this.#ask(this.#inspect, question));
+    const found: PeekedJob[] = [];
+    while (found.length < jobs.length) {
+      const some = jobs.slice(found.length, found.length + HISTORIES_PER_CALL_MAX);
+      const offsets = some.map(({ offset }) => offset);
+      const histories = await this.#call(question.group, 'histories', { ...question, offsets });
+      for (const [index, job] of some.entries()) {
+        const { state, deliveryCount, progress, result, error } = histories[index] ?? job;
+        found.push({
+          ...job,
+          progress,
+          error,
+          ...(job.state === 'done' && { state, deliveryCount, result }),
+        });
+      }
+    }
+    return found;
+  }
+
+  async #inspectHere(question: ShareQuery): Promise<LeaderView> {
+    const share = this.#shares.open(question.group, question);
+    if (!(share instanceof RunningShare)) throw new ApiError(share.code, share.message);
+    throwIfRefused(await share.loaded);
+    const led = this.#deps.partitions.led(question);
+    if (share.jobs === undefined || led === undefined) return { jobs: [] };
+    const view = viewOf(share.jobs, question, led.highWatermark);
+    // Wait until the state is replicated, so that nobody learns of a change that could be lost.
+    throwIfRefused(await share.stored());
+    return view;
+  }
+
+  /**
+   * Tells the leaders to unload these share partitions after a reset or deletion. A leader that
+   * does not answer finds out with its next write or check.
+   */
+  async #tellLeaders(group: string, partitions: readonly PartitionAddress[]): Promise<void> {
+    await Promise.all(
+      partitions.map((at) => this.#ask(this.#unload, idOf(group, at)).catch(ignoreApiError)),
+    );
+  }
+
+  async #ask<Response>(
+    call: BrokerCall<ShareQuery, Response>,
+    question: ShareQuery,
+  ): Promise<Response> {
+    return call(leaderOf(this.#deps.image(), question), question, RETRY_TIMEOUT_MS);
+  }
+
+  #call<Kind extends keyof ShareCalls>(
+    group: string,
+    kind: Kind,
+    request: ShareCalls[Kind][0],
+  ): Promise<ShareCalls[Kind][1]> {
+    return this.#withRetries(() => this.#deps.coordinators.call(group, kind, request));
+  }
+
+  #withRetries<Result>(call: () => Promise<Result>): Promise<Result> {
+    const { clock } = this.#deps;
+    const untilMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
+    return retrying(this.#deps, () => clock.monotonicMs() < untilMs, call);
+  }
+}
+
+function viewOf(
+  jobs: UnfinishedJobs,
+  { offset: asked, limit = 0 }: ShareQuery,
+  highWatermark: number,
+): LeaderView {
+  const offsets =
+    asked === undefined ? jobs.firstOffsets(Math.max(0, limit), highWatermark) : [asked];
+  return {
+    figures: {
+      startOffset: jobs.startOffset,
+      lag: jobs.lag(highWatermark),
+      held: jobs.window.counts.acquired,
+      delayed: jobs.delayed.count,
+    },
+    jobs: offsets.map((offset) => ({ offset, ...jobs.statusOf(offset, highWatermark) })),
+  };
+}
+
+const idOf = (group: string, { topicId, partition }: PartitionAddress): SharePartitionId => ({
+  group,
+  topicId,
+  partition,
+});
+
+function checkOffset(offset: number): void {
+  if (Number.isSafeInteger(offset) && offset >= 0) return;
+  throw new ApiError(
+    'INVALID_REQUEST',
+    `${offset} is not a valid offset: use a whole number, 0 or greater`,
+  );
+}
+
+function throwIfRefused(refusal: Refusal | undefined): void {
+  if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+}
+
+function ignoreApiError(error: unknown): undefined {
+  if (!(error instanceof ApiError)) throw error;
+  return undefined;
+}

@@ -1,0 +1,47 @@
+/** The dependencies that all share partitions of one broker use. */
+import type { Ports } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { ShareSettings } from '@relevo/controller/group-config';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { Now } from '@relevo/coordination/shard';
+import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import type { PartitionIo } from '@relevo/replicas/partition-io';
+import type { BatchCache } from './batch-cache.ts';
+import type { DeadLetterTopics } from './dead-letter-topics.ts';
+import type { DeliveryLease } from './delivery-lease.ts';
+import type { ReadTurns } from './read-turns.ts';
+import type { ShareMetrics } from './share-metrics.ts';
+
+export interface ShareDeps extends Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger' | 'memory' | 'crc32c'
+> {
+  readonly stateBudgets: StateBudgets;
+  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+  readonly image: () => ClusterImage;
+  readonly partitions: PartitionIo;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+  readonly producerIds: { take(kind: { isLasting: true }): Promise<{ readonly id: number }> };
+  readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
+  readonly settingsOf: (group: string) => ShareSettings;
+  /**
+   * How long a share group member keeps its acquired records after its connection has broken
+   * (`group.consumer.disconnect.grace.ms`).
+   */
+  readonly graceMs: number;
+  readonly deliveryLease: DeliveryLease;
+  readonly cache: BatchCache;
+  readonly reads: ReadTurns;
+  /** The current size limit for the records of one answer. It shrinks while memory is short. */
+  readonly readBytes: () => number;
+  readonly deadLetterTopics: DeadLetterTopics;
+  readonly shareMetrics: ShareMetrics;
+}
+
+export const nowOf = ({ clock }: ShareDeps): Now => ({
+  monotonicMs: clock.monotonicMs(),
+  wallMs: clock.wallMs(),
+});

@@ -1,0 +1,74 @@
+/**
+ * The interface of a broker's queues (share groups, KIP-932). The services for all client protocols
+ * use it, and nothing below it knows a protocol. It does not check membership: a member is any text
+ * that names the holder of records.
+ */
+import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import type {
+  AcknowledgeRequest,
+  AcquireOutcome,
+  AcquireRequest,
+  PeekedJob,
+  ShareMember,
+  SharePartitionDescription,
+} from '@relevo/node/peers/calls/queues';
+import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+
+export interface ShareStart extends PartitionAddress {
+  readonly startOffset: number;
+}
+
+export interface ShareIo {
+  /**
+   * Gives the group its start offset in a partition that this broker leads, as the first `acquire` would. Resolves with
+   * false if that is not possible now.
+   */
+  start(group: string, at: PartitionAddress): Promise<boolean>;
+
+  /**
+   * Locks records for the member. `done` is called exactly once, possibly within this call. The returned function ends
+   * the wait: `done` is then called at once, or soon if records are already locked. The caller must deliver those or
+   * give them back. A member may have several requests at a time.
+   */
+  acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void;
+
+  /**
+   * Applies all acknowledgements or none. They take effect within this call, so an `acquire` need not wait for `done`.
+   * `done` is called once, possibly within this call, and without a refusal only when the change is replicated.
+   *
+   * Nothing has changed after INVALID_RECORD_STATE (the member does not hold a record), INVALID_REQUEST,
+   * NOT_LEADER_OR_FOLLOWER and UNKNOWN_TOPIC_…. After REQUEST_TIMED_OUT the outcome is unknown.
+   */
+  acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void;
+
+  /**
+   * Releases all records that the member has locked on this broker, or only those in `partitions`.
+   * Each still counts as one delivery attempt. Without `partitions`, the member's waiting requests
+   * end too.
+   */
+  releaseAll(member: ShareMember, partitions?: readonly PartitionAddress[]): void;
+
+  // The calls below work on any broker, and reject with an ApiError.
+
+  /** All partitions for which the group has state; none for an unknown group. */
+  describe(group: string): Promise<readonly SharePartitionDescription[]>;
+
+  /** The status of the job at this partition and offset. */
+  status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
+
+  /**
+   * Lists up to `limit` (at most 1,000) offsets that the share group has not finished, lowest
+   * first, without locking them. To see the records, use an ordinary fetch; some offsets may have
+   * no record.
+   */
+  peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]>;
+
+  /**
+   * Sets the start offsets, and forgets all locks, attempts, delays and results of these partitions. The caller checks
+   * that the group has no members.
+   */
+  reset(group: string, starts: readonly ShareStart[]): Promise<void>;
+
+  /** Deletes the state of the group for these topics; default: for all. */
+  delete(group: string, topicIds?: readonly string[]): Promise<void>;
+}

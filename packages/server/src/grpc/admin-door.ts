@@ -1,0 +1,111 @@
+/** The Admin service of gRPC clients. */
+import { checkedUuid } from '@relevo/base/checked-ids';
+import { ERRORS } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import {
+  CopyState,
+  AdminService as methods,
+  describeClusterResponse,
+  receiptFinding,
+  topicLogs,
+} from '@relevo/rpc/gen/client/admin';
+import type { Admin } from '@relevo/services/core/admin';
+import type { BrokerSettings } from '@relevo/services/core/broker-settings';
+import type { LogDirs } from '@relevo/services/core/log-dirs';
+import type { TopicUndo } from '@relevo/services/core/topic-undo';
+import { grpcCaller } from './grpc-caller.ts';
+import { viewTopic } from './metadata-door.ts';
+
+export interface AdminDoorDeps {
+  readonly admin: Admin;
+  readonly brokerSettings: BrokerSettings;
+  readonly undo: TopicUndo;
+  readonly logs: LogDirs;
+}
+
+export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps): Route[] => [
+  route(methods.createTopic, ({ assignment, ...topic }, context) =>
+    admin.createTopic(grpcCaller(context), {
+      ...topic,
+      assignment: assignment.map(({ replicas }) => replicas),
+    }),
+  ),
+  route(methods.deleteTopic, async ({ name, topicId, purge }, context) => {
+    const id = topicId === '' ? undefined : checkedUuid(topicId);
+    return { topicId: await admin.deleteTopic(grpcCaller(context), name, id, purge) };
+  }),
+  route(methods.listDeletedTopics, async (_, context) => ({
+    topics: await undo.list(grpcCaller(context)),
+  })),
+  route(methods.restoreTopic, (wanted, context) => undo.restore(grpcCaller(context), wanted)),
+  route(methods.purgeTopic, async (wanted, context) => {
+    await undo.purge(grpcCaller(context), wanted);
+    return {};
+  }),
+  route(methods.createPartitions, ({ topic, partitions, assignment }, context) =>
+    admin.createPartitions(grpcCaller(context), {
+      topic,
+      partitions,
+      validateOnly: false,
+      assignment: assignment.map(({ replicas }) => replicas),
+    }),
+  ),
+  route(methods.alterTopicConfig, async ({ topic, set, unset }, context) => ({
+    warnings: await admin.alterTopicConfig(grpcCaller(context), topic, { set, unset }),
+  })),
+  route(methods.describeBrokerSettings, async ({ brokerId, names }, context) => ({
+    settings: await brokerSettings.describe(grpcCaller(context), brokerId, names),
+  })),
+  route(methods.alterBrokerSettings, async ({ brokerId, validateOnly, ...change }, context) => {
+    await brokerSettings.alter(grpcCaller(context), brokerId, change, validateOnly);
+    return {};
+  }),
+  route(methods.describeTopics, async ({ topics }, context) => {
+    const described = await admin.describeTopics(grpcCaller(context), topics);
+    return {
+      topics: described.map(({ topic, config, isMirrored }) => ({
+        topic: viewTopic(topic),
+        timeline: topic.timeline,
+        isMirrored,
+        // A setting that has no effect (it has a `note`) is listed only if the user has set it.
+        // `compression.type` is always listed, because programs rely on it.
+        config: config.filter(
+          ({ name, note, isDefault }) => note === '' || !isDefault || name === 'compression.type',
+        ),
+      })),
+    };
+  }),
+  route(methods.describeCluster, async (_, context) =>
+    describeClusterResponse(await admin.describeCluster(grpcCaller(context))),
+  ),
+  route(methods.describeLogDirs, ({ topics }, context) => {
+    const found = logs.describe(grpcCaller(context), topics);
+    return Promise.resolve({ ...found, topics: found.topics.map((sizes) => topicLogs(sizes)) });
+  }),
+  route(methods.verifyReceipts, async ({ tokens }, context) => {
+    const { nodeId, findings } = await logs.verifyReceipts(grpcCaller(context), tokens);
+    return {
+      nodeId,
+      findings: findings.map((finding) =>
+        receiptFinding({ ...finding, state: CopyState[`COPY_${finding.state}`] }),
+      ),
+    };
+  }),
+  route(methods.electPreferredLeaders, async ({ topic, partitions }, context) => {
+    const { results } = await admin.electPreferredLeaders(grpcCaller(context), topic, partitions);
+    return { results: results.map((one) => ({ ...one, error: ERRORS[one.error].number })) };
+  }),
+  route(methods.unregisterBroker, async ({ brokerId }, context) => {
+    await admin.unregisterBroker(grpcCaller(context), brokerId);
+    return {};
+  }),
+  route(methods.addVoter, async (voter, context) => {
+    await admin.addVoter(grpcCaller(context), voter);
+    return {};
+  }),
+  route(methods.removeVoter, async (voter, context) => {
+    await admin.removeVoter(grpcCaller(context), voter);
+    return {};
+  }),
+];

@@ -1,0 +1,24 @@
+/** The Balancer service of gRPC clients. */
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import { BalancerService as methods } from '@relevo/rpc/gen/client/moves';
+import type { Balancing } from '@relevo/services/core/balancing';
+import { grpcCaller } from './grpc-caller.ts';
+
+export interface BalancerDoorDeps {
+  readonly balancing: Balancing;
+}
+
+export const balancerRoutes = ({ balancing }: BalancerDoorDeps): Route[] => [
+  route(methods.rebalance, (request, context) => balancing.rebalance(grpcCaller(context), request)),
+  route(methods.decommissionBroker, (request, context) =>
+    balancing.decommission(grpcCaller(context), request),
+  ),
+  route(methods.planDecommission, (request, context) =>
+    balancing.planDecommission(grpcCaller(context), request),
+  ),
+  route(methods.degradeBroker, (request, context) =>
+    balancing.degrade(grpcCaller(context), request),
+  ),
+  route(methods.canStop, (request, context) => balancing.canStop(grpcCaller(context), request)),
+];

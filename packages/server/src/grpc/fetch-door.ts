@@ -1,0 +1,199 @@
+/**
+ * `Fetch.Stream` and `Fetch.ListOffsets`: record batches for consumers. A stream can have many
+ * concurrent requests; each is answered as soon as it is ready. Also `Fetch.DeleteRecords`.
+ */
+import { defined } from '@relevo/base/assert';
+import { ERRORS } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import {
+  FetchService as methods,
+  deletedRecords,
+  fetchedPartition,
+  listedOffset,
+  type DeletedRecords,
+  type FetchRequest,
+  type FetchResponse,
+  type FetchedPartition,
+  type ListOffsetsPartition,
+  type ListedOffset,
+} from '@relevo/rpc/gen/client/fetch';
+import type { Caller } from '@relevo/services/core/caller';
+import { FetchOutlet } from '@relevo/services/core/fetches';
+import type { FetchReply, FetchedPart, Fetches, ReadEnd } from '@relevo/services/core/fetches';
+import type {
+  DeletionOutcome,
+  OffsetOutcome,
+  OffsetQuery,
+  Offsets,
+} from '@relevo/services/core/offsets';
+import type { PartitionAddress, Refusal, Topics } from '@relevo/services/core/topics';
+import { grpcCaller } from './grpc-caller.ts';
+import { readEndOf } from './isolation.ts';
+import { receivable } from './receive-limits.ts';
+
+/** Concurrent requests on a stream. At this limit the stream is paused. */
+export const FETCHES_PER_STREAM_MAX = 16;
+
+const DELETE_TIMEOUT_MS = 30_000;
+/** Special values of `ListOffsetsPartition.timestampMs`, for the log's start and end. */
+const EARLIEST = -2;
+const LATEST = -1;
+
+export interface FetchDoorDeps {
+  readonly fetches: Fetches;
+  readonly offsets: Offsets;
+  readonly topics: Topics;
+}
+
+export class FetchDoor {
+  readonly #deps: FetchDoorDeps;
+
+  constructor(deps: FetchDoorDeps) {
+    this.#deps = deps;
+  }
+
+  routes(): Route[] {
+    const { offsets } = this.#deps;
+    return [
+      route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
+      route(methods.listOffsets, async ({ partitions, isolation }, context) => {
+        const caller = grpcCaller(context);
+        const upTo = readEndOf(isolation, 'committed');
+        const outcomes = await offsets.list(
+          caller,
+          partitions.map((target) => queryOf(target, upTo)),
+        );
+        return {
+          partitions: partitions.map((target, at) =>
+            this.#listed(caller, target, defined(outcomes[at], 'an outcome')),
+          ),
+        };
+      }),
+      route(methods.deleteRecords, async ({ partitions, timeoutMs }, context) => {
+        const caller = grpcCaller(context);
+        const outcomes = await offsets.deleteRecords(
+          caller,
+          partitions,
+          timeoutMs || DELETE_TIMEOUT_MS,
+        );
+        return {
+          partitions: partitions.map((target, at) =>
+            this.#deleted(caller, target, defined(outcomes[at], 'an outcome')),
+          ),
+        };
+      }),
+    ];
+  }
+
+  #open(stream: MessageStream<FetchResponse>, caller: Caller): StreamEvents<FetchRequest> {
+    const underWay = new Set<FetchRequest>();
+    const cancels = new Map<FetchRequest, () => void>();
+    const outlet = new FetchOutlet();
+    let isHalfClosed = false;
+    let hasToldStarts = false;
+    const endIfDone = (): void => {
+      if (isHalfClosed && underWay.size === 0) stream.end();
+    };
+    return {
+      onMessage: (request) => {
+        const upTo = readEndOf(request.isolation, 'committed');
+        underWay.add(request);
+        const { correlationId } = request;
+        const answer: FetchReply = (parts, release) => {
+          underWay.delete(request);
+          cancels.delete(request);
+          const partitions = parts.map((part) => this.#fetched(caller, part));
+          const tellsStarts = !hasToldStarts && partitions.some((one) => one.batches.length > 0);
+          hasToldStarts ||= tellsStarts;
+          const starts = tellsStarts ? this.#starts(caller) : undefined;
+          const response = { correlationId, partitions, throttleTimeMs: undefined, starts };
+          if (!stream.send(receivable(request, response))) outlet.block();
+          release();
+          if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
+          endIfDone();
+        };
+        const cancel = this.#deps.fetches.fetch(caller, { upTo, ...request }, answer, outlet);
+        // `fetch` may have answered the request synchronously, leaving nothing to cancel.
+        if (underWay.has(request)) cancels.set(request, cancel);
+        if (underWay.size >= FETCHES_PER_STREAM_MAX) stream.pause();
+      },
+      onDrain: () => outlet.drained(),
+      onHalfClose: () => {
+        isHalfClosed = true;
+        endIfDone();
+      },
+      onEnd: () => {
+        for (const cancel of cancels.values()) cancel();
+        cancels.clear();
+      },
+    };
+  }
+
+  /** Records can reach a client before the metadata does, and it must know which starts they are from. */
+  #starts(caller: Caller): string {
+    const brokers = this.#deps.topics.brokers(caller);
+    return brokers.map(({ start }) => start).join(' ');
+  }
+
+  #fetched(caller: Caller, { target, outcome }: FetchedPart): FetchedPartition {
+    const { topicId, partition } = target;
+    if (outcome.kind === 'records') {
+      return {
+        topicId,
+        partition,
+        error: 0,
+        message: '',
+        highWatermark: outcome.highWatermark,
+        logStartOffset: outcome.logStartOffset,
+        currentLeader: undefined,
+        diverging: undefined,
+        lastStableOffset: outcome.lastStableOffset,
+        aborted: outcome.aborted,
+        readReplica: outcome.readReplica,
+        batches: outcome.batches,
+      };
+    }
+    const { highWatermark, lastStableOffset, logStartOffset } = outcome;
+    return fetchedPartition({
+      topicId,
+      partition,
+      highWatermark,
+      lastStableOffset,
+      logStartOffset,
+      ...(outcome.kind === 'diverging'
+        ? { diverging: outcome.from }
+        : this.#refused(caller, target, outcome)),
+    });
+  }
+
+  #listed(caller: Caller, target: ListOffsetsPartition, outcome: OffsetOutcome): ListedOffset {
+    if (outcome.kind === 'found') return listedOffset({ ...target, ...outcome });
+    const nothing = { offset: -1, timestampMs: -1, leaderEpoch: -1 };
+    return listedOffset({ ...this.#refused(caller, target, outcome), ...nothing });
+  }
+
+  #deleted(caller: Caller, target: PartitionAddress, outcome: DeletionOutcome): DeletedRecords {
+    if (outcome.kind === 'deleted') return deletedRecords({ ...target, ...outcome });
+    return deletedRecords({ ...this.#refused(caller, target, outcome), logStartOffset: -1 });
+  }
+
+  /** The error fields for a partition. They name its leader, so the client can retry there. */
+  #refused(
+    caller: Caller,
+    { topicId, partition }: PartitionAddress,
+    { code, message }: Refusal,
+  ): Omit<DeletedRecords, 'logStartOffset'> {
+    const currentLeader = this.#deps.topics.leader(caller, { topicId, partition });
+    return { topicId, partition, error: ERRORS[code].number, message, currentLeader };
+  }
+}
+
+function queryOf(
+  { topicId, partition, leaderEpoch, timestampMs }: ListOffsetsPartition,
+  upTo: ReadEnd,
+): OffsetQuery {
+  const spec =
+    timestampMs === EARLIEST ? 'earliest' : timestampMs === LATEST ? 'latest' : timestampMs;
+  return { topicId, partition, leaderEpoch, spec, upTo };
+}

@@ -1,0 +1,90 @@
+/** Handlers for the gRPC service `Groups`: consumer group membership and committed offsets. */
+import { ApiError } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import type { GroupServices } from '@relevo/groups/create-group-services';
+import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { Component } from '@relevo/node/component';
+import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
+import type { Topics } from '@relevo/services/core/topics';
+import type { Transactions } from '@relevo/transactions/services/transactions';
+import { groupAdminRoutes } from './group-admin-door.ts';
+import { groupConsumeRoute } from './group-consume-door.ts';
+import {
+  commitAnswer,
+  commitOf,
+  fetchAnswer,
+  fetchOf,
+  memberCallOf,
+  memberResponseOf,
+} from './group-messages.ts';
+import { grpcCaller } from './grpc-caller.ts';
+
+export interface GroupDoorDeps extends GroupServices {
+  readonly topics: Topics;
+  readonly transactions: Transactions;
+  readonly groupConsumers: GroupConsumers;
+}
+
+export const groupsOverGrpc = (deps: GroupDoorDeps): Component => ({
+  name: 'groups over gRPC',
+  routes: () => [
+    ...groupRoutes(deps),
+    ...groupAdminRoutes(deps),
+    groupConsumeRoute(deps.groupConsumers),
+  ],
+});
+
+const groupRoutes = ({
+  groupService,
+  groupMembers,
+  transactions,
+  topics,
+}: GroupDoorDeps): Route[] => [
+  route(methods.findCoordinator, async ({ group }, context) => {
+    const caller = grpcCaller(context);
+    const { brokerId } = await groupService.locate(caller, group);
+    const broker = topics.broker(caller, brokerId);
+    if (broker !== undefined) return { brokerId, address: broker.address };
+    const message = `broker ${brokerId} coordinates group "${group}", but its address is not known here yet: try again shortly`;
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+  }),
+  route(methods.member, (stream, context) => {
+    const member = groupMembers.open(grpcCaller(context), {
+      send: (answer) => stream.send(memberResponseOf(answer)),
+      end: () => stream.end(),
+      cancel: (error) => stream.cancel(error),
+      pause: () => stream.pause(),
+      resume: () => stream.resume(),
+    });
+    return {
+      onMessage: (request) => member.onMessage(memberCallOf(request)),
+      onDrain: () => member.onDrain(),
+      onHalfClose: () => member.onHalfClose(),
+      onEnd: (error) => member.onEnd(error),
+    };
+  }),
+  route(methods.commitOffsets, async (request, context) => {
+    checkGroupId(request.group);
+    const commit = commitOf(request);
+    return commitAnswer(await groupService.callHere(grpcCaller(context), 'commitOffsets', commit));
+  }),
+  route(
+    methods.commitInTransaction,
+    async ({ transactionalId, commit, isPermanent, ...producer }, context) => {
+      if (commit === undefined) throw new ApiError('INVALID_REQUEST', 'the request has no commit');
+      const retentionMs = isPermanent === true ? Number.MAX_SAFE_INTEGER : undefined;
+      const request = { ...commitOf(commit), retentionMs, producer, isAnonymous: false };
+      const transaction = { transactionalId, adds: true };
+      return commitAnswer(
+        await transactions.commitOffsets(grpcCaller(context), request, transaction),
+      );
+    },
+  ),
+  route(methods.fetchOffsets, async (request, context) => {
+    checkGroupId(request.group);
+    const fetch = fetchOf(request);
+    return fetchAnswer(await groupService.callHere(grpcCaller(context), 'fetchOffsets', fetch));
+  }),
+];

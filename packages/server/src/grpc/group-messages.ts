@@ -1,0 +1,119 @@
+/** Converts between the gRPC messages of `Groups` and the group coordinator's own types. */
+import { ApiError, ERRORS } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type {
+  CommitOffsets,
+  ConsumerHeartbeatAnswer,
+  FetchOffsets,
+  FetchedOffset,
+  OffsetRefusal,
+  OffsetToCommit,
+} from '@relevo/coordination/groups/group-calls';
+import type { MemberAnswer, MemberCall } from '@relevo/groups/member-stream';
+import {
+  commitOffsetsResponse,
+  committedOffset,
+  offsetError,
+  type CommitOffsetsRequest,
+  type CommitOffsetsResponse,
+  type CommittedOffset,
+  type FetchOffsetsRequest,
+  type FetchOffsetsResponse,
+  type GroupHeartbeatResponse,
+  type MemberRequest,
+  type MemberResponse,
+} from '@relevo/rpc/gen/client/groups';
+
+export const orUndefined = (text: string): string | undefined => (text === '' ? undefined : text);
+
+export function memberCallOf({ correlationId, request }: MemberRequest): MemberCall {
+  if (request.case === undefined) return { correlationId };
+  if (request.case === 'commit') return { correlationId, commit: commitOf(request.value) };
+  if (request.case === 'renewal') return { correlationId, renewal: request.value.members };
+  const message = request.value;
+  const heartbeat = {
+    group: message.group,
+    memberId: message.memberId,
+    memberEpoch: message.memberEpoch,
+    instanceId: orUndefined(message.instanceId),
+    rack: orUndefined(message.rack),
+    rebalanceTimeoutMs: message.rebalanceTimeoutMs || undefined,
+    subscription: message.subscription,
+    assignor: orUndefined(message.assignor),
+    owned: message.owned?.topics,
+  };
+  return { correlationId, heartbeat };
+}
+
+export function memberResponseOf({
+  correlationId,
+  heartbeat,
+  commit,
+  renewal,
+  error,
+}: MemberAnswer): MemberResponse {
+  const topics = heartbeat?.assignment;
+  return {
+    correlationId,
+    error: ERRORS[error?.code ?? 'NONE'].number,
+    message: error?.message ?? '',
+    heartbeat: heartbeat && { ...heartbeat, assignment: topics && { topics } },
+    commit: commit && commitAnswer(commit),
+    renewal: renewal && { members: renewal.map(renewalAnswer) },
+  };
+}
+
+const renewalAnswer = (answer: ConsumerHeartbeatAnswer | undefined): GroupHeartbeatResponse => ({
+  memberId: '',
+  memberEpoch: answer?.memberEpoch ?? 0,
+  heartbeatIntervalMs: answer?.heartbeatIntervalMs ?? 0,
+  sessionTimeoutMs: answer?.sessionTimeoutMs ?? 0,
+  disconnectGraceMs: answer?.disconnectGraceMs ?? 0,
+  assignment: undefined,
+  reason: '',
+});
+
+export const commitOf = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets => ({
+  ...claim,
+  instanceId: undefined,
+  offsets: offsets.map(offsetOf),
+});
+
+/**
+ * Converts an offset of a commit request for the coordinator. It copies field by field, because
+ * this runs for each offset, and a spread takes ten times as long.
+ */
+const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
+  topic: offset.topic,
+  topicId: offset.topicId,
+  partition: offset.partition,
+  offset: offset.offset,
+  leaderEpoch: offset.leaderEpoch ?? -1,
+  metadata: offset.metadata,
+});
+
+export const commitAnswer = (refusals: readonly OffsetRefusal[]): CommitOffsetsResponse =>
+  commitOffsetsResponse({
+    errors: refusals.map(({ code, ...refusal }) =>
+      offsetError({ ...refusal, error: ERRORS[code].number }),
+    ),
+  });
+
+export const fetchOf = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets => ({
+  ...claim,
+  instanceId: undefined,
+  topics: topics.length === 0 ? undefined : topics,
+});
+
+/**
+ * Builds the response to `FetchOffsets`. Throws UNSTABLE_OFFSET_COMMIT if an open transaction may
+ * change one of the offsets.
+ */
+export function fetchAnswer(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
+  const unstable = offsets.find(({ isUnstable }) => isUnstable);
+  if (unstable !== undefined) {
+    const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}: try again when it has ended`;
+    throw new ApiError('UNSTABLE_OFFSET_COMMIT', message);
+  }
+  return { offsets: offsets.flatMap((each) => (each.offset < 0 ? [] : committedOffset(each))) };
+}

@@ -1,0 +1,60 @@
+/** The gRPC services for clients, as components of a node. */
+import type { Component } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import type { Relay } from '@relevo/services/relay/relay';
+import type { SecurityServices } from '@relevo/services/security/create-security';
+import { adminRoutes } from './admin-door.ts';
+import type { AdminDoorDeps } from './admin-door.ts';
+import { backupsRoutes } from './backups-door.ts';
+import type { BackupsDoorDeps } from './backups-door.ts';
+import { balancerRoutes } from './balancer-door.ts';
+import type { BalancerDoorDeps } from './balancer-door.ts';
+import { FetchDoor } from './fetch-door.ts';
+import type { FetchDoorDeps } from './fetch-door.ts';
+import { metadataRoutes } from './metadata-door.ts';
+import type { MetadataDoorDeps } from './metadata-door.ts';
+import { movesRoutes } from './moves-door.ts';
+import type { MovesDoorDeps } from './moves-door.ts';
+import { plainRoutes } from './plain-door.ts';
+import { ProduceDoor } from './produce-door.ts';
+import type { ProduceDoorDeps } from './produce-door.ts';
+import { securityRoutes } from './security-door.ts';
+import { UnadvertisedNames } from './unadvertised-names.ts';
+
+/** Metadata and admin services, on every node. */
+export function metadataOverGrpc(
+  config: NodeConfig,
+  deps: NodeDeps &
+    AdminDoorDeps &
+    BackupsDoorDeps &
+    MovesDoorDeps &
+    BalancerDoorDeps &
+    SecurityServices &
+    Omit<MetadataDoorDeps, 'names'>,
+): Component {
+  const names = new UnadvertisedNames(deps.logger, config['advertised.grpc']);
+  return {
+    name: 'metadata over gRPC',
+    routes: () => [
+      ...metadataRoutes({ ...deps, names }),
+      ...adminRoutes(deps),
+      ...backupsRoutes(deps),
+      ...movesRoutes(deps),
+      ...balancerRoutes(deps),
+      ...securityRoutes(deps),
+    ],
+  };
+}
+
+/** Produce and fetch services, with batches or plain records, on brokers. */
+export function recordsOverGrpc(
+  deps: ProduceDoorDeps & FetchDoorDeps & { readonly relay: Relay },
+): Component {
+  const produce = new ProduceDoor(deps);
+  const fetch = new FetchDoor(deps);
+  return {
+    name: 'records over gRPC',
+    routes: () => [...produce.routes(), ...fetch.routes(), ...plainRoutes(deps.relay)],
+  };
+}

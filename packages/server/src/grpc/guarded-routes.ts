@@ -1,0 +1,183 @@
+/**
+ * Enforces authentication and quotas on all gRPC services for clients, before a call's first
+ * message is read. An open stream is ended when its login, or a permission that it needs for
+ * reading, is revoked.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
+import type {
+  CallContext,
+  MessageStream,
+  Origin,
+  Ports,
+  Route,
+  StreamEvents,
+} from '@relevo/base/ports';
+import type { ListenerSecurity } from '@relevo/node/config/listener-security';
+import { Revocation } from '@relevo/services/core/caller';
+import type { SecurityServices } from '@relevo/services/security/create-security';
+import { payloadBytes } from '@relevo/services/security/quotas';
+import type { Login } from '@relevo/services/security/sessions';
+import { grpcCaller } from './grpc-caller.ts';
+import { LoginDoor } from './login-door.ts';
+import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
+
+/** The longest wait for a byte quota. A call that would have to wait longer is refused. */
+const QUOTA_WAIT_MAX_MS = 10_000;
+/** The services and methods for operators, which work while the cluster waits for its restore. */
+const BEFORE_RESTORE: readonly RegExp[] = [
+  /\.(Backups|Balancer|Metadata|Moves|Security)\//,
+  /\.(Admin|Mirrors)\/(Describe|List)/,
+  /\.Admin\/(AlterBrokerSettings|UnregisterBroker|AddVoter|RemoveVoter)$/,
+];
+
+export type GuardDeps = SecurityServices &
+  Pick<Ports, 'clock' | 'timers' | 'cryptography' | 'random'>;
+
+/**
+ * Wraps the client routes of one listener in authentication and quota checks, and adds the login
+ * route. Routes between nodes are left as they are, because they have their own guard.
+ */
+export function guardedRoutes(
+  routes: readonly Route[],
+  security: ListenerSecurity,
+  deps: GuardDeps,
+): Route[] {
+  const door = new LoginDoor(security, deps);
+  const guard = new Guard(door, deps);
+  return [
+    door.route(),
+    ...routes.map((each) => (each.method.audience === 'client' ? guard.around(each) : each)),
+  ];
+}
+
+class Guard {
+  readonly #door: LoginDoor;
+  readonly #deps: GuardDeps;
+  readonly #logins = new WeakMap<CallContext, Login>();
+  /** Connections that were already charged to the `connection_creation_rate` quota. */
+  readonly #counted = new WeakSet<Origin>();
+
+  constructor(door: LoginDoor, deps: GuardDeps) {
+    this.#door = door;
+    this.#deps = deps;
+  }
+
+  around(route: Route): Route {
+    const { path } = route.method;
+    const isForOperators = BEFORE_RESTORE.some((pattern) => pattern.test(path));
+    const admit: Route['admit'] = (asked) => {
+      if (!isForOperators) this.#deps.sessions.checkServesClients();
+      // A transport that makes calls wait for the thread has noted their arrival itself.
+      const context = { ...asked, arrivedMs: asked.arrivedMs ?? this.#deps.clock.monotonicMs() };
+      const login = this.#door.loginOf(context);
+      return login instanceof Promise
+        ? login.then((found) => this.#admit(path, context, found))
+        : this.#admit(path, context, login);
+    };
+    switch (route.kind) {
+      case 'unary':
+        return {
+          ...route,
+          kind: 'unary',
+          admit,
+          handler: (request, context) => {
+            // Check the login again: the request may come long after the headers that admitted it.
+            this.#deps.sessions.check(this.#loginOf(context));
+            const quota = BYTE_QUOTAS.get(path);
+            if (quota !== undefined)
+              this.#deps.quotas.charge(grpcCaller(context), quota, payloadBytes(request));
+            return route.handler(request, context);
+          },
+        };
+      case 'serverStream':
+        return {
+          ...route,
+          kind: 'serverStream',
+          admit,
+          handler: (request, ...call) =>
+            this.#session(path, ...call, (...guarded) => ({
+              ...route.handler(request, ...guarded),
+              onMessage: () => undefined,
+            })),
+        };
+      case 'bidi':
+        return {
+          ...route,
+          kind: 'bidi',
+          admit,
+          handler: (...call) => this.#session(path, ...call, route.handler),
+        };
+    }
+  }
+
+  #admit(path: string, asked: CallContext, login: Login): CallContext | Promise<CallContext> {
+    const { quotas, timers } = this.#deps;
+    const context = { ...asked, principal: login.principal, authorization: undefined };
+    this.#logins.set(context, login);
+    const caller = grpcCaller(context);
+    const quota = BYTE_QUOTAS.get(path);
+    const waitMs = Math.max(
+      quota === undefined ? 0 : quotas.delayMs(caller, quota, QUOTA_WAIT_MAX_MS),
+      this.#counted.has(context.origin) ? 0 : quotas.connect(caller),
+    );
+    this.#counted.add(context.origin);
+    return waitMs === 0
+      ? context
+      : new Promise((resolve) => void timers.after(waitMs, () => resolve(context)));
+  }
+
+  #loginOf(context: CallContext): Login {
+    return defined(this.#logins.get(context), 'the login of an admitted call');
+  }
+
+  #session(
+    path: string,
+    stream: MessageStream<unknown>,
+    admitted: CallContext,
+    open: (stream: MessageStream<unknown>, context: CallContext) => StreamEvents<unknown>,
+  ): StreamEvents<unknown> {
+    const login = this.#loginOf(admitted);
+    const session = this.#deps.sessions.open(login, (reason) => {
+      // An expired token ends the stream with UNAVAILABLE instead of a revocation, so that a queue
+      // worker reconnects with its next token and keeps its jobs.
+      const hasExpired =
+        login.expiresMs !== undefined && reason.code === 'SASL_AUTHENTICATION_FAILED';
+      stream.cancel(
+        hasExpired ? new RpcError('UNAVAILABLE', reason.message) : new Revocation(reason),
+      );
+    });
+    const context = { ...admitted, principal: session.principal };
+    const quota = BYTE_QUOTAS.get(path);
+    const throttled =
+      quota &&
+      new ThrottledStream(
+        stream,
+        { caller: grpcCaller(context), quota, onRoom: () => events.onDrain?.() },
+        this.#deps,
+      );
+    let events: StreamEvents<unknown>;
+    try {
+      events = open(throttled ?? stream, context);
+    } catch (error) {
+      session.close();
+      throw error;
+    }
+    return {
+      onMessage: (message) => events.onMessage(throttled ? throttled.received(message) : message),
+      onDrain: () => (throttled ? throttled.drained() : events.onDrain?.()),
+      ...(events.onHalfClose && { onHalfClose: () => events.onHalfClose?.() }),
+      onEnd: (error) => {
+        session.close();
+        throttled?.close();
+        const { rejection } = context.origin.tls ?? {};
+        events.onEnd(
+          rejection === undefined
+            ? error
+            : new Revocation(new ApiError('SASL_AUTHENTICATION_FAILED', rejection)),
+        );
+      },
+    };
+  }
+}

@@ -1,0 +1,124 @@
+/** Handlers for the gRPC methods `GetMetadata`, `WatchMetadata` and `GetNode`. */
+import { ERRORS } from '@relevo/base/errors';
+import { RpcError, route } from '@relevo/base/ports';
+import type { Codec, Route } from '@relevo/base/ports';
+import { addingOf, removingOf } from '@relevo/controller/moves';
+import {
+  MetadataService as methods,
+  partitionMetadata,
+  topicMetadata,
+} from '@relevo/rpc/gen/client/metadata';
+import type {
+  ClusterMetadata,
+  MetadataUpdate,
+  TopicMetadata,
+} from '@relevo/rpc/gen/client/metadata';
+import type { Admin } from '@relevo/services/core/admin';
+import { everLed } from '@relevo/services/core/metadata-watches';
+import type { MetadataChange, MetadataWatches } from '@relevo/services/core/metadata-watches';
+import { distinct } from '@relevo/services/core/request-limits';
+import { SharedAnswers } from '@relevo/services/core/shared-answers';
+import type { MissingTopic, Topic, Topics } from '@relevo/services/core/topics';
+import type { Sessions } from '@relevo/services/security/sessions';
+import { grpcCaller } from './grpc-caller.ts';
+import type { UnadvertisedNames } from './unadvertised-names.ts';
+
+export interface MetadataDoorDeps {
+  readonly topics: Topics;
+  readonly watches: MetadataWatches;
+  readonly admin: Admin;
+  readonly sessions: Sessions;
+  readonly names: UnadvertisedNames;
+}
+
+export function metadataRoutes({
+  topics,
+  watches,
+  admin,
+  sessions,
+  names,
+}: MetadataDoorDeps): Route[] {
+  const answers = new SharedAnswers<ClusterMetadata>();
+  const snapshots = new SharedAnswers<MetadataUpdate>();
+  const get = { ...methods.getMetadata, response: sharing(methods.getMetadata.response, answers) };
+  const watch = {
+    ...methods.watchMetadata,
+    response: sharing(methods.watchMetadata.response, snapshots),
+  };
+  return [
+    route(get, async (request, context) => {
+      names.reached(context);
+      const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);
+      // A client gives up on an unknown topic, which a restore may yet bring back.
+      if (wanted !== undefined) sessions.checkServesClients();
+      const metadata = await topics.describe(grpcCaller(context), wanted);
+      return answers.get(metadata, () => ({ ...metadata, topics: metadata.topics.map(entryOf) }));
+    }),
+    route(watch, (request, stream, context) => {
+      names.reached(context);
+      return watches.watch(grpcCaller(context), request.topics, {
+        send: (change) =>
+          stream.send(
+            change.full ? snapshots.get(change, () => updateOf(change)) : updateOf(change),
+          ),
+        end: (error) => {
+          if (error === undefined) stream.end();
+          else stream.cancel(new RpcError('UNAVAILABLE', error.message, { code: error.code }));
+        },
+      });
+    }),
+    route(methods.getNode, (_, context) =>
+      Promise.resolve(admin.describeNode(grpcCaller(context))),
+    ),
+  ];
+}
+
+const sharing = <Answer extends object>(
+  codec: Codec<Answer>,
+  shared: SharedAnswers<Answer>,
+): Codec<Answer> => ({
+  decode: (bytes) => codec.decode(bytes),
+  encode: (answer, allocate) =>
+    shared.bytesOf(answer, () => codec.encode(answer)) ?? codec.encode(answer, allocate),
+});
+
+const updateOf = ({ changed, ...change }: MetadataChange): MetadataUpdate => ({
+  ...change,
+  topics: [
+    ...change.topics.map(entryOf),
+    ...[...changed].map(([topic, numbers]) => viewChanged(topic, numbers)),
+  ],
+});
+
+/**
+ * Caches the `WatchMetadata` update for a topic, keyed by the array of changed partition numbers.
+ * All watchers get the same array object for a change, so the update is built only once.
+ */
+const changes = new WeakMap<readonly number[], TopicMetadata>();
+
+function viewChanged(topic: Topic, numbers: readonly number[]): TopicMetadata {
+  const view = changes.get(numbers) ?? viewTopic(topic, everLed(topic, numbers));
+  changes.set(numbers, view);
+  return view;
+}
+
+function entryOf(found: Topic | MissingTopic): TopicMetadata {
+  if (!('error' in found)) return viewTopic(found, everLed(found));
+  return topicMetadata({ name: found.name, error: ERRORS[found.error].number });
+}
+
+/** The topic with all its partitions, or only the given ones. */
+export const viewTopic = (
+  { name, id: topicId, partitions }: Topic,
+  numbers: readonly number[] = [...partitions.keys()],
+): TopicMetadata =>
+  topicMetadata({
+    name,
+    topicId,
+    partitionCount: partitions.length,
+    partitions: numbers.map((partition) => {
+      const known = partitions[partition];
+      const move = known?.move && { adding: addingOf(known), removing: removingOf(known) };
+      return partitionMetadata({ partition, ...known, ...move });
+    }),
+  });

@@ -1,0 +1,49 @@
+/** Handlers for the gRPC service `Mirrors`, which manages replication from other clusters. */
+import { route } from '@relevo/base/ports';
+import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import { rpcErrorOf } from '@relevo/base/rpc-error';
+import type { Mirrors } from '@relevo/mirrors/create-mirrors';
+import type { Component } from '@relevo/node/component';
+import { MirrorsService as methods } from '@relevo/rpc/gen/client/mirrors';
+import { grpcCaller as caller } from './grpc-caller.ts';
+
+export const mirrorsOverGrpc = (mirrors: Mirrors): Component => ({
+  name: 'mirrors over gRPC',
+  routes: () => [
+    route(methods.createMirror, (request, call) => mirrors.create(caller(call), request)),
+    route(methods.alterMirror, (request, call) => mirrors.alter(caller(call), request)),
+    route(methods.deleteMirror, (request, call) => mirrors.delete(caller(call), request)),
+    route(methods.describeMirrors, (request, call) => mirrors.describe(caller(call), request)),
+    route(methods.resyncMirror, (request, call) => mirrors.resync(caller(call), request)),
+    route(methods.promoteMirror, (request, call) => mirrors.promote(caller(call), request)),
+    route(methods.failOverMirror, (request, call) => mirrors.failOver(caller(call), request)),
+    route(methods.switchMirror, (request, call) => mirrors.switch(caller(call), request)),
+    route(methods.rejoinMirror, (request, call) => mirrors.rejoin(caller(call), request)),
+    route(methods.verifyMirror, (request, stream, call) =>
+      pipe(mirrors.verify(caller(call), request), stream),
+    ),
+  ],
+});
+
+function pipe<Message>(
+  messages: AsyncIterable<Message>,
+  stream: MessageStream<Message>,
+): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
+  const ended = new AbortController();
+  let resume: (() => void) | undefined;
+  const send = async (): Promise<void> => {
+    for await (const message of messages) {
+      if (ended.signal.aborted) return;
+      if (!stream.send(message)) await new Promise<void>((drained) => (resume = drained));
+    }
+    stream.end();
+  };
+  send().catch((error: unknown) => stream.cancel(rpcErrorOf(error)));
+  return {
+    onDrain: () => resume?.(),
+    onEnd: () => {
+      ended.abort();
+      resume?.();
+    },
+  };
+}

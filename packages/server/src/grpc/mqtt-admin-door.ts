@@ -1,0 +1,33 @@
+/** Handlers for the gRPC service `MqttAdmin`. */
+import { route } from '@relevo/base/ports';
+import { MQTT_PAGE_DEFAULT } from '@relevo/domain/mqtt-clients';
+import type { MqttClient } from '@relevo/domain/mqtt-clients';
+import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
+import type { Component } from '@relevo/node/component';
+import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
+import type { MqttClientSummary } from '@relevo/rpc/gen/client/mqtt';
+import { grpcCaller } from './grpc-caller.ts';
+
+export const mqttClientsOverGrpc = ({
+  mqttClients,
+}: Pick<MqttServices, 'mqttClients'>): Component => ({
+  name: 'MQTT clients over gRPC',
+  routes: () => [
+    route(MqttAdminService.listMqttClients, async (query, context) => {
+      const limit = query.limit || MQTT_PAGE_DEFAULT;
+      const list = await mqttClients.list(grpcCaller(context), { ...query, limit });
+      return { ...list, clients: list.clients.map(summaryOf) };
+    }),
+    route(MqttAdminService.describeMqttClient, async ({ clientId }, context) => {
+      const details = await mqttClients.describe(grpcCaller(context), clientId);
+      const positions = details.positions.map((position) => ({ lag: undefined, ...position }));
+      return { will: undefined, ...details, client: summaryOf(details), positions };
+    }),
+    route(MqttAdminService.deleteMqttSession, async ({ clientId }, context) => {
+      await mqttClients.delete(grpcCaller(context), clientId);
+      return {};
+    }),
+  ],
+});
+
+const summaryOf = (client: MqttClient): MqttClientSummary => ({ lastLeft: undefined, ...client });

@@ -1,0 +1,102 @@
+/** `Produce.Stream` and `Produce.InitProducerId`: record batches from producers. */
+import { ERRORS } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import {
+  ProduceService as methods,
+  initProducerIdResponse,
+  type ProduceRequest,
+  type ProduceResponse,
+} from '@relevo/rpc/gen/client/produce';
+import type { Caller } from '@relevo/services/core/caller';
+import type { ProducerIds } from '@relevo/services/core/producer-ids';
+import type { AppendOutcome, Produces } from '@relevo/services/core/produces';
+import type { Topics } from '@relevo/services/core/topics';
+import { grpcCaller } from './grpc-caller.ts';
+import { ProduceStream } from './produce-stream.ts';
+
+export interface ProduceDoorDeps {
+  readonly produces: Produces;
+  readonly producerIds: ProducerIds;
+  readonly topics: Topics;
+}
+
+export class ProduceDoor {
+  readonly #deps: ProduceDoorDeps;
+
+  constructor(deps: ProduceDoorDeps) {
+    this.#deps = deps;
+  }
+
+  routes(): Route[] {
+    const { producerIds } = this.#deps;
+    return [
+      route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
+      route(methods.initProducerId, async (request, context) => {
+        const { id, epoch } = await producerIds.init(
+          grpcCaller(context),
+          request.producerId,
+          request.producerEpoch,
+          // Clients that fill in every field send 0 for "no id".
+          request.formerProducerId || undefined,
+        );
+        return initProducerIdResponse({ producerId: id, producerEpoch: epoch });
+      }),
+    ];
+  }
+
+  #open(stream: MessageStream<ProduceResponse>, caller: Caller): StreamEvents<ProduceRequest> {
+    const { produces } = this.#deps;
+    const producer = new ProduceStream(stream);
+    const detach = produces.attach(producer);
+    return {
+      onMessage: (request) => {
+        producer.took();
+        const done = (outcome: AppendOutcome): void => {
+          const isSilent = request.acks === 0 && outcome.kind === 'appended';
+          producer.settle(isSilent ? undefined : this.#response(request, outcome, caller));
+        };
+        produces.produce(caller, request, done, producer);
+      },
+      onDrain: () => producer.drained(),
+      onHalfClose: () => producer.halfClosed(),
+      onEnd: detach,
+    };
+  }
+
+  #response(request: ProduceRequest, outcome: AppendOutcome, caller: Caller): ProduceResponse {
+    const { correlationId } = request;
+    if (outcome.kind === 'appended') {
+      return {
+        correlationId,
+        error: 0,
+        message: '',
+        baseOffset: outcome.baseOffset,
+        leaderEpoch: outcome.leaderEpoch,
+        logAppendTimeMs: outcome.logAppendTimeMs,
+        logStartOffset: outcome.logStartOffset,
+        syncedOn: outcome.syncedOn,
+        currentLeader: undefined,
+        repeatedTimestampMs: outcome.repeatedTimestampMs,
+        notWritten: false,
+        throttleTimeMs: undefined,
+        recordErrors: [],
+      };
+    }
+    return {
+      correlationId,
+      error: ERRORS[outcome.code].number,
+      message: outcome.message,
+      baseOffset: -1,
+      leaderEpoch: -1,
+      logAppendTimeMs: -1,
+      logStartOffset: 0,
+      syncedOn: [],
+      currentLeader: this.#deps.topics.leader(caller, request),
+      repeatedTimestampMs: undefined,
+      notWritten: outcome.written === 'no',
+      throttleTimeMs: undefined,
+      recordErrors: outcome.recordErrors ?? [],
+    };
+  }
+}

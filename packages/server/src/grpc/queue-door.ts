@@ -1,0 +1,71 @@
+/** Handlers for the gRPC services `Queues` and `QueueAdmin`. A queue is a share group. */
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import type { GroupService } from '@relevo/groups/group-service';
+import type { Component } from '@relevo/node/component';
+import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
+import type { Work } from '@relevo/queues/services/relayed-worker';
+import type { Workers } from '@relevo/queues/services/workers';
+import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
+import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
+import { QueuesService } from '@relevo/rpc/gen/client/queues';
+import { listed, resetWith } from './group-admin-door.ts';
+import { grpcCaller } from './grpc-caller.ts';
+
+export interface QueueDoorDeps {
+  readonly groupService: GroupService;
+  readonly queues: QueueAdmin;
+  readonly workers: Workers;
+  readonly work: Work;
+}
+
+export const queuesOverGrpc = ({ workers, work, ...deps }: QueueDoorDeps): Component => ({
+  name: 'queues over gRPC',
+  routes: () => [
+    route(QueuesService.work, (stream, context) => work(grpcCaller(context), stream)),
+    route(QueuesService.join, (stream, context) => workers.join(grpcCaller(context), stream)),
+    route(QueuesService.workAtLeader, (stream, context) =>
+      workers.workAtLeader(grpcCaller(context), stream),
+    ),
+    ...adminRoutes(deps),
+  ],
+});
+
+const adminRoutes = ({
+  groupService,
+  queues,
+}: Omit<QueueDoorDeps, 'workers' | 'work'>): Route[] => [
+  route(methods.listQueues, async ({ states }, context) => {
+    const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
+    return { groups: groups.filter(({ type }) => type === 'share').map(listed), missingBrokers };
+  }),
+  route(methods.describeQueue, async ({ group }, context) => {
+    const { members, partitions, ...queue } = await queues.describe(grpcCaller(context), group);
+    return {
+      ...queue,
+      workers: members.map(({ memberId, caller, topics }) => ({ memberId, topics, ...caller })),
+      partitions: partitions.map((one) => ({ ...one, lag: one.lag < 0 ? undefined : one.lag })),
+    };
+  }),
+  route(methods.alterQueue, async (change, context) => ({
+    settings: await queues.alter(grpcCaller(context), change.group, () => change),
+  })),
+  route(methods.resetQueue, (request, context) => resetWith(queues, grpcCaller(context), request)),
+  route(methods.deleteQueue, async ({ group }, context) => {
+    await queues.delete(grpcCaller(context), group);
+    return {};
+  }),
+  route(methods.peekJobs, async (request, context) => ({
+    jobs: (await queues.peek(grpcCaller(context), request)).map(statusMessage),
+  })),
+  route(methods.getJob, async (request, context) =>
+    statusMessage(await queues.job(grpcCaller(context), request)),
+  ),
+];
+
+function statusMessage(job: JobStatus & { readonly offset: number }): QueueJobStatus {
+  const { offset, state, deliveryCount: attempts, member: holder, progress, result, error } = job;
+  const deliverAtMs = job.deliverAtMs === undefined ? undefined : Math.ceil(job.deliverAtMs);
+  return { offset, state, attempts, deliverAtMs, holder, progress, result, error };
+}

@@ -1,0 +1,35 @@
+/** Handlers for the gRPC service `Schemas`, the schema registry. */
+import { route } from '@relevo/base/ports';
+import type { Component } from '@relevo/node/component';
+import { SchemasService as methods } from '@relevo/rpc/gen/client/schemas';
+import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
+import { grpcCaller as caller } from './grpc-caller.ts';
+
+export const schemasOverGrpc = ({
+  schemas,
+  schemaChanges: changes,
+  violations,
+}: SchemaServices): Component => ({
+  name: 'schemas over gRPC',
+  routes: () => [
+    route(methods.listSubjects, (query, call) => schemas.listSubjects(caller(call), query)),
+    route(methods.getSchema, (query, call) => schemas.getSchema(caller(call), query)),
+    route(methods.lookUpSchema, async (schema, call) =>
+      schemas.lookUpSchema(caller(call), await schemas.inTopic(schema)),
+    ),
+    route(methods.checkSchema, async (schema, call) =>
+      schemas.checkSchema(caller(call), await schemas.inTopic(schema)),
+    ),
+    route(methods.getSubjectSettings, (query, call) =>
+      schemas.getSubjectSettings(caller(call), query),
+    ),
+    route(methods.registerSchema, async (schema, call) =>
+      changes.registerSchema(caller(call), await schemas.inTopic(schema)),
+    ),
+    route(methods.deleteVersions, (query, call) => changes.deleteVersions(caller(call), query)),
+    route(methods.alterSubjectSettings, (change, call) =>
+      changes.alterSubjectSettings(caller(call), change),
+    ),
+    route(methods.listViolations, (query, call) => violations.list(caller(call), query)),
+  ],
+});

@@ -1,0 +1,89 @@
+/** Gives `@relevo/mirrors` the services of this broker, through the interfaces that it declares. */
+import { NO_MEMBER } from '@relevo/groups/group-service';
+import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
+import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { createMirrors } from '@relevo/mirrors/create-mirrors';
+import type { CreateMirrorsDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
+import type { Groups } from '@relevo/node/coordinators/groups';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import { callerFor } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import { Candidate } from '@relevo/services/schemas/candidate';
+import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { checkSubject } from '@relevo/services/schemas/schemas';
+import type { SecurityAdmin } from '@relevo/services/security/security-admin';
+import { aclRecord } from '@relevo/services/security/security-records';
+import { listTransactions } from '@relevo/transactions/coordinator/transaction-coordinators';
+import type { TransactionCoordinators } from '@relevo/transactions/coordinator/transaction-coordinators';
+import { transactionFence } from './fence-transactions.ts';
+import { removeReaders } from './remove-readers.ts';
+
+type Adapted =
+  | 'callerFor'
+  | 'controller'
+  | 'groups'
+  | 'offsets'
+  | 'acls'
+  | 'schemaParser'
+  | 'abortTransactions'
+  | 'fenceTransactions';
+
+interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
+  readonly controller: ControllerAdminClient;
+  readonly groups: Groups;
+  readonly transactions: TransactionCoordinators;
+  readonly offsets: LogOffsets;
+  readonly securityAdmin: SecurityAdmin;
+}
+
+export function createMirrorServices(deps: Deps): MirrorServices {
+  const { controller, groups, offsets, securityAdmin, transactions, ...common } = deps;
+  return createMirrors({
+    ...common,
+    callerFor,
+    controller: {
+      alterMirror: (change, caller: Caller | undefined) =>
+        controller.for(caller ?? {}).alterMirror(change),
+      commitCheckpoints: (proposals) => controller.commitCheckpoints(proposals),
+      alterSchemas: (change) => controller.alterSchemas(change),
+      createTopic: (topic) => controller.createTopic(topic),
+    },
+    groups: {
+      list: () => groups.list(),
+      locate: (group) => groups.locate(group),
+      committedOffsets: (group) =>
+        groups.call('fetchOffsets', { group, topics: undefined, ...NO_MEMBER }),
+      removeReaders: (topics, selectsGroup) => removeReaders(groups, topics, selectsGroup),
+      beginOffsetRound: (partition, round) => groups.beginOffsetRound(partition, round),
+      copyOffsets: (copy) => groups.callHere('copyOffsets', copy),
+    },
+    offsets: {
+      find: (topic, partition, which) =>
+        offsets.find(topic, partition, which === 'earliest' ? EARLIEST : LATEST),
+    },
+    abortTransactions: async (producerIds) => {
+      const open = await listTransactions(transactions, { producerIds, states: ['Ongoing'] });
+      // One may end by itself meanwhile. The caller sees in the partitions which are still open.
+      await Promise.allSettled(
+        open.transactions.map(({ transactionalId }) =>
+          transactions.call(transactionalId, 'abortTransaction', { transactionalId }),
+        ),
+      );
+    },
+    fenceTransactions: transactionFence(transactions),
+    acls: {
+      isEnforced: () => securityAdmin.mode === 'enforce',
+      recordOf: (acl, mirror) => aclRecord(acl, false, mirror),
+      alter: (caller, decide) => securityAdmin.alter(caller, ['acls'], decide, '', []),
+    },
+    schemaParser: {
+      loadFormats,
+      checkSubject,
+      parse: (image, remote) => {
+        const settings = { mode: 'IMPORT', normalize: 'false' };
+        const candidate = new Candidate(image, { ...remote, normalize: false }, settings);
+        return candidate.toStored(deps.cryptography);
+      },
+    },
+  });
+}

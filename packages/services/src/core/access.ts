@@ -1,0 +1,299 @@
+/**
+ * The one place that decides whether a caller may do something. Services ask before they look at
+ * any state, so a refusal does not tell whether the resource exists. Answers are per resource,
+ * because a request can be allowed for one topic and refused for another. They are synchronous, so
+ * a produced batch needs no promise.
+ *
+ * `check` and `refusal` are for what the caller has asked for by name: they audit a missing right, also in
+ * the ACL mode `learn`, which denies nothing. Queries such as `allows` audit nothing, so that
+ * filtering a listing does not flood the audit log.
+ */
+import { assert } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Counter, Principal } from '@relevo/base/ports';
+import { CLUSTER_NAME } from '@relevo/base/rights';
+import type { Action, ResourceType } from '@relevo/base/rights';
+import { EMPTY_IMAGE, type ClusterImage, type LiveTopic } from '@relevo/controller/image';
+import type { QuotaName } from '@relevo/controller/parts/security';
+import { topicNamed } from '@relevo/controller/refusals';
+import type { AuditEvent } from '@relevo/domain/audit-event';
+import type { AclMode } from '@relevo/node/config/security-config';
+import type { Caller } from './caller.ts';
+import { OPERATIONS } from './operations.ts';
+import type { Operation, Row } from './operations.ts';
+
+export interface Authorizer {
+  /** Whether the caller may do the action on the named resource. The cluster's name is empty. */
+  allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
+  /**
+   * Whether the action is allowed on at least one resource of this type. If an authorizer lacks
+   * this method, `allows` is called with an empty resource name instead.
+   */
+  allowsSome?(caller: Caller, action: Action, type: ResourceType): boolean;
+  /**
+   * Whether the action is allowed on these MQTT messages. If an authorizer lacks this method, the
+   * action is checked against the topic that stores the messages.
+   */
+  allowsMqtt?(caller: Caller, action: Action, messages: MqttMessages): boolean;
+}
+
+/**
+ * The MQTT messages that an authorization check is about: those stored in `topic` whose MQTT topic
+ * names match `filter`, which may be a plain name. `extent` says whether the right is needed on all
+ * of them, or only on some.
+ */
+export interface MqttMessages {
+  readonly filter: string;
+  readonly topic: string;
+  readonly extent: 'all' | 'some';
+}
+
+export interface AccessDeps {
+  readonly mode: () => AclMode;
+  readonly audit: {
+    record(kind: 'denied' | 'wouldDeny', caller: Caller, facts: Partial<AuditEvent>): void;
+    change(caller: Caller, operation: string, details: object, outcome: Promise<unknown>): void;
+  };
+  readonly quotas: {
+    charge(caller: Caller, name: QuotaName, amount: number): number;
+    delayMs(caller: Caller, name: QuotaName, maxMs: number): number;
+  };
+  readonly denials: Counter;
+}
+
+type Demand = readonly [caller: Caller, operation: Operation, type: ResourceType, name: string];
+
+interface Watched {
+  readonly reads: Map<string, Demand>;
+  readonly onLost: (refusal: ApiError) => void;
+}
+
+/**
+ * Limit for the read rights that are remembered per session, to be checked again when ACLs change.
+ * The loss of a right beyond this limit is noticed only at its next use.
+ */
+const READS_MAX = 10_000;
+
+/**
+ * The internal caller for work that a broker has authorized already, for any number of clients. It
+ * passes every ACL check. Clients cannot pose as it: it is compared by object identity, and the
+ * code for client protocols cannot import it.
+ */
+export const CLUSTER: Caller = {
+  principal: ANONYMOUS,
+  listener: '',
+  address: '',
+  clientId: '',
+  protocol: 'cluster',
+};
+
+export class Access {
+  readonly #authorizer: Authorizer | undefined;
+  readonly #deps: AccessDeps | undefined;
+  readonly #watched = new Map<Principal, Watched>();
+  readonly #listeners: (() => void)[] = [];
+
+  /**
+   * Without an authorizer, everything is allowed. Without `deps`, the authorizer's decisions are
+   * enforced, but not audited.
+   */
+  constructor(authorizer?: Authorizer, deps?: AccessDeps) {
+    this.#authorizer = authorizer;
+    this.#deps = deps;
+  }
+
+  get mode(): AclMode {
+    return this.#deps?.mode() ?? (this.#authorizer === undefined ? 'off' : 'enforce');
+  }
+
+  /** Whether the caller is exempt from ACLs: they are off, or the caller is the cluster itself. */
+  isOpen(caller: Caller): boolean {
+    return caller === CLUSTER || this.mode === 'off';
+  }
+
+  hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+    return this.mode === 'learn' || this.#holds(caller, action, type, name);
+  }
+
+  /**
+   * Whether the caller has the cluster-wide right for an operation, which replaces the right on a
+   * single resource. Even in the ACL mode `learn`, which records missing rights instead of denying,
+   * a missing right gives false here. That way, the narrower right is the one that gets recorded.
+   */
+  holdsOnCluster(caller: Caller, operation: Operation): boolean {
+    return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
+  }
+
+  /** Whether the caller may do the operation on at least one resource of this type. */
+  allowsSome(caller: Caller, operation: Operation, type: ResourceType): boolean {
+    return (
+      this.allows(caller, operation, type) ||
+      this.#authorizer?.allowsSome?.(caller, actionOf(operation, type), type) === true
+    );
+  }
+
+  /**
+   * Whether the caller may do the operation. Nothing is audited, so this suits listings, which
+   * leave out what the caller may not see.
+   */
+  allows(caller: Caller, operation: Operation, type: ResourceType, name = ''): boolean {
+    return this.hasRight(caller, actionOf(operation, type), type, name);
+  }
+
+  /**
+   * Returns the authorization error for one resource, or undefined if the operation is allowed. For
+   * requests that have an outcome per resource.
+   */
+  refusal(
+    caller: Caller,
+    operation: Operation,
+    type: ResourceType,
+    name = '',
+  ): ApiError | undefined {
+    if (this.isOpen(caller)) return undefined;
+    const action = actionOf(operation, type);
+    if (!this.#holds(caller, action, type, name)) {
+      const refusal = this.lacks(caller, operation, type, name);
+      if (refusal !== undefined) return refusal;
+    }
+    const reads = action === 'read' ? this.#watched.get(caller.principal)?.reads : undefined;
+    if (reads !== undefined && reads.size < READS_MAX)
+      reads.set(type + name, [caller, operation, type, name]);
+    return undefined;
+  }
+
+  /**
+   * Whether the ACLs allow the operation on these MQTT messages. Returns false for a missing right
+   * even in the ACL mode `learn`, which otherwise only records denials.
+   */
+  holdsMqtt(caller: Caller, operation: 'publish' | 'subscribe', messages: MqttMessages): boolean {
+    if (this.isOpen(caller)) return true;
+    const action = actionOf(operation, 'mqttTopic');
+    return (
+      this.#authorizer?.allowsMqtt?.(caller, action, messages) ??
+      this.#holds(caller, action, 'topic', messages.topic)
+    );
+  }
+
+  /**
+   * Records in the audit log that the caller lacks a right. Returns the authorization error, or
+   * undefined in the ACL mode `learn`, which records but does not deny.
+   */
+  lacks(
+    caller: Caller,
+    operation: Operation,
+    type: ResourceType,
+    name: string,
+  ): ApiError | undefined {
+    const isDenied = this.mode === 'enforce';
+    const action = actionOf(operation, type);
+    const right = { action, type, name: type === 'cluster' ? CLUSTER_NAME : name };
+    this.#deps?.audit.record(isDenied ? 'denied' : 'wouldDeny', caller, { operation, right });
+    if (!isDenied) return undefined;
+    this.#deps?.denials.add(1);
+    return refusalOf(operation, type, name);
+  }
+
+  /** Throws unless the caller may do the operation. For requests that fail as a whole. */
+  check(caller: Caller, operation: Operation, type: ResourceType, name = ''): void {
+    const refusal = this.refusal(caller, operation, type, name);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  /** Records an administrative change in the audit log, unless it is a dry run. Returns `outcome`. */
+  audited<Answer>(
+    caller: Caller,
+    change: string,
+    details: object,
+    outcome: Promise<Answer>,
+  ): Promise<Answer> {
+    if (!('validateOnly' in details && details.validateOnly === true))
+      this.#deps?.audit.change(caller, change, details, outcome);
+    return outcome;
+  }
+
+  /**
+   * Checks the quota for creating and deleting partitions (KIP-599), and throws
+   * THROTTLING_QUOTA_EXCEEDED while it is used up. Once the change is made, call the returned
+   * function with the number of partitions.
+   */
+  beginMutation(caller: Caller): (partitions: number) => void {
+    const quotas = this.#deps?.quotas;
+    if (caller.waitsForQuota !== true) quotas?.delayMs(caller, 'controller_mutation_rate', 0);
+    return (partitions) => void quotas?.charge(caller, 'controller_mutation_rate', partitions);
+  }
+
+  /**
+   * Calls `onLost` when a session loses a read right that it has used. The session is recognised by
+   * the identity of its `principal` object. Returns a function that stops watching.
+   */
+  watch(principal: Principal, onLost: Watched['onLost']): () => void {
+    this.#watched.set(principal, { reads: new Map(), onLost });
+    return () => this.#watched.delete(principal);
+  }
+
+  /**
+   * Checks again the read rights that a watched session has used, and calls its `onLost` if one is
+   * gone.
+   */
+  review(principal: Principal): void {
+    const watched = this.#watched.get(principal);
+    const lost = [...(watched?.reads.values() ?? [])].find((demand) => !this.allows(...demand));
+    const refusal = lost && this.refusal(...lost);
+    if (refusal !== undefined) watched?.onLost(refusal);
+  }
+
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /**
+   * Checks all watched sessions again, and notifies the listeners. Must be called whenever an
+   * authorization decision may have changed.
+   */
+  rulesChanged(): void {
+    for (const principal of this.#watched.keys()) this.review(principal);
+    for (const listener of this.#listeners) listener();
+  }
+
+  #holds(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+    return this.isOpen(caller) || this.#authorizer?.allows(caller, action, type, name) === true;
+  }
+}
+
+export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
+  const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
+  // Either right gives a producer id, but only the one on a topic lets the producer write.
+  const right =
+    operation === 'initProducer'
+      ? '"write" on a topic'
+      : `"${actionOf(operation, type)}" on ${resource}`;
+  const message = `${operation} needs the right ${right}: ask an operator for it`;
+  return new ApiError(REFUSALS[type] ?? 'CLUSTER_AUTHORIZATION_FAILED', message);
+}
+
+export type Known = { readonly access: Access; readonly image: () => ClusterImage };
+
+/**
+ * Returns the topic with this name, or throws if there is none. The error suggests similar topic
+ * names only if ACLs hide nothing from the caller.
+ */
+export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): LiveTopic =>
+  image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);
+
+const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
+  transactionalId: 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED',
+  group: 'GROUP_AUTHORIZATION_FAILED',
+  topic: 'TOPIC_AUTHORIZATION_FAILED',
+  mqttTopic: 'TOPIC_AUTHORIZATION_FAILED',
+  subject: 'SUBJECT_AUTHORIZATION_FAILED',
+};
+
+function actionOf(operation: Operation, type: ResourceType): Action {
+  const row: Row = OPERATIONS[operation];
+  const action = row[type];
+  assert(action !== undefined, 'the row of an operation names each of its resources');
+  return action;
+}

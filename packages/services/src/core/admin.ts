@@ -1,0 +1,590 @@
+/**
+ * Administration of topics and the cluster, for clients of any protocol, on any broker. Changes are
+ * forwarded to the active controller.
+ */
+import { checkedBrokerId } from '@relevo/base/checked-ids';
+import { ApiError } from '@relevo/base/errors';
+import { ZERO_UUID, brokerId, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
+import type {
+  ClusterDefaults,
+  CreatePartitionsAnswer,
+  CreateTopicAnswer,
+  ElectPreferredAnswer,
+} from '@relevo/controller/commands';
+import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { isEligible } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { topicNamed } from '@relevo/controller/refusals';
+import { replicaWarnings } from '@relevo/controller/replica-limits';
+import { settingWarnings } from '@relevo/controller/setting-warnings';
+import {
+  REPLICATION_FACTOR_MAX,
+  decideAlterTopicConfig,
+  decideCreatePartitions,
+  factorOfTopic,
+} from '@relevo/controller/topic-commands';
+import { describeTopicSettings } from '@relevo/controller/topic-config';
+import type { DescribedSetting } from '@relevo/controller/topic-config';
+import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names';
+import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { checkAddsVoters, hasObservers } from '@relevo/node/controller/voter-changes';
+import type { ControllerAdminClient, TopicToCreate } from '@relevo/node/lifecycle/admin-client';
+import { addressOn } from '@relevo/node/metadata/broker-address';
+import {
+  describeCluster,
+  type ClusterDescription,
+} from '@relevo/node/metadata/cluster-description';
+import type { KnownVoters } from '@relevo/node/metadata/known-voters';
+import { existingTopic, refusalOf } from './access.ts';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import { describeNode } from './node-description.ts';
+import type { NodeDescription, NodeState } from './node-description.ts';
+import type { Operation } from './operations.ts';
+import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { PresentSettings, WholeValues } from './setting-changes.ts';
+
+export type { ElectionOutcome } from '@relevo/controller/commands';
+export type { ClusterDescription };
+
+/** How long a response waits until this broker's own image shows the change. */
+const IMAGE_WAIT_MS = 2000;
+/** How long creating a topic waits for missing brokers to register; less than the SDK's timeout. */
+const REGISTRATION_WAIT_MS = 8000;
+/**
+ * For this long after its own start, a node expects that brokers it does not know yet may still
+ * register.
+ */
+const STARTING_MS = 10_000;
+/** Limit for the total number of replicas in the assignment of one request. */
+const REQUEST_REPLICAS_MAX = 200_000;
+
+export interface NamedVoter {
+  readonly nodeId: number;
+  /** The id of the voter's data directory. If it is empty, any directory matches. */
+  readonly directoryId: string;
+  /** The cluster that the request is meant for. If it is undefined, it is not checked. */
+  readonly clusterId?: string | undefined;
+}
+
+export interface AdminDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly controller: ControllerAdminClient;
+  readonly image: () => ClusterImage;
+  readonly defaults: ClusterDefaults;
+  /**
+   * Resolves when this node has applied all metadata that was committed before the call. See
+   * `MetadataFreshness.untilCurrent`.
+   */
+  readonly untilCurrent: () => Promise<void>;
+  readonly access: Access;
+  readonly config: NodeConfig;
+  readonly known: Pick<KnownVoters, 'voters'>;
+  readonly nodeState: () => NodeState;
+}
+
+/**
+ * A client's request to create a topic. Broker ids in `assignment` come from the client and are not
+ * checked yet.
+ */
+export type NewTopic = Omit<TopicToCreate, 'topicId' | 'assignment' | 'internal'> & {
+  readonly assignment: readonly (readonly number[])[];
+};
+
+export interface NewPartitions {
+  readonly topic: string;
+  /** The number of partitions that the topic should have, including the existing ones. */
+  readonly partitions: number;
+  /** Replicas of each new partition. Empty: the controller chooses. */
+  readonly assignment: readonly (readonly number[])[];
+  readonly validateOnly: boolean;
+}
+
+export interface CreatedTopic extends CreateTopicAnswer {
+  /** The settings of the new topic, or undefined if the caller may not see them. */
+  readonly settings: readonly DescribedSetting[] | undefined;
+  /** One warning for each setting in the request that has no effect, and one if a broker has too many replicas. */
+  readonly warnings: readonly string[];
+}
+
+export interface DescribedTopic {
+  readonly topic: LiveTopic;
+  readonly isMirrored: boolean;
+  /** The settings of the topic. The list is empty if the caller may not see them. */
+  readonly config: readonly DescribedSetting[];
+}
+
+interface ImageWaiter {
+  readonly reached: (image: ClusterImage) => boolean;
+  readonly resume: () => void;
+  readonly timer: TimerHandle;
+}
+
+/**
+ * The error for a replication factor that cannot be met now: enough brokers are registered, but
+ * some are down. It keeps the error code that Kafka's clients know.
+ */
+export class BrokersDown extends ApiError {}
+
+export class Admin {
+  readonly #deps: AdminDeps;
+  readonly #waiters = new Set<ImageWaiter>();
+  readonly #startedMs: number;
+
+  constructor(deps: AdminDeps) {
+    this.#deps = deps;
+    this.#startedMs = deps.clock.monotonicMs();
+  }
+
+  /** Must be called after every change of the image. */
+  imageChanged(image: ClusterImage): void {
+    for (const waiter of this.#waiters) {
+      if (!waiter.reached(image)) continue;
+      this.#waiters.delete(waiter);
+      waiter.timer.cancel();
+      waiter.resume();
+    }
+  }
+
+  /** Throws unless the caller may create this topic. */
+  checkCreates(caller: Caller, name: string): void {
+    const { access } = this.#deps;
+    checkNameLength(name);
+    if (access.holdsOnCluster(caller, 'createTopic')) return;
+    access.check(caller, 'createTopic', 'topic', name);
+  }
+
+  async createTopic(caller: Caller, topic: NewTopic): Promise<CreatedTopic> {
+    const { access, controller, random, defaults } = this.#deps;
+    this.checkCreates(caller, topic.name);
+    checkCount('settings', topic.config.size, SETTINGS_MAX);
+    const assignment = checkedAssignment(topic.assignment);
+    const count = access.beginMutation(caller);
+    // The id is drawn once, so that a retry at another controller creates the same topic.
+    const topicId = uuidFromBytes(random.bytes(16));
+    const { replicationFactor } = topic;
+    const wanted = [0, -1].includes(replicationFactor)
+      ? defaults.replicationFactor
+      : replicationFactor;
+    const creation = this.#whenRegistered(wanted, () =>
+      controller.for(caller).createTopic({ ...topic, topicId, assignment, internal: false }),
+    );
+    const answer = await access.audited(caller, 'createTopic', topic, creation);
+    count(topic.validateOnly ? 0 : answer.partitions);
+    if (!topic.validateOnly) await this.untilImage((image) => image.topicsById.has(topicId));
+    const warnings = settingWarnings(
+      new Map(),
+      { set: topic.config, unset: [] },
+      defaults.topic,
+      this.#hasStore,
+    );
+    warnings.push(...replicaWarnings(this.#deps.image()));
+    return { ...answer, settings: this.#visibleSettings(caller, topic), warnings };
+  }
+
+  /** Deletes a topic and returns its id. If `id` is given, a topic with another id is refused. */
+  async deleteTopic(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
+    const { access } = this.#deps;
+    checkNameLength(name);
+    if (!access.holdsOnCluster(caller, 'deleteTopic')) {
+      // As in Kafka, if the topic does not exist, a caller who may describe it gets the
+      // unknown-topic error, even without the right to delete it.
+      if (access.allows(caller, 'describeTopic', 'topic', name))
+        await this.#checkExists(caller, name);
+      access.check(caller, 'deleteTopic', 'topic', name);
+      access.check(caller, 'describeTopic', 'topic', name);
+    }
+    return this.#delete(caller, name, id, purge);
+  }
+
+  async #delete(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
+    const { access, controller, image: current } = this.#deps;
+    checkDeletionEnabled(this.#deps.config);
+    const count = access.beginMutation(caller);
+    const partitions = current().topicsByName.get(name)?.partitions.length ?? 0;
+    const deleted = await access.audited(
+      caller,
+      'deleteTopic',
+      { name, ...(purge && { purge }) },
+      controller.for(caller).deleteTopic(name, id, purge),
+    );
+    count(partitions);
+    await this.untilImage((image) => !image.topicsById.has(deleted));
+    return deleted;
+  }
+
+  /** Returns the name of the deleted topic. Rejects with UNKNOWN_TOPIC_ID. */
+  async deleteTopicWithId(caller: Caller, id: Uuid): Promise<string> {
+    const { image, untilCurrent, access } = this.#deps;
+    if (!image().topicsById.has(id)) await untilCurrent();
+    const name = image().topicsById.get(id)?.name;
+    if (name === undefined) {
+      const hint = 'it was deleted, or the id belongs to another cluster';
+      throw new ApiError('UNKNOWN_TOPIC_ID', `no topic has the id ${id}: ${hint}`);
+    }
+    if (
+      !access.holdsOnCluster(caller, 'deleteTopic') &&
+      access.refusal(caller, 'deleteTopic', 'topic', name)
+    ) {
+      const maySee = access.allows(caller, 'describeTopic', 'topic', name);
+      throw refusalOf('deleteTopic', 'topic', maySee ? name : id);
+    }
+    await this.#delete(caller, name, id);
+    return name;
+  }
+
+  async createPartitions(
+    caller: Caller,
+    wanted: NewPartitions,
+  ): Promise<CreatePartitionsAnswer & Pick<CreatedTopic, 'warnings'>> {
+    const { topic: name, partitions, validateOnly } = wanted;
+    await this.#check(caller, 'createPartitions', name);
+    const assignment = checkedAssignment(wanted.assignment);
+    if (validateOnly) await this.#deps.untilCurrent();
+    const image = this.#deps.image();
+    if (assignment.length > 0) checkMayChoose(image);
+    const what = { topic: name, partitions, assignment };
+    if (validateOnly) {
+      const command = { kind: 'createPartitions', ...what, seed: 0 } as const;
+      const { response } = decideCreatePartitions(image, command, this.#deps.defaults);
+      return { ...response, warnings: replicaWarnings(image) };
+    }
+    const known = image.topicsByName.get(name);
+    const count = this.#deps.access.beginMutation(caller);
+    const creation = this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
+      this.#deps.controller.for(caller).createPartitions(what),
+    );
+    const answer = await this.#deps.access.audited(caller, 'createPartitions', what, creation);
+    count(answer.partitions - (known?.partitions.length ?? 0));
+    await this.untilImage(({ topicsByName }) => {
+      const topic = topicsByName.get(name);
+      return topic === undefined || topic.partitions.length >= answer.partitions;
+    });
+    return { ...answer, warnings: replicaWarnings(this.#deps.image()) };
+  }
+
+  /**
+   * Changes the settings of a topic. `wanted` may be a function of the present settings. Returns a
+   * warning for each setting that was set but has no effect.
+   */
+  async alterTopicConfig(
+    caller: Caller,
+    topic: string,
+    wanted: WholeValues | ((present: PresentSettings) => WholeValues),
+    validateOnly = false,
+  ): Promise<readonly string[]> {
+    await this.#check(caller, 'alterSettings', topic);
+    const values = typeof wanted === 'function' ? wanted(await this.#settingsOf(topic)) : wanted;
+    const change = { topic, ...values };
+    checkCount('settings', change.set.size + change.unset.length, SETTINGS_MAX);
+    if (!validateOnly) {
+      await this.#deps.access.audited(
+        caller,
+        'alterTopicSettings',
+        change,
+        this.#deps.controller.for(caller).alterTopicConfig(change),
+      );
+      return this.#warningsAfter(topic, values);
+    }
+    await this.#deps.untilCurrent();
+    const command = { kind: 'alterTopicConfig', ...change } as const;
+    decideAlterTopicConfig(this.#deps.image(), command, this.#deps.defaults);
+    return [];
+  }
+
+  get #hasStore(): boolean {
+    return this.#deps.image().archive !== undefined;
+  }
+
+  async #warningsAfter(topic: string, change: WholeValues): Promise<string[]> {
+    const { image, defaults } = this.#deps;
+    const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
+    const warnings = (): string[] =>
+      settingWarnings(config(), change, defaults.topic, this.#hasStore);
+    // Before warning that a setting has no effect, let this broker's metadata catch up: an earlier
+    // change that it has not seen yet may give the setting an effect.
+    if (warnings().length > 0)
+      await this.untilImage(() => [...change.set.keys()].every((name) => config().has(name)));
+    return warnings();
+  }
+
+  /** Describes the named topics or, if `names` is empty, all topics that the caller may see. */
+  async describeTopics(caller: Caller, names: readonly string[]): Promise<DescribedTopic[]> {
+    const { access, untilCurrent } = this.#deps;
+    const wanted = distinct('topics', names);
+    for (const name of wanted) await this.#check(caller, 'describeTopic', name);
+    await untilCurrent();
+    const image = this.#deps.image();
+    const topics =
+      wanted.length === 0
+        ? [...image.topicsById.values()]
+        : wanted.map((name) => topicNamed(image, name));
+    return topics
+      .filter(({ name }) => access.allows(caller, 'describeTopic', 'topic', name))
+      .map((topic) => ({
+        topic,
+        config: this.#visibleSettings(caller, topic) ?? [],
+        isMirrored: readOnlyTopic(image, topic.id) !== undefined,
+      }));
+  }
+
+  async topicSettings(caller: Caller, name: string): Promise<readonly DescribedSetting[]> {
+    await this.#check(caller, 'describeSettings', name);
+    return this.#settingsOf(name);
+  }
+
+  /** Lists the names of all topics, and of the groups that have settings of their own. */
+  listConfigured(caller: Caller): Readonly<Record<'topics' | 'groups', readonly string[]>> {
+    this.#deps.access.check(caller, 'describeSettings', 'cluster');
+    const { topicsByName, groupSettings } = this.#deps.image();
+    return { topics: [...topicsByName.keys()], groups: [...groupSettings.keys()] };
+  }
+
+  describeNode(caller: Caller): NodeDescription {
+    const { access, config, nodeState } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    return describeNode(config, caller.listener, nodeState());
+  }
+
+  /**
+   * The cluster as the active controller sees it. If no controller answers, the cluster as this node
+   * last knew it, with the controller id -1: nobody notices then which brokers are down.
+   */
+  async describeCluster(caller: Caller): Promise<ClusterDescription> {
+    const { access, controller, image } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    const cluster = await controller.describeCluster().catch((error: unknown) => {
+      if (!(error instanceof ApiError) || error.code !== 'REQUEST_TIMED_OUT') throw error;
+      return this.#lastKnownCluster();
+    });
+    // Addresses are filled in here, because the controller does not know the caller's listener.
+    const brokers = cluster.brokers.map((described) => {
+      const broker = image().brokers.get(brokerId(described.id));
+      return broker ? { ...described, address: addressOn(broker, caller.listener) } : described;
+    });
+    return { ...cluster, brokers };
+  }
+
+  #lastKnownCluster(): ClusterDescription {
+    const { image, config, defaults } = this.#deps;
+    const clusterId = config['cluster.id'];
+    const { index, term } = image();
+    const unheard = { directoryId: '', matchIndex: 0, silentForMs: -1 };
+    const quorum = {
+      controllerId: -1,
+      term,
+      committedIndex: index,
+      voters: this.#deps.known.voters().map(({ id, address }) => ({ id, address, ...unheard })),
+      observers: [],
+    };
+    const options = { clusterId, topicDefaults: defaults.topic, features: [] };
+    return describeCluster(image(), quorum, { ...options, metadataIndex: () => 0 });
+  }
+
+  /**
+   * Elects the preferred leaders. An empty `topic` means all topics, and an empty `partitions`
+   * means all partitions of the topic.
+   */
+  async electPreferredLeaders(
+    caller: Caller,
+    topic: string,
+    partitions: readonly number[],
+  ): Promise<ElectPreferredAnswer> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    checkNameLength(topic);
+    const wanted = distinct('partitions', partitions);
+    return this.#deps.access.audited(
+      caller,
+      'electLeaders',
+      { topic, partitions },
+      this.#deps.controller.electPreferredLeaders(topic, wanted),
+    );
+  }
+
+  /** Forgets a broker. Refused while it runs or has replicas. */
+  async unregisterBroker(caller: Caller, id: number): Promise<void> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    if (!Number.isInteger(id) || id < 0) {
+      throw new ApiError('INVALID_REQUEST', `${id} is not a broker id`);
+    }
+    await this.#deps.access.audited(
+      caller,
+      'unregisterBroker',
+      { broker: id },
+      this.#deps.controller.for(caller).unregisterBroker(brokerId(id)),
+    );
+    await this.untilImage((image) => !image.brokers.has(brokerId(id)));
+  }
+
+  /** Gives an observer of the quorum a vote. */
+  async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
+    this.#checkVoterChange(caller, voter);
+    // Just after this node has started, its metadata may still show an outdated feature level.
+    // Catch up before refusing the request because of that level.
+    if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
+    // The feature level is checked here, because an older controller does not know the call.
+    checkAddsVoters(this.#deps.image());
+    await this.#deps.access.audited(
+      caller,
+      'addVoter',
+      voter,
+      this.#deps.controller.for(caller).addVoter(voter),
+    );
+  }
+
+  /** Removes a controller from the voters of the quorum. */
+  async removeVoter(caller: Caller, voter: NamedVoter): Promise<void> {
+    this.#checkVoterChange(caller, voter);
+    await this.#deps.access.audited(
+      caller,
+      'removeVoter',
+      voter,
+      this.#deps.controller.for(caller).removeVoter(voter),
+    );
+  }
+
+  #checkVoterChange(caller: Caller, { nodeId, directoryId, clusterId }: NamedVoter): void {
+    const { access, config } = this.#deps;
+    access.check(caller, 'alterCluster', 'cluster');
+    if (clusterId !== undefined && clusterId !== config['cluster.id']) {
+      const message = `the request is for another cluster: this is "${config['cluster.id']}"`;
+      throw new ApiError('INCONSISTENT_CLUSTER_ID', message);
+    }
+    if (nodeId < 0) throw new ApiError('INVALID_REQUEST', `${nodeId} is not a node id`);
+    if (directoryId === ZERO_UUID) {
+      throw new ApiError('INVALID_REQUEST', `the directory id of node ${nodeId} is missing`);
+    }
+  }
+
+  /**
+   * Rejects unless the caller may do the operation on the topic. If ACLs apply to the caller, it
+   * also rejects for a missing topic.
+   */
+  async #check(caller: Caller, operation: Operation, name: string): Promise<void> {
+    checkNameLength(name);
+    this.#deps.access.check(caller, operation, 'topic', name);
+    await this.#checkExists(caller, name);
+  }
+
+  /**
+   * Rejects for a missing topic if ACLs apply to the caller. The controller's own error would
+   * suggest similar names, which may be hidden from the caller.
+   */
+  async #checkExists(caller: Caller, name: string): Promise<void> {
+    const { access, image, untilCurrent } = this.#deps;
+    if (access.isOpen(caller) || image().topicsByName.has(name)) return;
+    await untilCurrent();
+    existingTopic(this.#deps, caller, name);
+  }
+
+  async #settingsOf(name: string): Promise<readonly DescribedSetting[]> {
+    const { image, untilCurrent, defaults } = this.#deps;
+    checkTopicName(name);
+    await untilCurrent();
+    return describeTopicSettings(topicNamed(image(), name).config, defaults.topic);
+  }
+
+  #visibleSettings(
+    caller: Caller,
+    { name, config }: Pick<LiveTopic, 'name' | 'config'>,
+  ): readonly DescribedSetting[] | undefined {
+    const { access, defaults } = this.#deps;
+    if (!access.allows(caller, 'describeSettings', 'topic', name)) return undefined;
+    return describeTopicSettings(config, defaults.topic);
+  }
+
+  /**
+   * After a cluster restart, brokers register one by one. If there are fewer than `wanted`, this
+   * waits for them and retries, instead of failing at once.
+   */
+  async #whenRegistered<Answer>(wanted: number, ask: () => Promise<Answer>): Promise<Answer> {
+    const { clock, image } = this.#deps;
+    const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
+    for (;;) {
+      const { brokers } = image();
+      // Check for unregistered brokers before the request as well as after it. The last broker may
+      // register while the controller's INVALID_REPLICATION_FACTOR is on its way here. The later
+      // check alone would then give up, although a retry would succeed.
+      const wereMissing = this.mayYetRegister(wanted);
+      try {
+        return await ask();
+      } catch (error) {
+        const lacksBrokers =
+          error instanceof ApiError && error.code === 'INVALID_REPLICATION_FACTOR';
+        if (!lacksBrokers) throw error;
+        const leftMs = endMs - clock.monotonicMs();
+        if (leftMs <= 0 || !(wereMissing || this.mayYetRegister(wanted)))
+          throw lackOfBrokers(image(), wanted, error);
+        const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
+        // Wait until the brokers in the metadata change. Waiting for any metadata change would
+        // retry at once, because each attempt writes its own optimistic lock to the metadata.
+        await this.untilImage((changed) => changed.brokers !== brokers, waitMs);
+      }
+    }
+  }
+
+  /**
+   * Whether fewer than `wanted` brokers are available, but waiting may help: enough brokers are
+   * registered and only some are down, or this node has just started.
+   */
+  mayYetRegister(wanted: number = this.#deps.defaults.replicationFactor): boolean {
+    const image = this.#deps.image();
+    const known = [...image.brokers.keys()];
+    if (known.filter((id) => isEligible(image, id)).length >= wanted) return false;
+    const ageMs = this.#deps.clock.monotonicMs() - this.#startedMs;
+    return known.length >= wanted || ageMs < STARTING_MS;
+  }
+
+  /**
+   * Resolves when this broker's image satisfies `reached`, or after a timeout. This only helps
+   * clients to see their own changes.
+   */
+  untilImage(
+    reached: (image: ClusterImage) => boolean,
+    waitMs: number = IMAGE_WAIT_MS,
+  ): Promise<void> {
+    if (reached(this.#deps.image())) return Promise.resolve();
+    return new Promise((resume) => {
+      const timer = this.#deps.timers.after(waitMs, () => {
+        this.#waiters.delete(waiter);
+        resume();
+      });
+      const waiter: ImageWaiter = { reached, resume, timer };
+      this.#waiters.add(waiter);
+    });
+  }
+}
+
+function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): ApiError {
+  const registered = [...image.brokers.keys()].filter((id) => !image.decommissioning.has(id));
+  if (wanted < 1 || wanted > Math.min(registered.length, REPLICATION_FACTOR_MAX)) return refusal;
+  const advice = `${registered.length} are registered, so if one is restarting, try again when it is back`;
+  return new BrokersDown(refusal.code, `${refusal.message}; ${advice}`);
+}
+
+/**
+ * Throws unless the feature level lets clients choose the replicas of new partitions. An older
+ * controller would ignore the choice.
+ */
+function checkMayChoose({ features }: ClusterImage): void {
+  if (levelOf(features, METADATA_VERSION) >= CHOSEN_REPLICAS_LEVEL) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `choosing the replicas of new partitions needs ${METADATA_VERSION} ${CHOSEN_REPLICAS_LEVEL}: it is possible when ` +
+      'all nodes run a version that supports it; leave out the assignment',
+  );
+}
+
+/** Validates a client's replica assignment. Limits are checked before anything is copied. */
+function checkedAssignment(assignment: readonly (readonly number[])[]): BrokerId[][] {
+  checkCount('partitions', assignment.length);
+  const replicas = assignment.reduce((sum, each) => sum + each.length, 0);
+  checkCount('replicas', replicas, REQUEST_REPLICAS_MAX);
+  return assignment.map((ids) => ids.map(checkedBrokerId));
+}

@@ -1,0 +1,192 @@
+/**
+ * The admin calls for restore points and the state of the archive. This service checks rights and
+ * audits; the active controller does the work.
+ */
+import { checkedUuid } from '@relevo/base/checked-ids';
+import { uuidFromBytes } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import { ArchiveAdminClient, NO_STORE } from '@relevo/node/lifecycle/admin-archive';
+import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
+import type { Caller } from './caller.ts';
+import type { TopicUndoDeps } from './topic-undo.ts';
+
+export type BackupsDeps = Pick<TopicUndoDeps, 'access' | 'admin'> &
+  Pick<Ports, 'random'> &
+  ArchiveAdminDeps;
+
+type RequestOf<Call extends keyof ArchiveAdminClient> = Parameters<ArchiveAdminClient[Call]>[0];
+type AnswerOf<Call extends keyof ArchiveAdminClient> = ReturnType<ArchiveAdminClient[Call]>;
+
+export class Backups {
+  readonly #deps: BackupsDeps;
+  readonly #controller: ArchiveAdminClient;
+
+  constructor(deps: BackupsDeps) {
+    this.#deps = deps;
+    this.#controller = new ArchiveAdminClient(deps);
+  }
+
+  /**
+   * Describes the archive, with only the topics that the caller may describe. A caller without the
+   * right on the cluster gets nothing but those topics.
+   */
+  async describe(caller: Caller): AnswerOf<'describeArchive'> {
+    const { access } = this.#deps;
+    const state = await this.#controller.describeArchive();
+    const topics = state.topics.filter(({ topic }) =>
+      access.allows(caller, 'describeTopic', 'topic', topic),
+    );
+    if (access.allows(caller, 'describeBackups', 'cluster')) return { ...state, topics };
+    return { ...NO_STORE, store: state.store && '(hidden)', topics };
+  }
+
+  async list(caller: Caller): AnswerOf<'listPoints'> {
+    this.#deps.access.check(caller, 'describeBackups', 'cluster');
+    return this.#controller.listPoints();
+  }
+
+  async create(caller: Caller, allowPartial = false): AnswerOf<'createPoint'> {
+    const { access } = this.#deps;
+    access.check(caller, 'alterBackups', 'cluster');
+    return access.audited(
+      caller,
+      'createPoint',
+      {},
+      this.#controller.createPoint({ allowPartial }),
+    );
+  }
+
+  /**
+   * Runs one step of verifying a restore point. Verification downloads the whole point, which costs
+   * money, so the right to describe is not enough.
+   */
+  async verify(caller: Caller, request: RequestOf<'verifyPoint'>): AnswerOf<'verifyPoint'> {
+    const { access } = this.#deps;
+    access.check(caller, 'alterBackups', 'cluster');
+    const step = this.#controller.verifyPoint(request);
+    if (request.cursor !== '') return step;
+    return access.audited(caller, 'verifyPoint', { point: request.point }, step);
+  }
+
+  /**
+   * Restores the cluster from a restore point. That brings back users, ACLs, quotas and settings,
+   * so the caller needs the rights to change them.
+   */
+  async restoreCluster(
+    caller: Caller,
+    request: RequestOf<'restoreCluster'>,
+  ): AnswerOf<'restoreCluster'> {
+    const { access, admin } = this.#deps;
+    for (const operation of ['alterBackups', 'alterRights', 'alterSettings'] as const)
+      access.check(caller, operation, 'cluster');
+    // Copy the request for the audit log, so that the restore point `latest` can be replaced by its
+    // actual id once that is known.
+    const details = { ...request };
+    const restoring = this.#controller.restoreCluster(request).then((answer) => {
+      details.point = answer.point?.id ?? request.point;
+      return answer;
+    });
+    const restored = await access.audited(caller, 'restoreCluster', details, restoring);
+    if (!request.validateOnly)
+      await admin.untilImage(({ archive }) => archive?.restoredFrom === details.point);
+    return restored;
+  }
+
+  async restoreTopic(
+    caller: Caller,
+    request: RequestOf<'restoreTopicAt'>,
+  ): AnswerOf<'restoreTopicAt'> {
+    const { access, admin, random } = this.#deps;
+    const { point, topic } = request;
+    const newName = request.newName || topic;
+    checkNameLength(topic);
+    access.check(caller, 'restoreTopic', 'topic', topic);
+    admin.checkCreates(caller, newName);
+    const topicId =
+      request.topicId === '' ? uuidFromBytes(random.bytes(16)) : checkedUuid(request.topicId);
+    const count = access.beginMutation(caller);
+    const details = { point, name: topic, newName, topicId };
+    const restoring = this.#controller
+      .restoreTopicAt({
+        point,
+        topic,
+        newName,
+        topicId,
+      })
+      .then((answer) => {
+        details.point = answer.point;
+        return answer;
+      });
+    const restored = await access.audited(caller, 'restoreTopicAt', details, restoring);
+    count(restored.partitions);
+    await admin.untilImage(({ topicsById }) => topicsById.has(topicId));
+    return restored;
+  }
+
+  /**
+   * Lists the restore points that contain a topic. The right to delete the topic is enough: whoever
+   * may purge it may learn where its records remain.
+   */
+  async topicPoints(caller: Caller, topic: string): AnswerOf<'listTopicPoints'> {
+    this.#checkDeletes(caller, topic);
+    return this.#controller.listTopicPoints({ topic });
+  }
+
+  async eraseTopic(caller: Caller, topic: string): AnswerOf<'eraseTopic'> {
+    const { access, settings } = this.#deps;
+    this.#checkDeletes(caller, topic);
+    access.check(caller, 'alterBackups', 'cluster');
+    checkDeletionEnabled(settings.current);
+    return access.audited(
+      caller,
+      'eraseTopic',
+      { name: topic },
+      this.#controller.eraseTopic({ topic }),
+    );
+  }
+
+  /** Lists what a reset would give up. Topics that the caller may not describe are hidden. */
+  async planReset(caller: Caller): AnswerOf<'planReset'> {
+    const { access } = this.#deps;
+    access.check(caller, 'describeBackups', 'cluster');
+    const { losses } = await this.#controller.planReset();
+    const hidden = { topic: '(hidden)', partition: 0, startOffset: 0, endOffset: -1 };
+    return {
+      losses: losses.map((loss) =>
+        access.allows(caller, 'describeTopic', 'topic', loss.topic) ? loss : hidden,
+      ),
+    };
+  }
+
+  async reset(caller: Caller, request: RequestOf<'resetArchive'>): AnswerOf<'resetArchive'> {
+    const { access } = this.#deps;
+    access.check(caller, 'alterBackups', 'cluster');
+    return access.audited(caller, 'resetArchive', request, this.#controller.resetArchive(request));
+  }
+
+  async folders(caller: Caller): AnswerOf<'listFolders'> {
+    this.#deps.access.check(caller, 'describeBackups', 'cluster');
+    return this.#controller.listFolders();
+  }
+
+  async release(caller: Caller, request: RequestOf<'releaseFolder'>): AnswerOf<'releaseFolder'> {
+    const { access, settings } = this.#deps;
+    access.check(caller, 'alterBackups', 'cluster');
+    checkDeletionEnabled(settings.current);
+    return access.audited(
+      caller,
+      'releaseFolder',
+      request,
+      this.#controller.releaseFolder(request),
+    );
+  }
+
+  #checkDeletes(caller: Caller, topic: string): void {
+    const { access } = this.#deps;
+    checkNameLength(topic);
+    if (!access.holdsOnCluster(caller, 'deleteTopic'))
+      access.check(caller, 'deleteTopic', 'topic', topic);
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * Admin calls to rebalance the cluster, decommission or degrade a broker, and ask whether it can stop.
+ * Any node authorizes them, and forwards them to the active controller.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { checkDegradationLevel } from '@relevo/controller/degradation';
+import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { Caller } from './caller.ts';
+import { untilMovesLevel } from './moves.ts';
+import type { MovesDeps } from './moves.ts';
+
+type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'degradeBroker' | 'canStop';
+type RequestOf<One extends Call> = Parameters<ControllerAdminClient[One]>[0];
+type AnswerOf<One extends Call> = ReturnType<ControllerAdminClient[One]>;
+
+export class Balancing {
+  readonly #deps: MovesDeps;
+
+  constructor(deps: MovesDeps) {
+    this.#deps = deps;
+  }
+
+  async rebalance(caller: Caller, request: RequestOf<'rebalance'>): AnswerOf<'rebalance'> {
+    const changes = request.execute || request.cancel;
+    this.#deps.access.check(caller, changes ? 'alterCluster' : 'describeCluster', 'cluster');
+    await untilMovesLevel(this.#deps);
+    const plan = this.#deps.controller.for(caller).rebalance(request);
+    return changes ? this.#deps.access.audited(caller, 'rebalance', request, plan) : plan;
+  }
+
+  async decommission(
+    caller: Caller,
+    request: RequestOf<'decommissionBroker'>,
+  ): AnswerOf<'decommissionBroker'> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    checkId(request.brokerId);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.access.audited(
+      caller,
+      'decommissionBroker',
+      request,
+      this.#deps.controller.for(caller).decommissionBroker(request),
+    );
+  }
+
+  async planDecommission(
+    caller: Caller,
+    request: RequestOf<'planDecommission'>,
+  ): AnswerOf<'planDecommission'> {
+    const { access, freshness, image, controller } = this.#deps;
+    access.check(caller, 'alterCluster', 'cluster');
+    checkId(request.brokerId);
+    await freshness.untilCurrent();
+    if (levelOf(image().features, METADATA_VERSION) < VACANT_VOTES_LEVEL) {
+      throw new ApiError(
+        'UNSUPPORTED_VERSION',
+        `a dry run of a decommission needs ${METADATA_VERSION} ${VACANT_VOTES_LEVEL}: upgrade all nodes first`,
+      );
+    }
+    return controller.planDecommission(request);
+  }
+
+  async degrade(caller: Caller, request: RequestOf<'degradeBroker'>): AnswerOf<'degradeBroker'> {
+    const { access, freshness, image, controller } = this.#deps;
+    access.check(caller, 'alterCluster', 'cluster');
+    checkId(request.brokerId);
+    await freshness.untilCurrent();
+    checkDegradationLevel(image());
+    const done = controller.for(caller).degradeBroker(request);
+    return access.audited(caller, 'degradeBroker', request, done);
+  }
+
+  async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    checkId(request.brokerId);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.controller.canStop(request);
+  }
+}
+
+function checkId(id: number): void {
+  if (id < 0) throw new ApiError('INVALID_REQUEST', `${id} is not a broker id`);
+}

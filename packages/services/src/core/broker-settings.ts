@@ -1,0 +1,105 @@
+/** Describes the settings of this node, and changes those of any node or of the cluster through the active controller. */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { checkBrokerSettingsLevel } from '@relevo/controller/broker-setting-commands';
+import type { ClusterImage } from '@relevo/controller/image';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import { checkSecurityLevel } from '@relevo/controller/security-commands';
+import type { NodeSettings } from '@relevo/node/config/node-settings';
+import { checkOwnRules, checkSettingName } from '@relevo/node/config/setting-checks';
+import { describeSettings } from '@relevo/node/config/setting-descriptions';
+import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { Access } from './access.ts';
+import type { Admin } from './admin.ts';
+import type { Caller } from './caller.ts';
+import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { PresentSettings, WholeValues } from './setting-changes.ts';
+
+export interface BrokerSettingsDeps {
+  readonly access: Access;
+  readonly settings: NodeSettings;
+  readonly image: () => ClusterImage;
+  readonly controller: Pick<ControllerAdminClient, 'for'>;
+  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+}
+
+export class BrokerSettings {
+  readonly #deps: BrokerSettingsDeps;
+
+  constructor(deps: BrokerSettingsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Describes the settings of this node if `broker` is its id, or of the cluster if `broker` is
+   * undefined. An empty `names` means all settings.
+   */
+  async describe(
+    caller: Caller,
+    broker: number | undefined,
+    names: readonly string[] = [],
+  ): Promise<readonly DescribedBrokerSetting[]> {
+    const { access, settings, image, freshness } = this.#deps;
+    access.check(caller, 'describeSettings', 'cluster');
+    const own = settings.configured['node.id'];
+    if (broker !== undefined && broker !== own) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `this is broker ${own}, which does not know the settings of broker ${broker}: send the request to broker ${broker}`,
+      );
+    }
+    const wanted = distinct('settings', names);
+    for (const name of wanted) checkSettingName(name);
+    await freshness.untilCurrent().catch((error: unknown) => {
+      // If no controller answers, the node can still describe the settings that it runs with.
+      if (!(error instanceof ApiError)) throw error;
+    });
+    const all = describeSettings(settings.configured, image(), ownerOf(broker));
+    return all.filter(({ name }) => wanted.length === 0 || wanted.includes(name));
+  }
+
+  /**
+   * Atomically changes the settings of a broker, or of the cluster if `broker` is undefined.
+   * `wanted` may be a function of the stored values. Resolves when this node has the change; other
+   * nodes may lag behind.
+   */
+  async alter(
+    caller: Caller,
+    broker: number | undefined,
+    wanted: WholeValues | ((present: PresentSettings) => WholeValues),
+    validateOnly: boolean,
+  ): Promise<void> {
+    const { access, image, controller, admin, freshness } = this.#deps;
+    access.check(caller, 'alterSettings', 'cluster');
+    const owner = ownerOf(broker);
+    await freshness.untilCurrent();
+    checkBrokerSettingsLevel(image());
+    const stored = [...(image().brokerSettings.get(owner) ?? [])];
+    const present = stored.map(([name, value]) => ({ name, value, isDefault: false }));
+    const { set, unset } = typeof wanted === 'function' ? wanted(present) : wanted;
+    checkCount('settings', set.size + unset.length, SETTINGS_MAX);
+    if (caller.protocol !== 'kafka') checkOwnRules(set, image());
+    if (set.has('acl.mode') || unset.includes('acl.mode')) {
+      access.check(caller, 'alterRights', 'cluster');
+      checkSecurityLevel(image());
+    }
+    const change = { brokerId: owner, set, unset, validateOnly };
+    const changedAt = await access.audited(
+      caller,
+      'alterBrokerSettings',
+      change,
+      controller.for(caller).alterBrokerSettings(change),
+    );
+    await admin.untilImage(({ index }) => index >= changedAt);
+  }
+}
+
+function ownerOf(broker: number | undefined): BrokerId {
+  if (broker === undefined) return ALL_BROKERS;
+  if (broker >= 0 && broker < 2 ** 31) return brokerId(broker);
+  throw new ApiError('INVALID_REQUEST', `${broker} is not a broker id`);
+}

@@ -1,0 +1,48 @@
+import { ERRORS } from '@relevo/base/errors';
+import type { ApiError } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
+import type { Principal } from '@relevo/base/ports';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import type { Actor } from '@relevo/base/rights';
+import type { Caller } from '@relevo/node/peers/calls/common';
+
+export type { Caller };
+
+export const userOf = (principal: Principal): string =>
+  principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
+
+export function actorOf({ principal, host = '' }: Caller): Actor {
+  const { roles = [], isAdmin = false } = principal.kind === 'user' ? principal : {};
+  return { user: userOf(principal), roles, isAdmin, host };
+}
+
+/**
+ * Makes a caller from a stored identity, for work that a broker does on behalf of a client that may
+ * be gone.
+ */
+export const callerFor = ({ user: name, roles, isAdmin, host }: Actor): Caller => ({
+  principal: { kind: 'user', name, roles, isAdmin },
+  listener: '',
+  address: host,
+  host,
+  clientId: '',
+  protocol: 'cluster',
+});
+
+/** Normalizes an IPv6 address, which has many spellings. Other hosts are returned unchanged. */
+export const canonicalHost = (host: string): string =>
+  host.includes(':') && URL.canParse(`x://[${host}]`)
+    ? new URL(`x://[${host}]`).hostname.slice(1, -1)
+    : host;
+
+/**
+ * The error that ends a stream whose caller has lost a right or its login. A lost login is reported
+ * like a broken connection: requests may be in flight, and an authentication error would wrongly
+ * say that they had no effect.
+ */
+export class Revocation extends RpcError {
+  constructor({ code, message }: ApiError) {
+    const isRight = ERRORS[code].status === 'PERMISSION_DENIED';
+    super(isRight ? 'PERMISSION_DENIED' : 'UNAVAILABLE', message, isRight ? { code } : {});
+  }
+}

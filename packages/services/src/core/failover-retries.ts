@@ -1,0 +1,24 @@
+/** Retries during a failover, for services whose clients have no SDK that would repeat a call. */
+import { ERRORS } from '@relevo/base/errors';
+import type { ApiError } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import { retrying } from '@relevo/node/coordinators/retries';
+
+/** How long a call is retried. This is longer than any failover takes. */
+const RETRY_TIMEOUT_MS = 10_000;
+
+export type RetryDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
+
+/** Repeats `call` after errors that a failover causes. A missing topic or a full broker is reported at once. */
+export function withRetries<Result>(
+  deps: RetryDeps,
+  call: () => Promise<Result>,
+  signal?: AbortSignal,
+): Promise<Result> {
+  const endMs = deps.clock.monotonicMs() + RETRY_TIMEOUT_MS;
+  const shouldContinue = ({ code }: ApiError): boolean =>
+    !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) &&
+    signal?.aborted !== true &&
+    deps.clock.monotonicMs() < endMs;
+  return retrying(deps, shouldContinue, call);
+}

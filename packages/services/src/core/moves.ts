@@ -1,0 +1,126 @@
+/**
+ * Starts, cancels and lists partition reassignments ("moves") for clients of any protocol. Any
+ * broker accepts the calls, and forwards changes to the active controller.
+ */
+import type { MoveOutcome } from '@relevo/controller/commands';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkMovesLevel } from '@relevo/controller/move-commands';
+import { addingOf, removingOf } from '@relevo/controller/moves';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import { checkCount, distinct } from './request-limits.ts';
+
+export type { MoveOutcome };
+
+/** Limit for the total number of replicas in one reassignment request. */
+const REPLICAS_MAX = 200_000;
+
+export interface MovesDeps {
+  readonly controller: ControllerAdminClient;
+  readonly image: () => ClusterImage;
+  readonly freshness: MetadataFreshness;
+  readonly access: Access;
+}
+
+/** The ongoing reassignment of one partition, in the terms of KIP-455. */
+export interface Reassignment {
+  readonly partition: number;
+  readonly replicas: readonly number[];
+  readonly adding: readonly number[];
+  readonly removing: readonly number[];
+}
+
+type RequestOf<Call extends keyof ControllerAdminClient> = Parameters<
+  ControllerAdminClient[Call]
+>[0];
+
+export class Moves {
+  readonly #deps: MovesDeps;
+
+  constructor(deps: MovesDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Starts, retargets or cancels partition reassignments. Returns one outcome per partition, in the
+   * order of the request.
+   */
+  async alter(caller: Caller, wanted: RequestOf<'alterMoves'>): Promise<readonly MoveOutcome[]> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    const { partitions } = wanted;
+    checkCount('partitions', partitions.length);
+    const count = partitions.reduce((sum, { replicas }) => sum + replicas.length, 0);
+    checkCount('replicas', count, REPLICAS_MAX);
+    for (const { topic } of partitions) checkNameLength(topic);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.access.audited(
+      caller,
+      'alterMoves',
+      wanted,
+      this.#deps.controller.for(caller).alterMoves(wanted),
+    );
+  }
+
+  async setReplicationFactor(
+    caller: Caller,
+    wanted: RequestOf<'setReplicationFactor'>,
+  ): ReturnType<ControllerAdminClient['setReplicationFactor']> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    checkNameLength(wanted.topic);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.access.audited(
+      caller,
+      'setReplicationFactor',
+      wanted,
+      this.#deps.controller.for(caller).setReplicationFactor(wanted),
+    );
+  }
+
+  /**
+   * Lists the partition reassignments of `topics`, or of all topics if the list is empty, with the
+   * progress that the active controller knows.
+   */
+  async list(
+    caller: Caller,
+    topics: readonly string[],
+  ): ReturnType<ControllerAdminClient['listMoves']> {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    const names = distinct('topics', topics);
+    for (const name of names) checkNameLength(name);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.controller.listMoves(names);
+  }
+
+  /**
+   * Returns the ongoing reassignments by topic name; topics without any are left out. Includes
+   * every change that was answered before this call.
+   */
+  async reassignments(caller: Caller): Promise<ReadonlyMap<string, readonly Reassignment[]>> {
+    const { access, freshness, image } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    await freshness.untilCurrent();
+    const found = new Map<string, readonly Reassignment[]>();
+    for (const { name, partitions } of image().topicsById.values()) {
+      const moving = partitions.flatMap((known, partition) => {
+        if (known.move === undefined) return [];
+        const { replicas } = known;
+        return [{ partition, replicas, adding: addingOf(known), removing: removingOf(known) }];
+      });
+      if (moving.length > 0) found.set(name, moving);
+    }
+    return found;
+  }
+}
+
+/**
+ * Rejects unless the cluster's feature level supports partition reassignments, because an older
+ * controller does not know the calls for them.
+ */
+export async function untilMovesLevel({ image, freshness }: MovesDeps): Promise<void> {
+  if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await freshness.untilCurrent();
+  checkMovesLevel(image());
+}

@@ -1,0 +1,114 @@
+/**
+ * Questions about the logs that this broker leads, and the deletion of their oldest records. Each
+ * partition of a request has its own outcome, in order. A request with too many partitions rejects
+ * with INVALID_REQUEST.
+ */
+import { defined } from '@relevo/base/assert';
+import type { ClientPartition, Deletion, TopicRef } from '@relevo/node/peers/calls/records';
+import type {
+  DeletionOutcome,
+  EpochOutcome,
+  EpochQuery,
+  FoundOffset,
+  KnownProducer,
+  OffsetOutcome,
+  OffsetQuery,
+  PartitionAddress,
+  PartitionIo,
+  ReadRefusal,
+} from '@relevo/replicas/partition-io';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import type { Operation } from './operations.ts';
+import { checkCount } from './request-limits.ts';
+import type { Topics } from './topics.ts';
+
+export type { DeletionOutcome, FoundOffset, OffsetOutcome, OffsetQuery, ReadRefusal };
+
+export interface OffsetsDeps {
+  readonly topics: Pick<Topics, 'refusal' | 'nameOf'>;
+  readonly access: Access;
+  readonly partitions: PartitionIo;
+}
+
+export class Offsets {
+  readonly #deps: OffsetsDeps;
+
+  constructor(deps: OffsetsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Looks up the first offset, the end offset or the offset for a time, as Kafka's ListOffsets
+   * does.
+   */
+  list(
+    caller: Caller,
+    queries: readonly (OffsetQuery & TopicRef)[],
+  ): Promise<readonly OffsetOutcome[]> {
+    const { partitions } = this.#deps;
+    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
+  }
+
+  /**
+   * Returns the last stable offset of a partition that this broker leads, also if its topic is
+   * hidden. For other services: no right is checked.
+   */
+  hiddenEnd(at: PartitionAddress): number | undefined {
+    const { partitions } = this.#deps;
+    return partitions.knowsCommitted(at)
+      ? partitions.ledForMarkers(at)?.lastStableOffset
+      : undefined;
+  }
+
+  /** Looks up the end offsets of leader epochs, as Kafka's OffsetForLeaderEpoch does (KIP-101). */
+  epochEnds(
+    caller: Caller,
+    queries: readonly (EpochQuery & TopicRef)[],
+  ): Promise<readonly EpochOutcome[]> {
+    const { partitions } = this.#deps;
+    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
+  }
+
+  /** Lists the producers that a partition knows, least recently active first. */
+  producers(caller: Caller, at: ClientPartition): readonly KnownProducer[] | ReadRefusal {
+    const { topics, partitions } = this.#deps;
+    return topics.refusal(caller, 'describeProducers', at) ?? partitions.producers(at);
+  }
+
+  /**
+   * Deletes the records before the given offsets. Resolves when neither a crash nor a failover can
+   * bring the records back.
+   */
+  deleteRecords(
+    caller: Caller,
+    deletions: readonly Deletion[],
+    timeoutMs: number,
+  ): Promise<readonly DeletionOutcome[]> {
+    const deleteIn = (at: Deletion): Promise<DeletionOutcome> =>
+      new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
+    return this.#each(caller, 'deleteRecords', deletions, (all) => {
+      const { access, topics } = this.#deps;
+      const named = all.map(({ topicId, partition, before }) => ({
+        topic: topics.nameOf(topicId),
+        partition,
+        before,
+      }));
+      const outcomes = Promise.all(all.map(deleteIn));
+      return all.length === 0 ? outcomes : access.audited(caller, 'deleteRecords', named, outcomes);
+    });
+  }
+
+  async #each<Target extends TopicRef, Outcome>(
+    caller: Caller,
+    operation: Operation,
+    targets: readonly Target[],
+    carryOut: (allowed: readonly Target[]) => Promise<readonly Outcome[]>,
+  ): Promise<readonly (Outcome | ReadRefusal)[]> {
+    checkCount('partitions', targets.length);
+    const refusals = targets.map((target) => this.#deps.topics.refusal(caller, operation, target));
+    const outcomes = await carryOut(targets.filter((_, at) => refusals[at] === undefined));
+    let next = 0;
+    return refusals.map((refusal) => refusal ?? defined(outcomes[next++], 'an outcome'));
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Issues producer ids from a block that the controller has allocated to this broker. A new block is
+ * requested when the last one is used up; concurrent callers wait for the same response. Unused ids
+ * of a stopped broker are lost, never reused: invariant I0 demands that no id is issued twice.
+ *
+ * A request for the next epoch of an existing id is refused, because no broker could tell the id's
+ * owner from somebody who has guessed the id. Instead, the owner increments the epoch
+ * itself, as Kafka's producers without a transactional id do (KIP-360), and the partitions fence
+ * older epochs.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Random } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import {
+  FIRST_PRODUCER_ID,
+  isProducerIdIssued,
+  producerIdOf,
+  restoreFence,
+} from '@relevo/controller/producer-id-commands';
+import { markedId } from '@relevo/domain/lasting-ids';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+
+export interface ProducerIdBlock {
+  readonly first: number;
+  readonly count: number;
+}
+
+/** The producer id and epoch by which partitions identify a producer. */
+export interface NewProducer {
+  readonly id: number;
+  readonly epoch: number;
+}
+
+export interface ProducerIdsDeps {
+  readonly random: Random;
+  readonly access: Access;
+  readonly allocate: () => Promise<ProducerIdBlock>;
+  readonly image: () => ClusterImage;
+}
+
+export class ProducerIds {
+  readonly #deps: ProducerIdsDeps;
+  #next = 0;
+  #end = 0;
+  /**
+   * The restore point (backup) that the cluster was last restored from. After a new restore, this
+   * broker drops its block of unused producer ids, because the restored logs may contain ids from
+   * the same range.
+   */
+  #restoredFrom = '';
+  #asking: Promise<void> | undefined;
+
+  constructor(deps: ProducerIdsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Gives a client a new producer id. `id` and `epoch` must be -1: a request for a new epoch of an
+   * existing id is rejected. So is a producer whose `formerId` a restore has fenced.
+   */
+  async init(caller: Caller, id = -1, epoch = -1, formerId = -1): Promise<NewProducer> {
+    const { access } = this.#deps;
+    if (!access.allowsSome(caller, 'initProducer', 'topic'))
+      access.check(caller, 'initProducer', 'cluster');
+    if (id !== -1) throw this.#refusal(id);
+    const fence = restoreFence(this.#deps.image(), formerId);
+    if (fence !== undefined) throw fence;
+    if (epoch === -1) return this.take();
+    const message = `producer epoch ${epoch} without a producer id: omit both to get a new id`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+
+  /** Returns an unused producer id and its first epoch. For other services: no right is checked. */
+  async take({ isLasting = false }: { readonly isLasting?: boolean } = {}): Promise<NewProducer> {
+    const { restoredFrom = '' } = this.#deps.image().archive ?? {};
+    if (restoredFrom !== this.#restoredFrom) this.#end = 0;
+    this.#restoredFrom = restoredFrom;
+    while (this.#next >= this.#end) {
+      this.#asking ??= this.#refill().finally(() => {
+        this.#asking = undefined;
+      });
+      await this.#asking;
+    }
+    const id = producerIdOf(this.#next++, this.#deps.random.float());
+    return { id: markedId(id, isLasting), epoch: 0 };
+  }
+
+  async #refill(): Promise<void> {
+    const { first, count } = await this.#deps.allocate();
+    this.#next = Math.max(first, FIRST_PRODUCER_ID);
+    this.#end = first + count;
+  }
+
+  #refusal(id: number): ApiError {
+    if (!isProducerIdIssued(this.#deps.image(), id)) {
+      const message = `producer id ${id} has not been issued: omit it to get a new one`;
+      return new ApiError('UNKNOWN_PRODUCER_ID', message);
+    }
+    const message =
+      `producer id ${id} is already in use and cannot be requested again: its owner increments the ` +
+      'epoch itself (sequences restart at 0); omit the id to get a new one';
+    return new ApiError('INVALID_PRODUCER_EPOCH', message);
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * Serves produce requests for clients of any protocol: limits, metrics, and back-pressure. The
+ * protocol packages in ../doors convert requests and responses.
+ *
+ * The bytes of unanswered batches are limited for the whole broker. `ProducerGate` pauses
+ * connections, so that flow control slows their producers down.
+ */
+import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
+import type { ClientPartition } from '@relevo/node/peers/calls/records';
+import type {
+  Acks,
+  AppendOptions,
+  AppendOutcome,
+  AppendRefusal,
+  PartitionIo,
+  RecordCheck,
+} from '@relevo/replicas/partition-io';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import { ProducerGate } from './producer-gate.ts';
+import type { ProducerOutlet, ProducerPool } from './producer-gate.ts';
+import type { Topics } from './topics.ts';
+
+export type { AppendOutcome, AppendRefusal };
+
+/** Default limit for the bytes of unanswered batches on a broker (`inFlightBytesMax`). */
+export const IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
+export const PRODUCE_TIMEOUT_DEFAULT_MS = 30_000;
+export const PRODUCE_TIMEOUT_MAX_MS = 300_000;
+/** Histogram buckets for produce latency, in seconds: 0.1 ms to 10 s, in factors of about three. */
+const LATENCY_BUCKETS: readonly number[] = [
+  0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
+];
+
+export interface ProduceRequest extends ClientPartition {
+  /** The leader epoch that the client knows; -1: do not check. */
+  readonly leaderEpoch: number;
+  /** -1 (all in-sync replicas), 1 (the leader) or 0 (no answer). Any other value is refused. */
+  readonly acks: number;
+  /** Timeout for the replicas, in ms; 0: the default. */
+  readonly timeoutMs: number;
+  readonly producerKind?: AppendOptions['producerKind'];
+  /** The producer's transactional id. Missing or empty if the batch is not in a transaction. */
+  readonly transactionalId?: string;
+  /**
+   * Set if the producer adds partitions to its transaction itself (transaction.version 1), so that
+   * the broker only verifies it. Default: false.
+   */
+  readonly verifyOnly?: boolean;
+  /** Validates the records before the append. Default: the topic's schema check, if it has one. */
+  readonly check?: RecordCheck | undefined;
+  /** One record batch. The broker owns it from now on. */
+  readonly batch: Uint8Array;
+}
+
+/** Appends a batch that has a transactional id, once its coordinator agrees. */
+interface TransactionalPath {
+  append(
+    request: ProduceRequest,
+    options: AppendOptions,
+    done: (outcome: AppendOutcome) => void,
+  ): void;
+}
+
+export interface ProducesDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly metrics: Metrics;
+  /** Gets to know how long producers are paused. */
+  readonly threadBudget?: Pick<ThreadBudget, 'usage'>;
+  readonly access: Access;
+  readonly topics: Pick<Topics, 'refusal'>;
+  readonly partitions: Pick<PartitionIo, 'append'>;
+  readonly checkFor?: (caller: Caller, topicId: string) => RecordCheck | undefined;
+  /**
+   * Limit for the bytes of unanswered batches, above which producers are paused. Default: 64 MiB.
+   */
+  readonly inFlightBytesMax?: number | undefined;
+}
+
+export class Produces {
+  readonly #deps: ProducesDeps;
+  readonly #requests: Counter;
+  readonly #errors: Counter;
+  readonly #seconds: Histogram;
+  /**
+   * Back-pressure for clients. It counts all unanswered bytes, also those forwarded to other
+   * brokers.
+   */
+  readonly #inFlight: ProducerGate;
+  /**
+   * Back-pressure for other brokers. It counts only batches appended here, not forwarded ones: if
+   * two brokers paused each other because of forwarded bytes, neither would ever answer.
+   */
+  readonly #appended: ProducerGate;
+  #lastArrivalMs = -Infinity;
+  #transactional: TransactionalPath | undefined;
+
+  constructor(deps: ProducesDeps) {
+    this.#deps = deps;
+    const bytesMax = deps.inFlightBytesMax ?? IN_FLIGHT_BYTES_MAX;
+    this.#inFlight = new ProducerGate(bytesMax, deps, deps.threadBudget?.usage);
+    this.#appended = new ProducerGate(bytesMax, deps);
+    const { metrics } = deps;
+    this.#requests = metrics.counter(
+      'relevo_produce_requests_total',
+      'Batches received from producers.',
+    );
+    this.#errors = metrics.counter(
+      'relevo_produce_errors_total',
+      'Batches answered with an error.',
+    );
+    this.#seconds = metrics.histogram(
+      'relevo_produce_seconds',
+      'Time from the arrival of a batch to its acknowledgement.',
+      LATENCY_BUCKETS,
+    );
+    metrics.measure(
+      'relevo_produce_in_hand_bytes',
+      'Bytes of batches received and not answered yet.',
+      () => [{ value: this.#inFlight.bytes }],
+    );
+  }
+
+  /**
+   * Sets the handler for transactional batches. Called once, before the node starts. Without a
+   * handler, partitions refuse all such batches.
+   */
+  useTransactions(path: TransactionalPath): void {
+    this.#transactional = path;
+  }
+
+  /** When the last batch came, on the monotonic clock. */
+  get lastArrivalMs(): number {
+    return this.#lastArrivalMs;
+  }
+
+  get inFlightBytes(): number {
+    return this.#inFlight.bytes;
+  }
+
+  /**
+   * Pauses `outlet` while there are too many unanswered bytes. Returns a function that detaches it.
+   */
+  attach(outlet: ProducerOutlet): () => void {
+    return this.#inFlight.attach(outlet);
+  }
+
+  /** Like `attach`, for writes that reach their leaders through the relay. */
+  pool(onRelease: () => void): ProducerPool {
+    return this.#inFlight.pool(onRelease);
+  }
+
+  /**
+   * Like `attach`, for a stream on which another broker forwards its clients' batches. Only bytes
+   * that are appended here can pause it.
+   */
+  attachBroker(outlet: ProducerOutlet): () => void {
+    return this.#appended.attach(outlet);
+  }
+
+  /**
+   * Counts a produce request that is forwarded to another broker towards this broker's in-flight
+   * bytes. Call the returned function to release the bytes when the request is answered.
+   */
+  passOn(bytes: number, from?: ProducerOutlet): () => void {
+    const release = this.#inFlight.take(bytes, from);
+    let isOpen = true;
+    return () => {
+      if (isOpen) release();
+      isOpen = false;
+    };
+  }
+
+  /**
+   * Returns the authorization error for a write, or undefined if the caller may write. `produce`
+   * makes this check itself.
+   */
+  refusal(
+    caller: Caller,
+    request: Pick<ProduceRequest, 'topicId' | 'topic' | 'transactionalId'>,
+  ): AppendRefusal | undefined {
+    const { access, topics } = this.#deps;
+    const { transactionalId: id = '' } = request;
+    const refusal =
+      (id === '' ? undefined : access.refusal(caller, 'produce', 'transactionalId', id)) ??
+      topics.refusal(caller, 'produce', request);
+    return (
+      refusal && { kind: 'refused', code: refusal.code, message: refusal.message, written: 'no' }
+    );
+  }
+
+  /** Appends one batch. `done` is called once, possibly within this call. `from` is the attached connection that sent it. */
+  produce(
+    caller: Caller,
+    request: ProduceRequest,
+    done: (outcome: AppendOutcome) => void,
+    from?: ProducerOutlet,
+  ): void {
+    const arrivedMs = this.#deps.clock.monotonicMs();
+    const bytes = request.batch.length;
+    this.#lastArrivalMs = arrivedMs;
+    this.#requests.add(1);
+    const releaseInFlight = this.#inFlight.take(bytes, from);
+    const releaseAppended = this.#appended.take(bytes);
+    const settled = (outcome: AppendOutcome): void => {
+      releaseAppended();
+      releaseInFlight(request.acks === -1 && outcome.kind === 'appended');
+      if (outcome.kind === 'refused') this.#errors.add(1);
+      else this.#seconds.observe((this.#deps.clock.monotonicMs() - arrivedMs) / 1000);
+      done(outcome);
+    };
+    const refusal = this.refusal(caller, request);
+    if (refusal !== undefined) {
+      settled(refusal);
+      return;
+    }
+    const { acks } = request;
+    if (!isAcks(acks)) {
+      const message = `acks is ${acks}: use -1 (all in-sync replicas), 1 (the leader) or 0 (none)`;
+      settled({ kind: 'refused', code: 'INVALID_REQUIRED_ACKS', message, written: 'no' });
+      return;
+    }
+    const options: AppendOptions = {
+      origin: 'client',
+      acks,
+      leaderEpoch: request.leaderEpoch,
+      timeoutMs:
+        request.timeoutMs === 0
+          ? PRODUCE_TIMEOUT_DEFAULT_MS
+          : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
+      producerKind: request.producerKind ?? 'sdk',
+      check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
+    };
+    const { transactionalId = '' } = request;
+    if (transactionalId === '' || this.#transactional === undefined) {
+      this.#deps.partitions.append(request, request.batch, options, settled);
+    } else {
+      this.#transactional.append(request, options, settled);
+    }
+  }
+}
+
+const isAcks = (acks: number): acks is Acks => acks === -1 || acks === 0 || acks === 1;

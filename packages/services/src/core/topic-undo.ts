@@ -1,0 +1,125 @@
+/** Lists, restores and purges deleted topics. Rights are checked on the name that a topic had. */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { HiddenTopic } from '@relevo/controller/image';
+import { oldestFirst } from '@relevo/controller/purge-policy';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import { limitedUndoMs } from '@relevo/node/config/erasure-limits';
+import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { Admin, AdminDeps } from './admin.ts';
+import type { Caller } from './caller.ts';
+
+export interface TopicUndoDeps extends Pick<AdminDeps, 'access' | 'controller' | 'image'> {
+  readonly admin: Admin;
+  readonly settings: NodeSettings;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+}
+
+interface NamedTopic {
+  readonly topic: string;
+  /** The id of the topic. In a request, an empty id matches any deleted topic with the name. */
+  readonly topicId: string;
+}
+
+interface RestoredTopic extends NamedTopic {
+  readonly partitions: number;
+}
+
+interface DeletedTopic extends RestoredTopic {
+  readonly deletedMs: number;
+  readonly expiresMs: number;
+  readonly offlinePartitions: number;
+}
+
+const LIST_HINT = 'see "relevo topic list --deleted"';
+
+export class TopicUndo {
+  readonly #deps: TopicUndoDeps;
+
+  constructor(deps: TopicUndoDeps) {
+    this.#deps = deps;
+  }
+
+  /** The deleted topics that the caller may describe, oldest first. */
+  async list(caller: Caller): Promise<DeletedTopic[]> {
+    const { access, image, freshness } = this.#deps;
+    await freshness.untilCurrent();
+    return oldestFirst(image())
+      .filter(({ deletion }) => access.allows(caller, 'describeTopic', 'topic', deletion.name))
+      .map(({ id, partitions, deletion: { name, deletedMs } }) => ({
+        topic: name,
+        topicId: id,
+        partitions: partitions.length,
+        deletedMs,
+        expiresMs: deletedMs + this.#periodMs,
+        offlinePartitions: partitions.filter(({ leader }) => leader === NO_BROKER).length,
+      }));
+  }
+
+  /** Restores a deleted topic under `newName`, or under its old name if `newName` is empty. */
+  async restore(
+    caller: Caller,
+    wanted: NamedTopic & { readonly newName: string },
+  ): Promise<RestoredTopic> {
+    const { access, admin, controller, image, freshness } = this.#deps;
+    const { topic: name } = wanted;
+    const newName = wanted.newName === '' ? name : wanted.newName;
+    checkNameLength(name);
+    access.check(caller, 'restoreTopic', 'topic', name);
+    admin.checkCreates(caller, newName);
+    await freshness.untilCurrent();
+    const live = image().topicsByName.get(newName);
+    // The topic is restored already: this is a retry by a caller that missed the first answer.
+    if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
+      return { topic: newName, topicId: live.id, partitions: live.partitions.length };
+    const [{ id: topicId, deletion, partitions }, ...others] = this.#find(wanted);
+    // If several deleted topics had this name, the caller must choose. The latest is no safe
+    // default: it is often an empty topic that a client's request has auto-created.
+    if (others.length > 0) {
+      const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    const count = access.beginMutation(caller);
+    const restoring = controller
+      .for(caller)
+      .restoreTopic({ topicId, deletedMs: deletion.deletedMs }, newName);
+    await access.audited(caller, 'restoreTopic', { name, newName, topicId }, restoring);
+    count(partitions.length);
+    await admin.untilImage(({ topicsById }) => topicsById.has(topicId));
+    return { topic: newName, topicId, partitions: partitions.length };
+  }
+
+  async purge(caller: Caller, wanted: NamedTopic): Promise<void> {
+    const { access, controller, settings, freshness } = this.#deps;
+    const { topic: name } = wanted;
+    checkNameLength(name);
+    if (!access.holdsOnCluster(caller, 'deleteTopic'))
+      access.check(caller, 'deleteTopic', 'topic', name);
+    checkDeletionEnabled(settings.current);
+    await freshness.untilCurrent();
+    for (const { id: topicId, deletion } of this.#find(wanted)) {
+      const purging = controller.for(caller).purgeTopic({ topicId, deletedMs: deletion.deletedMs });
+      await access.audited(caller, 'purgeTopic', { name, topicId }, purging);
+    }
+  }
+
+  get #periodMs(): number {
+    const { image, settings } = this.#deps;
+    return limitedUndoMs(image(), settings.current);
+  }
+
+  #find({ topic, topicId }: NamedTopic): [HiddenTopic, ...HiddenTopic[]] {
+    const [first, ...others] = oldestFirst(this.#deps.image()).filter(
+      ({ id, deletion }) => deletion.name === topic && (topicId === '' || topicId === id),
+    );
+    if (first !== undefined) return [first, ...others];
+    const hint =
+      this.#periodMs > 0
+        ? LIST_HINT
+        : 'this cluster erases deleted topics at once (deleted.topic.retention.ms)';
+    const message = `no deleted topic "${topic}"${topicId === '' ? '' : ' with this id'} is kept: ${hint}`;
+    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+}

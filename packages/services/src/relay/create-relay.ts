@@ -1,0 +1,140 @@
+/**
+ * Creates the relay, which produces and consumes for clients that know no partition leaders. Also
+ * defines the calls that this broker answers, as a leader, for the relays of all brokers.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { RELAY_APPEND, RELAY_FETCH, RELAY_OFFSETS } from '@relevo/node/peers/calls/records';
+import type {
+  AppendAnswer,
+  Fetched,
+  LeaderAppend,
+  LeaderFetch,
+  LeaderLookUps,
+  Leaders,
+} from '@relevo/node/peers/leaders';
+import { oldLeaders } from '@relevo/node/peers/old-leaders';
+import { CLUSTER } from '../core/access.ts';
+import type { FetchedPart } from '../core/fetches.ts';
+import { hasMore } from '../core/fetches.ts';
+import type { RecordServices } from '../core/record-services.ts';
+import { Relay } from './relay.ts';
+import type { RelayDeps } from './relay.ts';
+import { SHORT_WAIT_MS } from './leader-fetches.ts';
+import { WriterEpochs } from './writer-epochs.ts';
+
+export interface CreateRelayDeps
+  extends
+    Omit<RelayDeps, 'leaders' | 'newProducer' | 'untilCurrent'>,
+    Omit<RecordServices, 'internalTopics' | 'component'> {
+  readonly brokerCalls: BrokerCalls;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+}
+
+export function createRelay(deps: CreateRelayDeps): {
+  readonly relay: Relay;
+  readonly leaders: Leaders;
+} {
+  const leaders = defineLeaders(deps);
+  const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
+  const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
+  return { relay: new Relay({ ...deps, leaders, newProducer, untilCurrent }), leaders };
+}
+
+/**
+ * Defines the calls with which a broker produces and fetches at partition leaders on behalf of its
+ * clients. The requests come from this process or another broker, and are already authorized.
+ * Appends and fetches each use a separate stream, because appends may be paused by back-pressure
+ * and fetches have large responses.
+ */
+function defineLeaders(deps: CreateRelayDeps): Leaders {
+  const { brokerCalls, produces, fetches, offsets } = deps;
+  const old = oldLeaders(brokerCalls);
+  const append = appender(deps);
+  const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
+    new Promise((done, fail) => {
+      const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
+      // A fetch with `SHORT_WAIT_MS` must not wait for a slow read from the object store. The
+      // calling broker's idle consumers all wait for this fetch to return.
+      const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
+      fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
+        // Fail if a lack of memory has left the response empty: a caller that does not wait would
+        // mistake it for the end of the log.
+        if (
+          request.maxWaitMs === 0 &&
+          parts.every(isEmpty) &&
+          parts.some((part) => hasMore(request, part))
+        )
+          fail(
+            new ApiError(
+              'THROTTLED',
+              'slow consumers use all of fetch.memory.max.bytes: try again later',
+            ),
+          );
+        else done(parts.map(fetchedOf));
+        release();
+      });
+    });
+  const lookUp = async ({ lookUps, upTo }: LeaderLookUps): ReturnType<Leaders['offsets']> => {
+    const answers = await offsets.list(
+      CLUSTER,
+      lookUps.map((at) => ({ ...at, leaderEpoch: -1, upTo })),
+    );
+    const byEpoch = lookUps.filter(({ endOfEpoch }) => endOfEpoch !== undefined);
+    const queries = byEpoch.map((at) => ({ ...at, leaderEpoch: -1, epoch: at.endOfEpoch ?? -1 }));
+    const ends = queries.length === 0 ? [] : await offsets.epochEnds(CLUSTER, queries);
+    return answers.map((answer, index) => {
+      const at = lookUps[index];
+      const end = at && ends[byEpoch.indexOf(at)];
+      if (end) return end.kind === 'found' ? { kind: 'found', offset: end.endOffset } : end;
+      const offset = at?.isHidden === true ? offsets.hiddenEnd(at) : undefined;
+      return offset === undefined ? answer : { kind: 'found', offset };
+    });
+  };
+  return {
+    append: brokerCalls.define(RELAY_APPEND, append, {
+      lane: 'produce',
+      attach: (stream) => produces.attachBroker(stream),
+      older: old.append,
+    }),
+    fetch: brokerCalls.define(RELAY_FETCH, fetch, { lane: 'fetch', older: old.fetch }),
+    offsets: brokerCalls.define(RELAY_OFFSETS, lookUp, { older: old.offsets }),
+  };
+}
+
+const isEmpty = ({ outcome }: FetchedPart): boolean =>
+  outcome.kind === 'records' && outcome.batches.length === 0;
+
+function appender({
+  produces,
+  partitions,
+  random,
+}: CreateRelayDeps): (request: LeaderAppend) => Promise<AppendAnswer> {
+  const epochs = new WriterEpochs(random);
+  const refused = { kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER', written: 'no' } as const;
+  return (request) =>
+    new Promise((done) => {
+      const { fence, invalid } = request;
+      const check =
+        invalid === undefined
+          ? undefined
+          : async () => () => new ApiError('INVALID_RECORD', invalid);
+      const leaderEpoch = fence === undefined ? -1 : partitions.led(request)?.leaderEpoch;
+      if (leaderEpoch === undefined)
+        return done({ ...refused, message: 'the broker does not lead the partition' });
+      const guard = fence && epochs.admit(fence, leaderEpoch);
+      if (guard === undefined)
+        produces.produce(CLUSTER, { ...request, leaderEpoch, check, producerKind: 'relay' }, done);
+      else done({ ...refused, guard, message: 'the writers must be confirmed again' });
+    });
+}
+
+function fetchedOf({ target: { topicId, partition }, outcome }: FetchedPart): Fetched {
+  const { kind } = outcome;
+  if (kind === 'refused') return { topicId, partition, ...outcome };
+  if (kind === 'diverging') return { topicId, partition, kind, endOffset: outcome.from.endOffset };
+  // Copy the batches: the read's memory is reused, but decoded records are views of these bytes.
+  const batches = new Uint8Array(outcome.batches);
+  return { topicId, partition, kind, batches, aborted: outcome.aborted };
+}

@@ -1,0 +1,267 @@
+/**
+ * Combines the fetches of all plain-record consumers of this broker into a few requests per leader:
+ *
+ *     wanted ─> queued ─> in a request ─┬─> records or an error: passed to the consumers
+ *                 ↑                     └─> nothing new: queued again
+ *                 └──────────────────────────┘
+ *
+ * Consumers that want the same offset of a partition share one entry. New entries are sent at once.
+ * Entries without new records are collected in one long-poll request; while that one is waiting,
+ * later requests return soon, and their entries are sent again together. So thousands of idle
+ * consumers cost a broker little more than one.
+ *
+ * Responses are delivered over several event-loop turns. So thousands of consumers of one partition
+ * do not delay heartbeats and replication, and each gets more records at a time.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
+import type { FetchPosition, Fetched, Leaders } from '@relevo/node/peers/leaders';
+import type { ReadEnd } from '@relevo/replicas/partition-io';
+
+/** Long-poll time of a fetch while no other fetch to its leader is in flight. */
+const LONG_WAIT_MS = 2000;
+/** Long-poll time of a fetch that is sent while another fetch to the same leader is in flight. */
+export const SHORT_WAIT_MS = 50;
+/**
+ * Limit for concurrent fetches to one leader, by isolation level. The two limits add up to 16, the
+ * most that a leader accepts below `metadata.version` 7.
+ */
+const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
+/** Limit for the partitions in one fetch request. */
+const WANTS_PER_REQUEST_MAX = 1_000;
+/** Limit for the bytes in one fetch response. */
+const FETCH_BYTES = 1024 * 1024;
+/** Fetches that consumers ask for within this time are sent in one request. */
+const GATHER_MS = 1;
+/** Bytes delivered to consumers per event-loop turn. */
+const TURN_BYTES = 512 * 1024;
+/**
+ * The fixed cost, in bytes, of passing a fetch response to one consumer. It counts towards the
+ * limit per event-loop turn (`TURN_BYTES`).
+ */
+const DELIVERY_BYTES = 16 * 1024;
+/**
+ * No fetch is sent while this many bytes of responses wait to be passed to consumers. The memory
+ * budget counts a response only once a consumer has it.
+ */
+const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
+
+/** A consumer that waits for one partition. */
+export interface FetchWaiter {
+  readonly upTo: ReadEnd;
+  /** The consumer does not wait any more. */
+  readonly isGone: () => boolean;
+  /** Whether to call `fetched` also for an empty response. */
+  readonly wantsEmpty: () => boolean;
+  /**
+   * Passes a response to the consumer. Returns false if the consumer has no room, and has dropped
+   * it.
+   */
+  readonly fetched: (answer: Fetched) => boolean;
+  /** The leader did not answer. */
+  readonly failed: (error: ApiError) => void;
+}
+
+interface Want {
+  readonly at: FetchPosition;
+  waiters: FetchWaiter[];
+  /**
+   * True if a consumer waits for its first try of this fetch, false if the fetch is only a repeat.
+   */
+  isNew: boolean;
+}
+
+interface Delivery {
+  readonly waiter: FetchWaiter;
+  readonly answer: Fetched;
+}
+
+/** The queued and in-flight fetches to one leader at one isolation level. */
+interface Lane {
+  readonly key: string;
+  readonly upTo: ReadEnd;
+  readonly leader: BrokerId;
+  /** The fetches that wait to be sent, keyed by all fields of their `FetchPosition`. */
+  readonly queued: Map<string, Want>;
+  inFlight: number;
+  /**
+   * How many of the fetch requests in flight use a short long-poll time, because they were sent
+   * while another request was in flight.
+   */
+  short: number;
+  scheduled: boolean;
+}
+
+export interface LeaderFetchesDeps {
+  readonly timers: Timers;
+  readonly leaders: Leaders;
+}
+
+export class LeaderFetches {
+  readonly #deps: LeaderFetchesDeps;
+  readonly #lanes = new Map<string, Lane>();
+  #deliveries: (Delivery | undefined)[] = [];
+  #delivered = 0;
+  #delivering = false;
+  /** The bytes of the responses that have arrived since the delivery queue was last empty. */
+  #arrivedBytes = 0;
+
+  constructor(deps: LeaderFetchesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Queues a fetch for one partition. The waiter gets one response or error, unless it is gone. */
+  fetch(leader: BrokerId, at: FetchPosition, waiter: FetchWaiter): void {
+    const { upTo } = waiter;
+    const key = `${leader} ${upTo}`;
+    let lane = this.#lanes.get(key);
+    if (lane === undefined) {
+      lane = { key, upTo, leader, queued: new Map(), inFlight: 0, short: 0, scheduled: false };
+      this.#lanes.set(key, lane);
+    }
+    this.#queue(lane, at, [waiter], true);
+  }
+
+  #queue(lane: Lane, at: FetchPosition, waiters: readonly FetchWaiter[], isNew: boolean): void {
+    const key = keyOf(at);
+    const known = lane.queued.get(key);
+    if (known === undefined) lane.queued.set(key, { at, waiters: [...waiters], isNew });
+    else {
+      known.waiters.push(...waiters);
+      known.isNew ||= isNew;
+    }
+    this.#schedule(lane);
+  }
+
+  #schedule(lane: Lane): void {
+    if (lane.scheduled || lane.inFlight >= REQUESTS_MAX[lane.upTo]) return;
+    lane.scheduled = true;
+    this.#deps.timers.after(GATHER_MS, () => {
+      lane.scheduled = false;
+      this.#send(lane);
+    });
+  }
+
+  #send(lane: Lane): void {
+    if (this.#arrivedBytes > UNDELIVERED_BYTES_MAX) return this.#schedule(lane);
+    // Fetches that found no records are not urgent to repeat. If only such repeats are queued and a
+    // request with a short wait is in flight, hold them until it returns, to save a request.
+    if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
+    const wants = takeWants(lane);
+    if (wants.size === 0) {
+      if (lane.queued.size === 0 && lane.inFlight === 0) this.#lanes.delete(lane.key);
+      return;
+    }
+    const isShort = lane.inFlight > 0;
+    lane.inFlight += 1;
+    if (isShort) lane.short += 1;
+    const settled = (): void => {
+      lane.inFlight -= 1;
+      if (isShort) lane.short -= 1;
+      this.#schedule(lane);
+    };
+    this.#deps.leaders
+      .fetch(lane.leader, {
+        partitions: [...wants.values()].map(({ at }) => at),
+        upTo: lane.upTo,
+        maxWaitMs: isShort ? SHORT_WAIT_MS : LONG_WAIT_MS,
+        maxBytes: FETCH_BYTES,
+      })
+      .then(
+        (response) => {
+          this.#answered(lane, wants, response);
+          settled();
+        },
+        (error: unknown) => {
+          const failure = new ApiError('LEADER_NOT_AVAILABLE', messageOf(error));
+          for (const { waiters } of wants.values()) {
+            for (const waiter of waiters) if (!waiter.isGone()) waiter.failed(failure);
+          }
+          settled();
+        },
+      );
+    // Schedule another request for the fetches that are still queued, such as those for a second
+    // offset of the same partition.
+    if (lane.queued.size > 0) this.#schedule(lane);
+  }
+
+  #answered(lane: Lane, wants: ReadonlyMap<string, Want>, response: readonly Fetched[]): void {
+    const told = new Set<Want>();
+    for (const fetched of response) {
+      const want = wants.get(nameOf(fetched.topicId, fetched.partition));
+      if (want === undefined || told.has(want)) continue;
+      told.add(want);
+      this.#settle(lane, want, fetched);
+    }
+    for (const want of wants.values())
+      if (!told.has(want)) this.#requeue(lane, want.at, want.waiters);
+  }
+
+  #settle(lane: Lane, { at, waiters }: Want, fetched: Fetched): void {
+    const isEmpty = fetched.kind === 'records' && fetched.batches.length === 0;
+    this.#arrivedBytes += bytesOf(fetched);
+    const waiting: FetchWaiter[] = [];
+    for (const waiter of waiters) {
+      if (isEmpty && !waiter.wantsEmpty()) waiting.push(waiter);
+      else this.#deliveries.push({ waiter, answer: fetched });
+    }
+    this.#requeue(lane, at, waiting);
+    if (this.#delivering) return;
+    this.#delivering = true;
+    this.#deliver();
+  }
+
+  #deliver(): void {
+    let room = TURN_BYTES;
+    while (room > 0) {
+      const next = this.#deliveries[this.#delivered];
+      if (next === undefined) {
+        this.#deliveries = [];
+        this.#delivered = 0;
+        this.#delivering = false;
+        this.#arrivedBytes = 0;
+        return;
+      }
+      this.#deliveries[this.#delivered++] = undefined;
+      if (next.waiter.isGone()) continue;
+      const isTaken = next.waiter.fetched(next.answer);
+      room -= DELIVERY_BYTES + (isTaken ? bytesOf(next.answer) : 0);
+    }
+    if (this.#delivered > this.#deliveries.length / 2) {
+      this.#deliveries = this.#deliveries.slice(this.#delivered);
+      this.#delivered = 0;
+    }
+    this.#deps.timers.soon(() => this.#deliver());
+  }
+
+  #requeue(lane: Lane, at: FetchPosition, waiters: readonly FetchWaiter[]): void {
+    const live = waiters.filter((waiter) => !waiter.isGone());
+    if (live.length > 0) this.#queue(lane, at, live, false);
+  }
+}
+
+/**
+ * Takes entries for one request from the queue, at most one per partition: the response names
+ * partitions, not offsets.
+ */
+function takeWants(lane: Lane): Map<string, Want> {
+  const wants = new Map<string, Want>();
+  for (const [key, want] of lane.queued) {
+    if (wants.size >= WANTS_PER_REQUEST_MAX) break;
+    const name = nameOf(want.at.topicId, want.at.partition);
+    want.waiters = want.waiters.filter((waiter) => !waiter.isGone());
+    if (want.waiters.length > 0 && wants.has(name)) continue;
+    lane.queued.delete(key);
+    if (want.waiters.length > 0) wants.set(name, want);
+  }
+  return wants;
+}
+
+const bytesOf = (answer: Fetched): number =>
+  answer.kind === 'records' ? answer.batches.length : 0;
+
+const nameOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;
+
+/** The key under which identical fetches of several consumers share one queue entry. */
+const keyOf = (at: FetchPosition): string => Object.values(at).join('/');

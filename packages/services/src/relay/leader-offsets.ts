@@ -1,0 +1,97 @@
+/**
+ * Combines offset lookups into a few requests per leader. Lookups made within a moment go into one
+ * request, and equal lookups are sent once.
+ */
+import { defined } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
+import type { Leaders, OffsetAnswer, OffsetLookUp } from '@relevo/node/peers/leaders';
+import type { ReadEnd } from '@relevo/replicas/partition-io';
+
+/** Lookups made within this time are sent in one request, ms. */
+const GATHER_MS = 1;
+/** Concurrent requests to one leader. Later lookups wait for one of them to be answered. */
+const REQUESTS_MAX = 2;
+/** Limit for the offset lookups in one request. */
+const LOOK_UPS_MAX = 1_000;
+
+interface Question {
+  readonly at: OffsetLookUp;
+  readonly waiters: ((answer: OffsetAnswer) => void)[];
+}
+
+/**
+ * The offset lookups for one leader and isolation level: either those by timestamp, or those for
+ * the start and end of a log.
+ */
+interface Lane {
+  readonly leader: BrokerId;
+  readonly upTo: ReadEnd;
+  /**
+   * The unsent lookups, keyed by their content so that equal ones are shared. A lookup that was
+   * already sent is not shared: "latest" may have moved since.
+   */
+  readonly queued: Map<string, Question>;
+  inFlight: number;
+  isScheduled: boolean;
+}
+
+export interface LeaderOffsetsDeps {
+  readonly timers: Timers;
+  readonly leaders: Leaders;
+}
+
+export class LeaderOffsets {
+  readonly #deps: LeaderOffsetsDeps;
+  readonly #lanes = new Map<string, Lane>();
+
+  constructor(deps: LeaderOffsetsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Asks a leader for an offset. If it does not answer, the result is LEADER_NOT_AVAILABLE. */
+  lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadEnd): Promise<OffsetAnswer> {
+    // Lookups by timestamp or epoch have their own queue. They may wait for the object store, and
+    // must not hold up lookups of the earliest or latest offset.
+    const name = `${leader} ${upTo} ${typeof (at.endOfEpoch ?? at.spec)}`;
+    let lane = this.#lanes.get(name);
+    if (lane === undefined) {
+      lane = { leader, upTo, queued: new Map(), inFlight: 0, isScheduled: false };
+      this.#lanes.set(name, lane);
+    }
+    const key = `${at.topicId}/${at.partition}/${at.spec}/${at.isHidden}/${at.endOfEpoch}`;
+    const question = lane.queued.get(key) ?? { at, waiters: [] };
+    lane.queued.set(key, question);
+    this.#schedule(lane);
+    return new Promise((resolve) => question.waiters.push(resolve));
+  }
+
+  #schedule(lane: Lane): void {
+    if (lane.isScheduled || lane.inFlight >= REQUESTS_MAX || lane.queued.size === 0) return;
+    lane.isScheduled = true;
+    this.#deps.timers.after(GATHER_MS, () => void this.#send(lane));
+  }
+
+  async #send(lane: Lane): Promise<void> {
+    const taken = [...lane.queued].slice(0, LOOK_UPS_MAX);
+    for (const [key] of taken) lane.queued.delete(key);
+    lane.isScheduled = false;
+    lane.inFlight += 1;
+    this.#schedule(lane);
+    const lookUps = taken.map(([, { at }]) => at);
+    const answers = await this.#deps.leaders
+      .offsets(lane.leader, { lookUps, upTo: lane.upTo })
+      .catch((error: unknown) => {
+        const message = messageOf(error);
+        return lookUps.map(
+          () => ({ kind: 'refused', code: 'LEADER_NOT_AVAILABLE', message }) as const,
+        );
+      });
+    lane.inFlight -= 1;
+    this.#schedule(lane);
+    taken.forEach(([, { waiters }], index) => {
+      for (const resolve of waiters) resolve(defined(answers[index], 'an answer for each lookup'));
+    });
+  }
+}

@@ -1,0 +1,266 @@
+/**
+ * Writes batches of plain records to the leader of one partition, one after the other:
+ *
+ *     leader ──> answer or timeout ──┬──> receipts or refusal
+ *       ↑                            │
+ *       └──── retry with backoff <───┘
+ *
+ * `PartitionProducer` decides what an answer means. A call whose timeout passes is answered then; its
+ * records are removed from the batch, unless they may already be in the log.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { NO_BROKER, partitionName } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { Clock, Crc32c, Random, Timers } from '@relevo/base/ports';
+import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
+import { PartitionProducer } from '@relevo/client-core/partition-producer';
+import type { BatchNumbers, LeaderAnswer, Pending } from '@relevo/client-core/partition-producer';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { AppendAnswer, Appended, Leaders } from '@relevo/node/peers/leaders';
+import { tokensOf } from '@relevo/record/receipt-token';
+import { buildBatch } from './plain-jobs.ts';
+import type { Job } from './plain-jobs.ts';
+
+/** Timeout of one attempt. Then the current leader is asked again. */
+const ATTEMPT_MS = 3_000;
+
+export interface LeaderWriterDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly crc32c: Crc32c;
+  readonly image: () => ClusterImage;
+  readonly leaders: Pick<Leaders, 'append'>;
+  /** See `PartitionIo.isIsolated`. Default: never. */
+  readonly isIsolated?: () => boolean;
+}
+
+export interface WriterOptions {
+  readonly topicId: Uuid;
+  readonly topic: string;
+  readonly partition: number;
+  /** True: the caller has set the sequence numbers, and can repeat the call with them. */
+  readonly isNumbered: boolean;
+  /**
+   * Returns the producer id, epoch and sequence for the first batch, or undefined if this broker
+   * does not know yet that the id was issued.
+   */
+  readonly firstNumbers: () => Promise<BatchNumbers> | BatchNumbers | undefined;
+}
+
+/** The records that one send request adds to a batch, with the callbacks for their outcome. */
+export type Part = Pick<Job, 'call' | 'records' | 'resolve' | 'reject'>;
+
+interface PlainBatch {
+  readonly parts: readonly Part[];
+  readonly recordCount: number;
+}
+
+type PendingBatch = Pending<PlainBatch, LeaderAnswer>;
+
+/** Why records are not written yet. */
+type Reason = Pick<ApiError, 'code' | 'message'>;
+
+const NO_LEADER: Reason = {
+  code: 'LEADER_NOT_AVAILABLE',
+  message: 'the partition has no leader',
+};
+const NOT_ISSUED: Reason = {
+  code: 'LEADER_NOT_AVAILABLE',
+  message: 'this broker does not know yet that the producer_id was issued',
+};
+const ISOLATED: Reason = {
+  code: 'LEADER_NOT_AVAILABLE',
+  message: 'this broker is cut off from the others: use another broker',
+};
+
+export class LeaderWriter {
+  readonly #options: WriterOptions;
+  readonly #deps: LeaderWriterDeps;
+  readonly #producer: PartitionProducer<PlainBatch, LeaderAnswer>;
+
+  constructor(options: WriterOptions, deps: LeaderWriterDeps) {
+    this.#options = options;
+    this.#deps = deps;
+    this.#producer = new PartitionProducer({ maxInFlight: 1, canRestart: !options.isNumbered });
+  }
+
+  /**
+   * Writes the records of one or more send requests as one batch. When this resolves, each part's
+   * `resolve` or `reject` has been called.
+   */
+  async write(parts: readonly Part[]): Promise<void> {
+    const { clock, random, timers } = this.#deps;
+    let pending = this.#producer.add(batchOf(parts));
+    let last = NO_LEADER;
+    const beganMs = clock.monotonicMs();
+    try {
+      for (let attempt = 0; ; attempt++) {
+        const nowMs = clock.monotonicMs();
+        if (nowMs - beganMs >= ATTEMPT_MS && this.#deps.isIsolated?.() === true)
+          throw this.#gaveUp(pending, ISOLATED);
+        pending = this.#withoutLate(pending, nowMs, last);
+        const endsMs = pending.batch.parts.map(({ call }) => call.endMs);
+        const leftMs = Math.min(...endsMs.filter((endMs) => endMs > nowMs)) - nowMs;
+        const failure = await this.#try(pending, leftMs);
+        if (failure === undefined) return;
+        last = failure;
+        const waitMs = Math.min(leftMs, backoffMs(FAILOVER_RETRY, attempt, random));
+        await sleep(timers, waitMs);
+      }
+    } catch (error) {
+      if (this.#producer.queue.length > 0) this.#producer.giveUp(pending);
+      const failure = error instanceof ApiError ? this.#outcome(pending, error) : error;
+      for (const { reject } of pending.batch.parts) reject(failure);
+    }
+  }
+
+  /** The error of a call whose timeout has passed before anything was written. */
+  timedOut({ code, message }: Reason): ApiError {
+    const written = this.#options.isNumbered
+      ? 'This call wrote nothing, but an earlier call with the same sequence may have'
+      : 'Nothing was written';
+    return new ApiError(
+      code,
+      `${this.#name} did not accept the records in time (${message}). ${written}`,
+    );
+  }
+
+  #gaveUp({ isInDoubt }: PendingBatch, reason: Reason): ApiError {
+    return isInDoubt ? new ApiError('REQUEST_TIMED_OUT', reason.message) : this.timedOut(reason);
+  }
+
+  get #name(): string {
+    return partitionName(this.#options.topic, this.#options.partition);
+  }
+
+  /**
+   * Rejects the write calls in `pending` that have timed out, and returns the batch to send for the
+   * remaining calls. Throws if all have timed out.
+   */
+  #withoutLate(pending: PendingBatch, nowMs: number, last: Reason): PendingBatch {
+    const { parts } = pending.batch;
+    const inTime = parts.filter(({ call }) => call.endMs > nowMs);
+    if (inTime.length === parts.length) return pending;
+    const error = this.#gaveUp(pending, last);
+    if (inTime.length === 0) throw error;
+    for (const { call, reject } of parts) {
+      if (call.endMs <= nowMs) reject(this.#outcome(pending, error));
+    }
+    // A batch that may be in the log must not change.
+    if (pending.isInDoubt) return pending;
+    this.#producer.giveUp(pending);
+    return this.#producer.add(batchOf(inTime));
+  }
+
+  /** Returns why another attempt is needed; undefined if the batch is written. Throws if it failed. */
+  async #try(pending: PendingBatch, leftMs: number): Promise<Reason | undefined> {
+    const producer = this.#producer;
+    const leader = this.#leader();
+    if (leader === NO_BROKER) return NO_LEADER;
+    if (producer.needsIdentity) {
+      const first = await this.#options.firstNumbers();
+      if (first === undefined) return NOT_ISSUED;
+      producer.identify(first, first.baseSequence);
+    }
+    const attempt = producer.send();
+    let answer: AppendAnswer;
+    try {
+      answer = await this.#ask(leader, pending.batch, attempt.numbers, leftMs);
+    } catch (error) {
+      producer.broken(attempt);
+      return { code: 'REQUEST_TIMED_OUT', message: messageOf(error) };
+    }
+    const [decision] = producer.answered(attempt, {
+      error: answer.kind === 'refused' ? ERRORS[answer.code].number : 0,
+      notWritten: answer.kind === 'refused' && answer.written === 'no',
+    });
+    const { kind, code } = defined(decision, 'the decision about the only batch');
+    if (answer.kind === 'appended') {
+      const { parts } = pending.batch;
+      settle(parts, answer, this.#tokens(parts, attempt.numbers, answer));
+      return undefined;
+    }
+    const { message } = answer;
+    if (kind === 'retry' || kind === 'restart') return { code, message };
+    throw new ApiError(code, message);
+  }
+
+  /**
+   * Returns the receipt tokens of all records in the batch, or none if no call has asked for them.
+   */
+  #tokens(parts: readonly Part[], numbers: BatchNumbers | undefined, answer: Appended): string[] {
+    if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
+    const { crc32c } = this.#deps;
+    let records = parts.flatMap((part) => part.records);
+    // If the client repeated a send without timestamps, this broker has assigned new ones. Make the
+    // receipt tokens with the original timestamps, which are those in the log.
+    const timestampMs = answer.logAppendTimeMs < 0 ? (answer.repeatedTimestampMs ?? -1) : -1;
+    if (timestampMs >= 0 && new Set(records.map((each) => each.timestampMs)).size === 1) {
+      records = records.map((record) => ({ ...record, timestampMs }));
+    }
+    const bytes = buildBatch([{ records }], numbers, crc32c);
+    return tokensOf({ ...this.#options, bytes }, answer, crc32c);
+  }
+
+  #ask(
+    leader: BrokerId,
+    { parts }: PlainBatch,
+    numbers: BatchNumbers | undefined,
+    leftMs: number,
+  ): Promise<AppendAnswer> {
+    const { timers, leaders, crc32c } = this.#deps;
+    const { topicId, partition } = this.#options;
+    const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, ATTEMPT_MS)));
+    const { acks = -1, fence, invalid } = parts[0]?.call ?? {};
+    // Build a new buffer for each attempt. If this broker is the leader, its log keeps the buffer
+    // that it is given, so the buffer cannot be reused.
+    const batch = buildBatch(parts, numbers, crc32c);
+    return new Promise((resolve, reject) => {
+      const timer = timers.after(timeoutMs, () =>
+        reject(new Error(`the leader did not respond within ${timeoutMs} ms`)),
+      );
+      leaders
+        .append(leader, { topicId, partition, acks, timeoutMs, batch, fence, invalid })
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
+  }
+
+  #leader(): BrokerId {
+    const { topicId, topic, partition } = this.#options;
+    const partitions = this.#deps.image().topicsById.get(topicId)?.partitions;
+    if (partitions === undefined) {
+      const message = `topic "${topic}" was deleted during the call`;
+      throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+    }
+    return partitions[partition]?.leader ?? NO_BROKER;
+  }
+
+  /** If the batch may have been written despite the error, says so in the error's message. */
+  #outcome({ isInDoubt }: PendingBatch, error: ApiError): ApiError {
+    if (!isInDoubt) return error;
+    const advice = this.#options.isNumbered ? ' (to find out, repeat the same call)' : '';
+    return new ApiError(
+      error.code,
+      `${this.#name} did not confirm the records, so it is unknown whether they were written${advice}: ` +
+        error.message,
+    );
+  }
+}
+
+const batchOf = (parts: readonly Part[]): PlainBatch => ({
+  parts,
+  recordCount: parts.reduce((sum, { records }) => sum + records.length, 0),
+});
+
+function settle(parts: readonly Part[], answer: Appended, all: readonly string[]): void {
+  let at = 0;
+  for (const { call, records, resolve } of parts) {
+    const tokens = call.receiptTokens === true ? all.slice(at, at + records.length) : undefined;
+    resolve({ ...answer, baseOffset: answer.baseOffset + at, tokens });
+    at += records.length;
+  }
+}

@@ -1,0 +1,174 @@
+/** Splits the records of a call for one partition into batches that the topic accepts. */
+import { ApiError } from '@relevo/base/errors';
+import type { Crc32c } from '@relevo/base/ports';
+import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { SizeLimit } from '@relevo/controller/size-limits';
+import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import type { Appended, Fence } from '@relevo/node/peers/leaders';
+import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
+import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
+import { whyBadDeliverAt } from '@relevo/record/deliver-at';
+import type { PlainRecord } from './records.ts';
+
+/** Target size of a batch that combines the records of several send requests. */
+const BATCH_BYTES = 64 * 1024;
+/**
+ * Upper limit of the extra bytes of a record that is not the first of its batch: 2 for the offset
+ * delta, 9 for the timestamp delta, 1 for the length.
+ */
+const NOT_FIRST_BYTES = 12;
+/** A builder that is only used to compute the sizes of records. */
+const MEASURE = new BatchBuilder();
+
+export interface JobRecord {
+  /** The record's index in its send request. */
+  readonly index: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly HeaderInput[];
+  readonly timestampMs: number;
+  /** An upper bound for the record's size in a batch. */
+  readonly bytes: number;
+}
+
+/** The options of one send request, which all its parts (`Job`) share. */
+export interface Call {
+  readonly acks: number;
+  readonly endMs: number;
+  /**
+   * Whether to add a token to each record's acknowledgement, with which `Admin.VerifyReceipts` can
+   * find the record later. Default: false.
+   */
+  readonly receiptTokens?: boolean;
+  /**
+   * The epochs of the records' writers (such as MQTT connections), by which the leader fences
+   * replaced writers. Set it only if the request shares its batch with no other.
+   */
+  readonly fence?: Fence | undefined;
+  /**
+   * If set, the records have failed validation for this reason. The leader then accepts them only
+   * as a retry of a batch that it has already stored. Set it only if the client has chosen the
+   * sequence numbers.
+   */
+  readonly invalid?: string | undefined;
+}
+
+/** The leader's answer to an append, for the records that one send request has in the batch. */
+export interface Written extends Appended {
+  /** The receipt token of each record, if the call asked for tokens. */
+  readonly tokens: readonly string[] | undefined;
+}
+
+/** The records of one send request that go to one partition, in a single batch. */
+export interface Job {
+  readonly call: Call;
+  readonly records: readonly JobRecord[];
+  /** Total size of the records. */
+  readonly bytes: number;
+  /** `max.message.bytes` of the topic. */
+  readonly batchBytesMax: number;
+  /**
+   * The state of this queued write. `withdrawn` means that its send request was already answered
+   * while the write was still waiting in the queue.
+   */
+  state: 'queued' | 'underWay' | 'withdrawn';
+  /** Reports that `records` are written. `baseOffset` is the offset of the first of them. */
+  readonly resolve: (response: Written) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/**
+ * A topic's limit for the size of a batch. A record that needs more is refused, with an error that
+ * names `topic`.
+ */
+export interface BatchLimit extends SizeLimit {
+  readonly topic: string;
+}
+
+/** Validates and measures a record. Throws an ApiError if it is invalid, or fits into no batch. */
+export function jobRecord(
+  record: PlainRecord,
+  index: number,
+  wallMs: number,
+  limit: BatchLimit,
+): JobRecord {
+  const timestampMs = record.timestampMs ?? wallMs;
+  if (!(timestampMs >= TIMESTAMP_MIN_MS && timestampMs <= TIMESTAMP_MAX_MS)) {
+    const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
+    throw new ApiError('INVALID_TIMESTAMP', message);
+  }
+  // Validate the record's header for delayed delivery before batching. If it were invalid, the
+  // leader would refuse the whole batch, including the records of other requests.
+  for (const header of record.headers ?? []) {
+    if (header.key !== DELIVER_AT_HEADER) continue;
+    const why = whyBadDeliverAt(header.value ?? null, wallMs);
+    if (why !== undefined)
+      throw new ApiError('INVALID_RECORD', `record ${index} of the call: ${why}`);
+  }
+  const key = record.key ?? null;
+  const value = record.value ?? null;
+  const headers = (record.headers ?? []).map((header): HeaderInput => [
+    header.key,
+    header.value ?? null,
+  ]);
+  const alone = MEASURE.sizeAfter(key, value, headers, timestampMs);
+  if (alone > limit.bytes) {
+    const message =
+      `record ${index} of the call needs a batch of ${alone} bytes, but "${limit.topic}" accepts at most ` +
+      `${limit.bytes}; ${limit.advice}`;
+    throw new ApiError('MESSAGE_TOO_LARGE', message);
+  }
+  const bytes = alone - BATCH_OVERHEAD + NOT_FIRST_BYTES;
+  return { index, key, value, headers, timestampMs, bytes };
+}
+
+/** Splits the records, in order, into runs that each fit into a batch of `maxBytes`. */
+export function runsOf(
+  records: readonly JobRecord[],
+  maxBytes: number,
+): { readonly records: readonly JobRecord[]; readonly bytes: number }[] {
+  const runs: { records: JobRecord[]; bytes: number }[] = [];
+  let run: { records: JobRecord[]; bytes: number } | undefined;
+  for (const record of records) {
+    if (run === undefined || BATCH_OVERHEAD + run.bytes + record.bytes > maxBytes) {
+      run = { records: [], bytes: 0 };
+      runs.push(run);
+    }
+    run.records.push(record);
+    run.bytes += record.bytes;
+  }
+  return runs;
+}
+
+/**
+ * Removes the queued writes (jobs) for the next batch: the first, and the following ones as long as
+ * they fit and have the same `acks`. A large job is sent alone.
+ */
+export function takeJobs(queue: Job[]): Job[] {
+  const taken: Job[] = [];
+  let bytes = BATCH_OVERHEAD;
+  for (const job of queue) {
+    const fits = bytes + job.bytes <= Math.min(BATCH_BYTES, job.batchBytesMax);
+    if (taken.length > 0 && !(fits && job.call.acks === taken[0]?.call.acks)) break;
+    bytes += job.bytes;
+    taken.push(job);
+  }
+  queue.splice(0, taken.length);
+  return taken;
+}
+
+export function buildBatch(
+  jobs: readonly Pick<Job, 'records'>[],
+  numbers: BatchNumbers | undefined,
+  crc32c: Crc32c,
+): Uint8Array {
+  const records = jobs.flatMap((job) => job.records);
+  // Allocate little spare room: the batch is a view, and a leader in this process keeps its whole
+  // buffer alive.
+  const capacity = records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
+  const builder = new BatchBuilder(capacity);
+  for (const { key, value, headers, timestampMs } of records) {
+    builder.append(key, value, headers, timestampMs);
+  }
+  return builder.build({ ...numbers }, crc32c);
+}

@@ -1,0 +1,299 @@
+/**
+ * A producer inside the broker, for clients that send single records instead of encoded batches.
+ * Each partition has a queue (a "lane") with one batch in flight; records that arrive meanwhile go
+ * into the next batch. Each lane has its own idempotent producer, so that a failover does not write
+ * a batch twice.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { LiveTopic } from '@relevo/controller/image';
+import { batchLimit } from '@relevo/controller/size-limits';
+import type { SizeLimit } from '@relevo/controller/size-limits';
+import { topicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import type { Leaders } from '@relevo/node/peers/leaders';
+import type { NewProducer } from '../core/producer-ids.ts';
+import { LeaderWriter } from './leader-writer.ts';
+import type { LeaderWriterDeps } from './leader-writer.ts';
+import { NumberedSends, numbersOf } from './numbered-sends.ts';
+import type { CallNumbers } from './numbered-sends.ts';
+import type { Call, Job, Written } from './plain-jobs.ts';
+import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
+import { portionsOf, receiptsOf } from './portions.ts';
+import type { Layout, Portion } from './portions.ts';
+import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+import type { Caller } from '../core/caller.ts';
+import type { PayloadChecks } from '../schemas/payload-checks.ts';
+
+export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
+export const SEND_TIMEOUT_MAX_MS = 300_000;
+/** Limit of records in one call. */
+export const SEND_RECORDS_MAX = 10_000;
+
+export interface PlainProducerDeps extends LeaderWriterDeps {
+  readonly leaders: Leaders;
+  /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
+  readonly untilCurrent: () => Promise<void>;
+  /** Cluster defaults for settings that a topic does not have. */
+  readonly topicDefaults: TopicSettings;
+  readonly payloadChecks: PayloadChecks;
+  /** Issues a new producer id. */
+  readonly newProducer: () => Promise<NewProducer>;
+}
+
+interface Enqueued {
+  readonly portion: Portion;
+  readonly response: Promise<Written>;
+  /**
+   * Removes the batch from its partition's queue and rejects `response`. Does nothing if the batch
+   * was already sent.
+   */
+  readonly giveUp: () => void;
+}
+
+interface Lane {
+  readonly key: string;
+  readonly topicId: Uuid;
+  readonly queue: JobQueue;
+  readonly writer: LeaderWriter;
+  busy: boolean;
+}
+
+export class PlainProducer {
+  readonly #deps: PlainProducerDeps;
+  readonly #lanes = new Map<string, Lane>();
+  readonly #held = new Held();
+  readonly #numbered: NumberedSends;
+  #turn = 0;
+
+  constructor(deps: PlainProducerDeps) {
+    this.#deps = deps;
+    this.#numbered = new NumberedSends(deps);
+  }
+
+  /**
+   * Writes the records, and returns a receipt for each. With a `sender`, they are first checked
+   * against the topic's schemas, and none is written if one is invalid.
+   */
+  async send(request: SendRequest, sender?: Caller): Promise<Receipt[]> {
+    const { records, receiptTokens = false } = request;
+    const acks = request.acks ?? -1;
+    if (acks !== -1 && acks !== 1) {
+      const message = `acks is ${acks}: use -1 (all in-sync replicas) or 1 (the leader)`;
+      throw new ApiError('INVALID_REQUIRED_ACKS', message);
+    }
+    if (records.length === 0 || records.length > SEND_RECORDS_MAX) {
+      const message = `${records.length} records in one call: send from 1 to ${SEND_RECORDS_MAX}`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    const numbers = numbersOf(request, acks);
+    const topic = await this.topic(request.topic, records);
+    const { payloadChecks } = this.#deps;
+    const refusal =
+      sender && payloadChecks.isOn(topic)
+        ? await payloadChecks.refusalOf(sender, topic, records)
+        : undefined;
+    if (refusal !== undefined && (numbers === undefined || refusal.code !== 'INVALID_RECORD'))
+      throw refusal;
+    // Clients that set every field send 0 for "no preference".
+    const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
+    const { clock, timers } = this.#deps;
+    const call: Call = {
+      acks,
+      endMs: clock.monotonicMs() + timeoutMs,
+      receiptTokens,
+      invalid: refusal?.message,
+    };
+    if (numbers !== undefined) return this.#sendNumbered(topic, call, records, numbers);
+    const jobs = this.#enqueue(topic, call, records);
+    // At the timeout, fail the parts of the call that are still queued.
+    const timer = timers.after(timeoutMs, () => jobs.forEach((each) => each.giveUp()));
+    try {
+      const receipts: Receipt[] = [];
+      await Promise.all(
+        jobs.map(async ({ portion, response }) => {
+          const made = receiptsOf(portion, await response);
+          portion.records.forEach(({ index }, i) => (receipts[index] = made[i] as Receipt));
+        }),
+      );
+      return receipts;
+    } finally {
+      timer.cancel();
+      for (const each of jobs) each.giveUp();
+    }
+  }
+
+  async #sendNumbered(
+    topic: LiveTopic,
+    call: Call,
+    records: readonly PlainRecord[],
+    numbers: CallNumbers,
+  ): Promise<Receipt[]> {
+    const { partition } = numbers;
+    const placed = records.map((record) => ({ ...record, partition }));
+    const [portion, second] = this.#portions(topic, placed);
+    if (portion === undefined || second !== undefined) {
+      const message =
+        `the records of a numbered call must fit into one batch, and these are larger than "${topic.name}" ` +
+        'accepts (max.message.bytes): send fewer in one call';
+      throw new ApiError('MESSAGE_TOO_LARGE', message);
+    }
+    const response = await this.writeNumbered(topic, call, portion, numbers);
+    const receipts = receiptsOf(portion, response);
+    // If this call was a duplicate and the client set no timestamps, report the timestamp that the
+    // records got when they were first written.
+    const stored = records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
+    if (stored === undefined) return receipts;
+    return receipts.map((each) => ({ ...each, timestampMs: stored }));
+  }
+
+  async writeNumbered(
+    topic: LiveTopic,
+    call: Call,
+    portion: Portion,
+    numbers: CallNumbers,
+  ): Promise<Written> {
+    const lane = this.#lane(topic, portion.partition);
+    assertRoomInAll(this.#held, [portion]);
+    lane.queue.assertRoomFor([portion]);
+    lane.queue.hold(portion);
+    try {
+      return await this.#numbered.write(topic, numbers, { call, records: portion.records });
+    } finally {
+      lane.queue.release([portion]);
+      this.#forgetIfDeleted(lane);
+    }
+  }
+
+  /** Creates a writer for one partition that does not share its producer id with other writers. */
+  writerFor(
+    { id: topicId, name: topic }: LiveTopic,
+    partition: number,
+    leaders: LeaderWriterDeps['leaders'],
+  ): LeaderWriter {
+    const firstNumbers = (): Promise<BatchNumbers> => this.#firstNumbers();
+    const options = { topicId, topic, partition, isNumbered: false, firstNumbers };
+    return new LeaderWriter(options, { ...this.#deps, leaders });
+  }
+
+  /**
+   * Chooses how the next send is divided into partitions and batches. Each call moves on to the
+   * next partition for records without a key.
+   */
+  layoutOf(topic: LiveTopic): Layout {
+    const partitions = topic.partitions.length;
+    const batchBytes = this.limitOf(topic).bytes;
+    return {
+      partitions,
+      unkeyed: this.#turn++ % partitions,
+      wallMs: this.#deps.clock.wallMs(),
+      batchBytes,
+    };
+  }
+
+  /** Returns a topic's settings, or the defaults if this broker does not know the topic. */
+  settingsOf(name: string): TopicSettings {
+    const { image, topicDefaults } = this.#deps;
+    return topicSettings(image().topicsByName.get(name)?.config ?? new Map(), topicDefaults);
+  }
+
+  limitOf(topic: LiveTopic): SizeLimit {
+    const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
+    return batchLimit(this.#deps.image().features, maxMessageBytes);
+  }
+
+  #portions(topic: LiveTopic, records: readonly PlainRecord[]): Portion[] {
+    return portionsOf(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
+  }
+
+  /**
+   * Finds a topic by name. If it or a `named` partition is unknown, first catches up on metadata:
+   * it may just have been created through another broker.
+   */
+  async topic(
+    name: string,
+    named: readonly Pick<PlainRecord, 'partition'>[] = [],
+  ): Promise<LiveTopic> {
+    const known = this.#deps.image().topicsByName.get(name);
+    if (known && named.every(({ partition = 0 }) => partition < known.partitions.length))
+      return known;
+    checkNameLength(name);
+    await this.#deps.untilCurrent();
+    const topic = this.#deps.image().topicsByName.get(name);
+    if (topic !== undefined) return topic;
+    const message = `topic "${name}" does not exist: create it with relevo topic create ${name}`;
+    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+
+  /** Queues all records of the call, or throws and queues none if there is no room. */
+  #enqueue(topic: LiveTopic, call: Call, records: readonly PlainRecord[]): Enqueued[] {
+    const portions = this.#portions(topic, records);
+    assertRoomInAll(this.#held, portions);
+    for (const partition of new Set(portions.map((each) => each.partition))) {
+      const own = portions.filter((each) => each.partition === partition);
+      this.#lane(topic, partition).queue.assertRoomFor(own);
+    }
+    return portions.map((portion) => this.#push(topic, call, portion));
+  }
+
+  #push(topic: LiveTopic, call: Call, portion: Portion): Enqueued {
+    const lane = this.#lane(topic, portion.partition);
+    let giveUp = (): void => undefined;
+    const response = new Promise<Written>((resolve, reject) => {
+      const job: Job = { ...portion, call, state: 'queued', resolve, reject };
+      lane.queue.push(job);
+      giveUp = () => {
+        if (job.state !== 'queued') return;
+        lane.queue.withdraw(job);
+        const message = 'earlier records were not finished';
+        reject(lane.writer.timedOut({ code: 'REQUEST_TIMED_OUT', message }));
+      };
+    });
+    if (!lane.busy) void this.#run(lane);
+    return { portion, response, giveUp: () => giveUp() };
+  }
+
+  #lane(topic: LiveTopic, partition: number): Lane {
+    // The key includes the topic's name, because receipts contain it, and a restored topic may have
+    // a new name.
+    const key = `${topic.id}/${topic.name}/${partition}`;
+    let lane = this.#lanes.get(key);
+    if (lane === undefined) {
+      const { id: topicId, name } = topic;
+      const queue = new JobQueue(partitionName(name, partition), this.#held);
+      const writer = this.writerFor(topic, partition, this.#deps.leaders);
+      lane = { key, topicId, queue, writer, busy: false };
+      this.#lanes.set(key, lane);
+    }
+    return lane;
+  }
+
+  async #run(lane: Lane): Promise<void> {
+    lane.busy = true;
+    while (!lane.queue.isEmpty) {
+      const jobs = lane.queue.take();
+      if (jobs.length === 0) continue;
+      await lane.writer.write(jobs);
+      lane.queue.release(jobs);
+    }
+    lane.busy = false;
+    this.#forgetIfDeleted(lane);
+  }
+
+  /**
+   * Removes a partition's idle write queue (lane) if its topic is deleted. Otherwise it is kept,
+   * with its producer id.
+   */
+  #forgetIfDeleted(lane: Lane): void {
+    if (lane.busy || this.#deps.image().topicsById.has(lane.topicId)) return;
+    this.#lanes.delete(lane.key);
+  }
+
+  async #firstNumbers(): Promise<BatchNumbers> {
+    const { id, epoch } = await this.#deps.newProducer();
+    return { producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * Holds one fetch response of a leader, and the memory reserved for it, until its records are sent
+ * to the consumer. Nothing else refers to the waiting records, so dropping them here frees their
+ * memory.
+ */
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import type { Fetched } from '@relevo/node/peers/leaders';
+import type { FetchBudget } from '../core/fetch-budget.ts';
+import type { Reservation } from '../core/memory-pool.ts';
+
+export class ReadAhead {
+  /** The leader's response. Undefined before it has arrived, and after it was dropped. */
+  answer: Fetched | undefined;
+  /** The decoded records that are not sent yet. */
+  messages: (readonly ConsumedRecord[])[] = [];
+  readonly fetched: Reservation;
+  readonly decoded: Reservation;
+  /**
+   * The memory reserved for the next message to the client. It is held until the client's outgoing
+   * stream accounts for that message.
+   */
+  readonly response: Reservation;
+
+  constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
+    this.fetched = fetched.reservation(rank);
+    this.decoded = decoded.reservation(rank);
+    this.response = responses.reservation(rank);
+  }
+
+  /** Lets the response be dropped if other consumers need its memory, until `resumed` is called. */
+  stalled(onDropped: () => void): void {
+    if (this.answer === undefined) return;
+    const reclaim = (): void => {
+      this.drop();
+      onDropped();
+    };
+    this.fetched.stalled(reclaim);
+    this.decoded.stalled(reclaim);
+  }
+
+  resumed(): void {
+    this.fetched.resumed();
+    this.decoded.resumed();
+  }
+
+  drop(): void {
+    this.answer = undefined;
+    this.messages = [];
+    this.fetched.release();
+    this.decoded.release();
+    this.response.release();
+  }
+}

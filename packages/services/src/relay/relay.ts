@@ -1,0 +1,102 @@
+/**
+ * Produces and consumes plain records through this broker, wherever the leaders are. Callers are
+ * authorized here: their requests are merged on the way, so a leader cannot tell them apart.
+ */
+import type { Component } from '@relevo/node/component';
+import type { Caller } from '../core/caller.ts';
+import { BatchDecoder } from './decoded-batches.ts';
+import type { BatchDecoderDeps } from './decoded-batches.ts';
+import { LeaderFetches } from './leader-fetches.ts';
+import { LeaderOffsets } from './leader-offsets.ts';
+import { PlainConsumer, asApiError } from './plain-consumer.ts';
+import type { PlainConsumerDeps } from './plain-consumer.ts';
+import { PlainProducer } from './plain-producer.ts';
+import type { PlainProducerDeps } from './plain-producer.ts';
+import type {
+  ConsumeRequest,
+  Consumer,
+  Receipt,
+  RecordSink,
+  SendRequest,
+  Trace,
+} from './records.ts';
+import { tracedRecords } from './traced-records.ts';
+
+export type RelayDeps = PlainProducerDeps &
+  BatchDecoderDeps &
+  Omit<PlainConsumerDeps, 'decoder' | 'fetches' | 'offsets'>;
+
+export class Relay implements Component {
+  readonly name = 'relay';
+  readonly #deps: RelayDeps & PlainConsumerDeps;
+  /** Writes records without checking rights, for services that have authorized their caller. */
+  readonly producer: PlainProducer;
+  readonly payloadChecks: RelayDeps['payloadChecks'];
+  readonly #consumers = new Set<Consumer>();
+
+  constructor(deps: RelayDeps) {
+    const fetches = new LeaderFetches(deps);
+    const offsets = new LeaderOffsets(deps);
+    this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
+    this.producer = new PlainProducer(deps);
+    this.payloadChecks = deps.payloadChecks;
+  }
+
+  /**
+   * Writes the records, and returns one receipt for each, in order. If it rejects with an ApiError,
+   * some records may still be written.
+   */
+  async send(caller: Caller, request: SendRequest, trace?: Trace): Promise<readonly Receipt[]> {
+    this.#deps.access.check(caller, 'produce', 'topic', request.topic);
+    if (trace === undefined) return this.producer.send(request, caller);
+    const { bytes } = this.producer.limitOf(await this.producer.topic(request.topic));
+    const room = { batchBytes: bytes, wallMs: this.#deps.clock.wallMs() };
+    return this.producer.send(
+      { ...request, records: tracedRecords(request.records, trace, room) },
+      caller,
+    );
+  }
+
+  /**
+   * Starts a consumer that passes records to `sink`, never before this call returns. All errors,
+   * including a missing right, go to `sink.end`.
+   */
+  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): Consumer {
+    let reader: PlainConsumer | undefined;
+    const consumer: Consumer = {
+      drained: () => reader?.drained(),
+      stop: () => {
+        this.#consumers.delete(consumer);
+        reader?.stop();
+      },
+    };
+    const end: RecordSink['end'] = (error) => {
+      if (this.#consumers.delete(consumer)) sink.end(error);
+    };
+    const begin = async (): Promise<void> => {
+      this.#deps.access.check(caller, 'fetch', 'topic', request.topic);
+      // An unknown topic or partition may just have been created through another broker.
+      await (this.#isKnown(request) ? undefined : this.#deps.untilCurrent());
+      if (!this.#consumers.has(consumer)) return;
+      reader = new PlainConsumer(this.#deps, caller, request, {
+        records: (records) => sink.records(records),
+        advanced: (next, partition) => sink.advanced?.(next, partition),
+        reclaim: () => sink.reclaim?.(),
+        end,
+      });
+      reader.start();
+    };
+    this.#consumers.add(consumer);
+    begin().catch((error: unknown) => end(asApiError(error)));
+    return consumer;
+  }
+
+  stop(): void {
+    for (const consumer of this.#consumers) consumer.stop();
+  }
+
+  #isKnown({ topic, partitions = [] }: ConsumeRequest): boolean {
+    const known = this.#deps.image().topicsByName.get(topic)?.partitions.length ?? 0;
+    return known > 0 && partitions.every((partition) => partition < known);
+  }
+}

@@ -1,0 +1,291 @@
+/**
+ * Compares a schema that a client submits with its subject's versions, in one snapshot of the
+ * registry.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import type { Cryptography } from '@relevo/base/ports';
+import type { Work } from '@relevo/base/thread-budget';
+import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
+import type {
+  SchemaReference,
+  SchemaVersion,
+  SchemasState,
+  StoredSchema,
+} from '@relevo/controller/parts/schemas';
+import {
+  LATEST,
+  existingVersion,
+  schemaOf,
+  settingsOf,
+  versionsOf,
+} from '@relevo/controller/schemas/lookups';
+import { RegistryError, invalidSchema } from '@relevo/controller/schemas/registry-error';
+import { contextOf, qualified, referencesIn } from '@relevo/domain/schema-contexts';
+import { guidOf } from '@relevo/schema/framing';
+import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
+import { comparable, findingText } from '@relevo/schema/schema';
+import type { Finding, Schema } from '@relevo/schema/schema';
+import { canonicalJson, meansSame, withVersion } from './contracts.ts';
+import { parseWithImports } from './parsed-schemas.ts';
+import type { ParsedSchemas } from './parsed-schemas.ts';
+
+const FINDINGS_MAX = 100;
+const REASON_LENGTH_MAX = 400;
+const GUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/;
+
+/** A schema that a client wants to register, look up or check. See `NewSchema` in schemas.proto. */
+export interface NewSchema extends Omit<StoredSchema, 'digest' | 'context' | 'unchecked'> {
+  readonly subject: string;
+  readonly version: number;
+  readonly normalize: boolean;
+}
+
+export interface Search {
+  readonly isLookUp?: boolean;
+  readonly withDeleted?: boolean;
+}
+
+export class Candidate {
+  readonly state: SchemasState;
+  /**
+   * The client's schema, with its texts in canonical form, and with references to "latest" resolved
+   * to version numbers.
+   */
+  readonly #offer: NewSchema & Pick<StoredSchema, 'context'>;
+  readonly #schema: Schema;
+  #equivalent: SchemaVersion | undefined;
+
+  /** Parses the offered schema and resolves its references. `checkUsable` tells whether it is valid. */
+  constructor(
+    state: SchemasState,
+    request: NewSchema,
+    settings?: Record<'mode' | 'normalize', string>,
+  ) {
+    checkLimits(request);
+    const { mode, normalize } = settings ?? settingsOf(state, request.subject);
+    const context = contextOf(request.subject);
+    const references = request.references.map((to) =>
+      resolved(state, context, to, mode === 'IMPORT'),
+    );
+    const source = { type: request.type, text: request.text, context, references };
+    const { schema } = parseWithImports(state, source, { mayBeUnchecked: true });
+    const isNormalized = !schema.unchecked && (request.normalize || normalize === 'true');
+    this.state = state;
+    this.#schema = schema;
+    this.#offer = {
+      ...request,
+      context,
+      text: isNormalized ? schema.normalized() : schema.canonical,
+      references,
+      metadata: canonicalJson('metadata', request.metadata),
+      ruleSet: canonicalJson('ruleSet', request.ruleSet),
+    };
+    checkLimits(this.#offer);
+  }
+
+  /**
+   * Throws INVALID_SCHEMA if the parser has refused the schema, unless it is being imported or the
+   * subject has it already. Producers register their schema at each start.
+   */
+  checkUsable({ withDeleted }: Search): void {
+    const { unchecked } = this.#schema;
+    if (unchecked && this.#offer.id === 0 && this.registered(withDeleted) === undefined)
+      throw invalidSchema(unchecked.reason);
+  }
+
+  /** The latest version that has this schema. */
+  registered(withDeleted = false): SchemaVersion | undefined {
+    const { text, references } = this.#offer;
+    const same = this.#eligible(
+      withDeleted,
+      (stored) =>
+        [text, this.#schema.canonical].includes(stored.text) &&
+        this.#keyOf(stored.references) === this.#keyOf(references),
+    );
+    return same[0] ?? this.#equivalent;
+  }
+
+  /**
+   * Searches the subject for a version that equals the submitted schema in meaning but not in text;
+   * `registered` then returns that version. For instance, Java's generated Avro classes inline
+   * their references. With `isLookUp`, meaningless differences in order are ignored too, which is
+   * safe because a lookup registers nothing. They are also ignored for unchecked versions, whose
+   * formatting is not canonical.
+   */
+  *findEquivalent(
+    parsed: ParsedSchemas,
+    { isLookUp = false, withDeleted = false }: Search,
+  ): Work<void> {
+    if (this.registered(withDeleted) !== undefined) return;
+    const key = this.#keyOf(this.#offer.references);
+    const mayBeInlined = key === '' && this.#schema.resolved !== undefined;
+    const textOf = (schema: Schema): string => schema.resolved?.(true) ?? schema.normalized();
+    let own: string | undefined;
+    for (const one of this.#eligible(withDeleted, ({ references, unchecked }) =>
+      this.#keyOf(references) === key ? isLookUp || unchecked !== '' : mayBeInlined,
+    )) {
+      own ??= textOf(this.#schema);
+      yield;
+      const old = parsed.get(this.state, schemaOf(this.state, one));
+      yield;
+      if (textOf(old) !== own) continue;
+      this.#equivalent = one;
+      return;
+    }
+  }
+
+  #keyOf(references: readonly SchemaReference[]): string {
+    return keyOf(referencesIn(this.#offer.context, references));
+  }
+
+  /**
+   * Returns the subject's versions that pass `isWanted` and match the request's other fields: live
+   * ones first, and the latest first. A request without metadata or rules, as serializers send it,
+   * matches any.
+   */
+  #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
+    const offer = this.#offer;
+    const versions = versionsOf(this.state, offer.subject, withDeleted).slice(
+      offer.version === LATEST ? -1 : 0,
+    );
+    const matches = versions.filter((one) => {
+      const stored = schemaOf(this.state, one);
+      return (
+        stored.type === offer.type &&
+        isWanted(stored) &&
+        (offer.version <= 0 || offer.version === one.version) &&
+        (['id', 'guid'] as const).every(
+          (field) => !offer[field] || offer[field] === stored[field],
+        ) &&
+        (['metadata', 'ruleSet'] as const).every(
+          (field) => !offer[field] || meansSame(offer[field], stored[field]),
+        )
+      );
+    });
+    return matches.reverse().sort((a, b) => Number(a.deleted) - Number(b.deleted));
+  }
+
+  /**
+   * Returns the schema in its stored form. A new version without metadata or rules inherits them:
+   * losing a rule could switch off the encryption in clients.
+   */
+  toStored({ hash }: Cryptography): StoredSchema {
+    const { state } = this;
+    const { subject, context, id, guid, type, text, references, ...own } = this.#offer;
+    const latest = id === 0 ? versionsOf(state, subject).at(-1) : undefined;
+    const inherited = latest === undefined ? own : schemaOf(state, latest);
+    const next = (versionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
+    const metadata =
+      id === 0
+        ? withVersion(own.metadata || inherited.metadata, next, own.version === LATEST)
+        : own.metadata;
+    const ruleSet = own.ruleSet || inherited.ruleSet;
+    const targets = referencesIn(context, references).map(
+      (to) => schemaOf(state, existingVersion(state, to, true)).digest,
+    );
+    const identity = JSON.stringify([type, text, keyOf(references), targets, metadata, ruleSet]);
+    const digest = guidOf(hash('sha256', utf8Encode(identity)).subarray(0, 16));
+    const unchecked = this.#schema.unchecked?.reason.slice(0, REASON_LENGTH_MAX) ?? '';
+    return { context, id, guid, digest, type, text, references, metadata, ruleSet, unchecked };
+  }
+
+  /**
+   * Lists the offered schema's incompatibilities with the version `only`, or else with the versions
+   * that the subject's compatibility level asks for.
+   */
+  *incompatibilities(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
+    const own = comparable(this.#schema);
+    const { compatibility: level } = settingsOf(this.state, this.#offer.subject);
+    if (level === 'NONE') return [];
+    const all = only ? [only] : versionsOf(this.state, this.#offer.subject);
+    const found: string[] = [];
+    for (const one of all.slice(level.endsWith('TRANSITIVE') ? 0 : -1).reverse()) {
+      if (this.#schema.unchecked && one.id === this.registered()?.id) continue;
+      const old = comparable(parsed.get(this.state, schemaOf(this.state, one)));
+      const name = `version ${one.version}`;
+      if (typeof own === 'string') return [`it ${own}`];
+      if (typeof old === 'string')
+        return [`${name} ${old}: compare them yourself, and set the level NONE to go on`];
+      if (old.type !== own.type) return [`${name} is ${old.type}, not ${own.type}`];
+      yield;
+      if (!level.startsWith('FORWARD'))
+        found.push(...texts(`it cannot read ${name}`, own.incompatibilities(old)));
+      yield;
+      if (!level.startsWith('BACKWARD'))
+        found.push(...texts(`${name} cannot read it`, old.incompatibilities(own)));
+      if (found.length > 0) break;
+      yield;
+    }
+    return found;
+  }
+
+  /**
+   * Lists warnings about reading the data of earlier versions with the offered schema. A warning
+   * that holds for several versions names the latest.
+   */
+  *warnings(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
+    const found = new Map<string, string>();
+    for (const one of only ? [only] : versionsOf(this.state, this.#offer.subject)) {
+      const old = comparable(parsed.get(this.state, schemaOf(this.state, one)));
+      yield;
+      if (typeof old === 'string' || old.type !== this.#schema.type) continue;
+      for (const text of this.#schema.warnings(old).map(findingText))
+        if (found.has(text) || found.size < FINDINGS_MAX)
+          found.set(text, `data of version ${one.version}: ${text}`);
+      yield;
+    }
+    return [...found.values()];
+  }
+
+  /**
+   * Runs the stricter checks that apply only to new schemas, not to imported or already registered
+   * schemas. `text` is the schema as the user wrote it, with its line breaks. If `text` is empty,
+   * nothing is checked.
+   */
+  checkStrictly(text: string): void {
+    if (text !== '') parseWithImports(this.state, { ...this.#offer, text }, { strict: true });
+  }
+}
+
+const texts = (context: string, findings: readonly Finding[]): string[] =>
+  findings.slice(0, FINDINGS_MAX).map((finding) => `${context}: ${findingText(finding)}`);
+
+const keyOf = (references: readonly SchemaReference[]): string =>
+  references
+    .map((to) => JSON.stringify([to.name, to.subject, to.version]))
+    .sort()
+    .join();
+
+function checkLimits({ text, metadata, ruleSet, references, id, guid }: NewSchema): void {
+  if (text.trim() === '') throw new RegistryError('invalidSchema', 'Empty schema');
+  const all = [text, metadata, ruleSet, ...references.map(({ name }) => name)].join('');
+  if (all.length > SCHEMA_BYTES_MAX || utf8Encode(all).length > SCHEMA_BYTES_MAX)
+    throw invalidSchema(
+      `with its metadata and rules it has more than ${SCHEMA_BYTES_MAX} bytes: split it, and use references`,
+    );
+  if (/\p{Surrogate}/u.test(all)) throw invalidSchema('it has half of a surrogate pair');
+  if (references.length > IMPORTS_MAX)
+    throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
+  if (references.some(({ name }) => name === '' || name.length > SUBJECT_LENGTH_MAX))
+    throw invalidSchema(`the name of a reference must have 1 to ${SUBJECT_LENGTH_MAX} characters`);
+  if (id < 0) throw invalidSchema('its id must be positive');
+  if (guid !== '' && (id === 0 || !GUID.test(guid)))
+    throw invalidSchema('a GUID must be a UUID in lower case, and come with an id');
+}
+
+function resolved(
+  state: SchemasState,
+  context: string,
+  { name, subject, version }: SchemaReference,
+  withDeleted: boolean,
+): SchemaReference {
+  const to = { subject: qualified(context, subject), version };
+  try {
+    return { name, subject, version: existingVersion(state, to, withDeleted).version };
+  } catch (error) {
+    if (!(error instanceof RegistryError)) throw error;
+    throw invalidSchema(
+      `No schema reference found for subject "${to.subject}" and version ${to.version}: register it first`,
+    );
+  }
+}

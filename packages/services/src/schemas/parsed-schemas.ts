@@ -1,0 +1,111 @@
+/** Parses the schemas of the registry together with their references, and keeps those that were used last. */
+import { defined } from '@relevo/base/assert';
+import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
+import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
+import { invalidSchema } from '@relevo/controller/schemas/registry-error';
+import { referencesIn } from '@relevo/domain/schema-contexts';
+import type * as Formats from '@relevo/schema/formats';
+import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
+import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
+import type { ParseOptions, Schema, SchemaSource } from '@relevo/schema/schema';
+
+/**
+ * Limit for the cache of parsed schemas, measured by their texts. Parsed, they take about ten times
+ * as much memory.
+ */
+const CACHED_SIZE_MAX = 16 * 2 ** 20;
+const CACHED_COUNT_MAX = 5_000;
+
+let formats: typeof Formats | undefined;
+
+/**
+ * Loads the parsers of the schema formats, and must resolve before anything is parsed. A simulation
+ * calls it before it starts, because an import takes real time.
+ */
+export async function loadFormats(): Promise<void> {
+  formats ??= await import('@relevo/schema/formats');
+}
+
+type Text = Pick<StoredSchema, 'type' | 'text' | 'references' | 'context'> &
+  Pick<SchemaSource, 'unchecked'>;
+
+export interface Import extends SchemaReference, StoredSchema {}
+
+/**
+ * Returns all schemas that `root` refers to, directly or not, each after its own dependencies. If
+ * two references have the same name, the first counts, as at Confluent.
+ */
+export function importsOf(state: SchemasState, root: Text): Import[] {
+  const imports: Import[] = [];
+  const names = new Set<string>();
+  const visit = ({ context, references }: Text): void => {
+    for (const reference of referencesIn(context, references)) {
+      if (names.has(reference.name)) continue;
+      if (names.add(reference.name).size > IMPORTS_MAX)
+        throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
+      const schema = schemaOf(state, existingVersion(state, reference, true));
+      if (schema.type !== root.type)
+        throw invalidSchema(
+          `it is ${root.type}, but its reference "${reference.name}" is ${schema.type}`,
+        );
+      visit(schema);
+      imports.push({ ...schema, ...reference });
+    }
+  };
+  visit(root);
+  return imports;
+}
+
+interface Parsed {
+  readonly schema: Schema;
+  readonly size: number;
+}
+
+/**
+ * Parses a schema together with those that it refers to. Throws INVALID_SCHEMA if they are missing
+ * or too large. It also throws if the parser refuses the schema, unless that `mayBeUnchecked`.
+ */
+export function parseWithImports(
+  state: SchemasState,
+  root: Text,
+  options?: ParseOptions & { readonly mayBeUnchecked?: boolean },
+): Parsed {
+  const type = SCHEMA_TYPES.find((known) => known === root.type);
+  if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
+  const imports = importsOf(state, root);
+  const size = imports.reduce((sum, { text }) => sum + text.length, root.text.length);
+  if (size > SOURCE_BYTES_MAX)
+    throw invalidSchema(`with its references it has more than ${SOURCE_BYTES_MAX} bytes`);
+  try {
+    const { parseSchema, parseImported } = defined(formats, 'the loaded formats');
+    const source = { text: root.text, imports, unchecked: root.unchecked ?? '' };
+    const schema = options?.mayBeUnchecked
+      ? parseImported(type, source)
+      : parseSchema(type, source, options);
+    return { schema, size };
+  } catch (error) {
+    throw error instanceof SchemaError ? invalidSchema(error.message) : error;
+  }
+}
+
+export class ParsedSchemas {
+  /** Parsed schemas by digest. The least recently used comes first. */
+  readonly #cache = new Map<string, Parsed>();
+  #size = 0;
+
+  /**
+   * Returns the parsed schema, from the cache if possible. Parsing may be slow, so run this call as
+   * a separate step of `ThreadBudget`, which limits the schema work per event-loop turn.
+   */
+  get(state: SchemasState, stored: StoredSchema): Schema {
+    const parsed = this.#cache.get(stored.digest) ?? parseWithImports(state, stored);
+    if (!this.#cache.delete(stored.digest)) this.#size += parsed.size;
+    this.#cache.set(stored.digest, parsed);
+    for (const [digest, { size }] of this.#cache) {
+      if (this.#size <= CACHED_SIZE_MAX && this.#cache.size <= CACHED_COUNT_MAX) break;
+      this.#cache.delete(digest);
+      this.#size -= size;
+    }
+    return parsed.schema;
+  }
+}

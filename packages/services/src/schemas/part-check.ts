@@ -1,0 +1,183 @@
+/**
+ * Validates the keys or the values of one batch against their schemas, using one snapshot of the
+ * schema registry.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import type { Work } from '@relevo/base/thread-budget';
+import type { ClusterImage } from '@relevo/controller/image';
+import {
+  contextOfRecord,
+  contextOfTopic,
+  contextsWithUse,
+} from '@relevo/controller/schemas/contexts';
+import { hasSubject, schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';
+import { CONTEXT_SETTING, unqualified } from '@relevo/domain/schema-contexts';
+import type { RecordSource } from '@relevo/replicas/partition-io';
+import { SCHEMA_ID_HEADERS, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import type { RecordPart, SchemaId } from '@relevo/schema/framing';
+import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
+import { PayloadError, findingText } from '@relevo/schema/schema';
+import type { Payload, Schema } from '@relevo/schema/schema';
+import type { ParsedSchemas } from './parsed-schemas.ts';
+
+/**
+ * A JSON payload without a schema id is tried against this many of the subject's latest versions.
+ */
+const PLAIN_VERSIONS_MAX = 20;
+/**
+ * Limit for the parsed schemas that the check of one batch keeps. A batch could name every schema
+ * of the registry.
+ */
+const REMEMBERED_MAX = 8;
+const HEADERS = {
+  key: utf8Encode(SCHEMA_ID_HEADERS.key),
+  value: utf8Encode(SCHEMA_ID_HEADERS.value),
+};
+
+export interface PartRule {
+  readonly topic: string;
+  readonly part: RecordPart;
+  /** Whether invalid records are refused. If not, they are only counted. */
+  readonly refuses: boolean;
+  /** The subject name strategy, as the name of Confluent's class without its package. */
+  readonly strategy: string;
+  readonly requiresId: boolean;
+}
+
+export interface Mismatch {
+  readonly message: string;
+  /** Whether a schema version that this broker has not heard of yet could make the record valid. */
+  readonly dependsOnRegistry: boolean;
+}
+
+interface Named {
+  readonly schema: Schema;
+  /** The subjects that have this schema in a version that is not deleted, without their context. */
+  readonly subjects: ReadonlySet<string>;
+}
+
+export class PartCheck {
+  readonly rule: PartRule;
+  readonly #state: ClusterImage;
+  readonly #parsed: ParsedSchemas;
+  readonly #subject: string;
+  /** The context of the schemas. If it is undefined, any context that has the subject will do. */
+  readonly #context: string | undefined;
+  readonly #named = new Map<SchemaId, Named>();
+  #latest: ReturnType<typeof versionsOf> | undefined;
+
+  constructor(rule: PartRule, state: ClusterImage, parsed: ParsedSchemas) {
+    this.rule = rule;
+    this.#state = state;
+    this.#parsed = parsed;
+    this.#subject = `${rule.topic}-${rule.part}`;
+    const isOpen = rule.strategy === 'TopicNameStrategy' && !hasSubject(state, this.#subject);
+    this.#context = contextOfTopic(state, rule.topic) ?? (isOpen ? undefined : '');
+  }
+
+  /**
+   * Checks the record's key or value, and returns the mismatch if it is invalid. A tombstone or a
+   * missing key always passes.
+   */
+  *check(record: RecordSource): Work<Mismatch | undefined> {
+    const { part } = this.rule;
+    const data = record[part];
+    if (data === null) return undefined;
+    if (data.length > PAYLOAD_BYTES_MAX)
+      return this.#mismatch(`has more than ${PAYLOAD_BYTES_MAX} bytes, which is too much to check`);
+    const header = (record.hasHeaders ? record.lastHeader(HEADERS[part]) : null) ?? undefined;
+    const id = schemaIdOf(data, header);
+    if (id === undefined) {
+      if (header === undefined) return yield* this.#checkPlain(data);
+      return this.#mismatch(`has no schema id in the header ${SCHEMA_ID_HEADERS[part]}`);
+    }
+    const named = this.#named.get(id) ?? (yield* this.#load(id));
+    if (named === undefined)
+      return this.#mismatch(
+        usesOf(this.#state, id).some(({ deleted }) => !deleted)
+          ? `names schema ${id}, which is not in the topic's context: see ${CONTEXT_SETTING}`
+          : `names schema ${id}, which is not registered here, or is deleted`,
+        true,
+      );
+    const { schema, subjects } = named;
+    let payload: Payload;
+    try {
+      const asFramed = payloadOf(schema.type, data, header);
+      payload = located(asFramed, schema);
+      if (payload !== asFramed && this.rule.requiresId)
+        return this.#mismatch(
+          'has no message indexes after its schema id, and the topic has schema.id.required',
+        );
+    } catch (error) {
+      if (!(error instanceof PayloadError)) throw error;
+      return this.#mismatch(`is malformed: ${error.message}`);
+    }
+    const subject = this.#subjectFor(schema, payload);
+    if (subject === undefined)
+      return this.#mismatch(
+        `has no record name in schema ${id}, which ${this.rule.strategy} needs`,
+      );
+    if (!subjects.has(subject))
+      return this.#mismatch(
+        `names schema ${id}, which is no version of the subject "${subject}"`,
+        true,
+      );
+    const finding = schema.check(payload);
+    return finding && this.#mismatch(`does not fit schema ${id}: ${findingText(finding)}`);
+  }
+
+  #searchContext(id: SchemaId): string {
+    if (contextsWithUse(this.#state, id, this.#subject).length === 0) return '';
+    return contextOfRecord(this.#state, id, { topic: this.rule.topic, subject: this.#subject });
+  }
+
+  *#load(id: SchemaId): Work<Named | undefined> {
+    const uses = usesOf(this.#state, id, this.#context ?? this.#searchContext(id)).filter(
+      ({ deleted }) => !deleted,
+    );
+    if (uses[0] === undefined) return undefined;
+    const schema = this.#parsed.get(this.#state, schemaOf(this.#state, uses[0]));
+    const named = { schema, subjects: new Set(uses.map(({ subject }) => unqualified(subject))) };
+    if (this.#named.size === REMEMBERED_MAX) this.#named.clear();
+    this.#named.set(id, named);
+    yield;
+    return named;
+  }
+
+  /**
+   * Checks a payload without a schema id against the subject's latest JSON schemas. If none fits,
+   * returns the mismatch with the latest version.
+   */
+  *#checkPlain(bytes: Uint8Array): Work<Mismatch | undefined> {
+    if (this.rule.requiresId)
+      return this.#mismatch('has no schema id, and the topic has schema.id.required');
+    this.#latest ??= versionsOf(this.#state, (this.#context ?? '') + this.#subject)
+      .slice(-PLAIN_VERSIONS_MAX)
+      .reverse();
+    let why: string | undefined;
+    for (const { id, version } of this.#latest) {
+      const named = this.#named.get(id) ?? (yield* this.#load(id));
+      if (named?.schema.type !== 'JSON') break;
+      const finding = named.schema.check({ bytes, message: [] });
+      if (finding === undefined) return undefined;
+      why ??= `does not fit version ${version} of "${this.#subject}": ${findingText(finding)}`;
+      yield;
+    }
+    why ??=
+      this.#latest.length === 0
+        ? `has no schema id, and the subject "${this.#subject}" has no schema: register one`
+        : `has no schema id: encode it with a schema of "${this.#subject}"`;
+    return this.#mismatch(why, true);
+  }
+
+  #subjectFor(schema: Schema, { message }: Payload): string | undefined {
+    const { strategy, topic } = this.rule;
+    if (strategy === 'TopicNameStrategy') return this.#subject;
+    const name = schema.recordName(message);
+    return name === undefined || strategy === 'RecordNameStrategy' ? name : `${topic}-${name}`;
+  }
+
+  #mismatch(predicate: string, dependsOnRegistry = false): Mismatch {
+    return { message: `the ${this.rule.part} ${predicate}`, dependsOnRegistry };
+  }
+}

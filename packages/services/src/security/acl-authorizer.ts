@@ -1,0 +1,288 @@
+/**
+ * Authorizes requests with the ACLs in the cluster metadata, like Kafka's StandardAuthorizer: super
+ * users may do everything, a deny ACL wins, and otherwise an ACL must allow the request.
+ *
+ * It differs from Kafka in three ways. A user also gets the ACLs of its roles. The audit log and
+ * MQTT's internal topics need an ACL with their exact name. An MQTT message is subject to the ACLs
+ * of both its MQTT topic name and the Kafka topic that stores it.
+ */
+import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
+import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { SecurityState } from '@relevo/controller/parts/security';
+import { topicOfSubject } from '@relevo/controller/schemas/contexts';
+import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { covers, isMqttName, overlap } from '@relevo/domain/mqtt-names';
+import { CLIENT_ID_PLACEHOLDER, filterFor, isPlaceholder } from '@relevo/domain/mqtt-rules';
+import { namesIn } from '@relevo/node/config/security-config';
+import type { SecurityConfig } from '@relevo/node/config/security-config';
+import type { Authorizer, MqttMessages } from '../core/access.ts';
+import { canonicalHost, userOf } from '../core/caller.ts';
+import type { Caller } from '../core/caller.ts';
+
+export interface Verdict {
+  readonly allowed: boolean;
+  /** The ACL that has decided, or undefined if none has. */
+  readonly rule: Acl | undefined;
+}
+
+type Subject = Pick<Caller, 'principal' | 'host'>;
+type MqttSubject = Subject & Pick<Caller, 'clientId'>;
+type Rules = Pick<SecurityState, 'acls' | 'roleMembers'>;
+
+export class AclAuthorizer implements Authorizer {
+  readonly #superUsers: ReadonlySet<string>;
+  readonly #allowsUnnamed: boolean;
+  readonly #image: () => Rules & Pick<ClusterImage, 'topicsByName'>;
+  readonly #topicsOf: (filter: string) => readonly string[];
+  #built: RuleIndex | undefined;
+
+  /**
+   * `topicsOf` returns the Kafka topics that store the messages that match an MQTT topic filter.
+   */
+  constructor(
+    config: SecurityConfig,
+    image: () => Rules & Pick<ClusterImage, 'topicsByName'>,
+    topicsOf: (filter: string) => readonly string[],
+  ) {
+    this.#topicsOf = topicsOf;
+    this.#superUsers = new Set(namesIn(config['super.users']));
+    this.#allowsUnnamed = config['allow.everyone.if.no.acl.found'];
+    this.#image = image;
+  }
+
+  allows(caller: Subject, action: Action, type: ResourceType, name: string): boolean {
+    return this.verdict(caller, { action, type, name }).allowed;
+  }
+
+  verdict(caller: Subject, { action, type, name }: Right): Verdict {
+    const principals = this.#principalsOf(caller);
+    if (principals === 'super') return { allowed: true, rule: undefined };
+    if (type === 'mqttTopic') return this.#verdictOnFilter(caller, action, name);
+    const isGuarded = type === 'topic' && needsOwnRule(action, name);
+    const patterns = this.#index.matching(type, type === 'cluster' ? CLUSTER_NAME : name);
+    let allowing: Acl | undefined;
+    for (const byPrincipal of patterns) {
+      for (const principal of principals) {
+        for (const rule of byPrincipal.get(principal) ?? []) {
+          if (!applies(rule, action, caller)) continue;
+          if (rule.deny) return { allowed: false, rule };
+          if (!isGuarded || rule.name === name) allowing ??= rule;
+        }
+      }
+    }
+    const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
+    const allowed = allowing !== undefined || isOpen;
+    if (!allowed && type === 'subject' && action === 'read') return this.#impliedRead(caller, name);
+    return { allowed, rule: allowing };
+  }
+
+  /**
+   * Decides whether another right implies reading a subject. Whoever may change the subject, or use
+   * the records of its topic, needs its schemas.
+   */
+  #impliedRead(caller: Subject, subject: string): Verdict {
+    const topic = topicOfSubject(this.#image(), subject);
+    const rights = (['write', 'delete', 'alterConfigs'] as const).map((action): Right => ({
+      action,
+      type: 'subject',
+      name: subject,
+    }));
+    if (topic !== undefined)
+      rights.push(
+        { action: 'read', type: 'topic', name: topic },
+        { action: 'write', type: 'topic', name: topic },
+      );
+    return (
+      rights.map((right) => this.verdict(caller, right)).find(({ allowed }) => allowed) ?? NO_RULE
+    );
+  }
+
+  allowsSome(caller: Subject, action: Action, type: ResourceType): boolean {
+    const principals = this.#principalsOf(caller);
+    // Try the empty resource name first. No ACL can name it, so it tests whether the caller may use
+    // resources that have no ACL of their own.
+    if (principals === 'super' || this.allows(caller, action, type, '')) return true;
+    const rules = principals
+      .flatMap((principal) => this.#index.byPrincipal.get(principal) ?? [])
+      .filter((rule) => rule.type === type && applies(rule, action, caller));
+    const denials = rules.filter(({ deny }) => deny);
+    // Look for an allow rule that no deny rule cancels. A prefix is tested with a character
+    // appended, so that denying only the literal name does not cancel the whole prefix.
+    return rules.some(
+      ({ deny, name, prefixed }) =>
+        !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
+    );
+  }
+
+  allowsMqtt(caller: MqttSubject, action: Action, messages: MqttMessages): boolean {
+    return this.#verdictOnMessages(caller, action, messages).allowed;
+  }
+
+  /**
+   * Decides on an MQTT filter when an operator asks about rights. Such a filter may have
+   * placeholders, and no client id is known.
+   */
+  #verdictOnFilter(caller: Subject, action: Action, name: string): Verdict {
+    const clientId = CLIENT_ID_PLACEHOLDER;
+    const filter = filterFor(
+      { name: name === '*' ? '#' : name, deny: false },
+      userOf(caller.principal),
+      clientId,
+    );
+    if (filter === undefined) return NO_RULE;
+    const verdicts = this.#topicsOf(filter).map((topic) =>
+      this.#verdictOnMessages({ ...caller, clientId }, action, { filter, topic, extent: 'all' }),
+    );
+    return verdicts.find(({ allowed }) => !allowed) ?? verdicts[0] ?? NO_RULE;
+  }
+
+  #verdictOnMessages(
+    caller: MqttSubject,
+    action: Action,
+    { filter, topic, extent }: MqttMessages,
+  ): Verdict {
+    const principals = this.#principalsOf(caller);
+    const ofTopic = this.verdict(caller, { action, type: 'topic', name: topic });
+    if (principals === 'super' || ofTopic.rule?.deny === true) return ofTopic;
+    const [grants, forbids] = extent === 'all' ? [namesAll, namesSome] : [namesSome, namesAll];
+    const denied: string[] = [];
+    const allowing: (readonly [string, Acl])[] = [];
+    for (const rule of this.#index.mqttRules(principals, filter)) {
+      const named = filterFor(rule, userOf(caller.principal), caller.clientId);
+      if (named === undefined || !applies(rule, action, caller)) continue;
+      if (rule.deny && forbids(named, filter)) return { allowed: false, rule };
+      if (rule.deny) denied.push(named);
+      else if (grants(named, filter)) allowing.push([named, rule]);
+    }
+    if (ofTopic.rule !== undefined || needsOwnRule(action, topic)) return ofTopic;
+    const [, rule] =
+      allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
+      [];
+    if (rule !== undefined) return { allowed: true, rule };
+    // A Kafka topic without ACLs may be open to everybody. But access to the Kafka topic is not
+    // enough for MQTT topic names that have ACLs of their own.
+    return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
+  }
+
+  #principalsOf({ principal }: Subject): readonly string[] | 'super' {
+    const { isAdmin = false, roles = [] } = principal.kind === 'user' ? principal : {};
+    const user = userOf(principal);
+    const own = [
+      `User:${user}`,
+      ...roles.map((role) => `Role:${role}`),
+      ...(this.#index.roles.get(user) ?? []),
+    ];
+    return isAdmin || own.some((one) => this.#superUsers.has(one)) ? 'super' : [...own, 'User:*'];
+  }
+
+  get #index(): RuleIndex {
+    const { acls, roleMembers } = this.#image();
+    if (this.#built?.source.acls !== acls || this.#built.source.roleMembers !== roleMembers) {
+      this.#built = new RuleIndex({ acls, roleMembers });
+    }
+    return this.#built;
+  }
+}
+
+const NO_RULE: Verdict = { allowed: false, rule: undefined };
+
+/**
+ * Whether only an ACL with the topic's own name allows the action. That holds for the audit log,
+ * and for reading MQTT's internal topics, which have the wills and retained messages of all topics.
+ * A mirror's stored state has those of its source.
+ */
+const needsOwnRule = (action: Action, topic: string): boolean =>
+  topic.startsWith(AUDIT_TOPIC) ||
+  (action === 'read' && (topic.startsWith('__relevo_mqtt_') || topic === CHUNKS_TOPIC));
+
+const namesAll = (rule: string, filter: string): boolean => rule === '*' || covers(rule, filter);
+const namesSome = (rule: string, filter: string): boolean => rule === '*' || overlap(rule, filter);
+
+const applies = (rule: Acl, action: Action, { host }: Subject): boolean =>
+  coversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
+
+type ByPrincipal = Map<string, Acl[]>;
+
+/**
+ * An index of the ACLs. The time of a look-up does not grow with the number of rules, except for
+ * MQTT rules with wildcards or placeholders.
+ */
+class RuleIndex {
+  readonly source: Rules;
+  readonly byPrincipal: ByPrincipal = new Map();
+  /** The roles of each user, as principals of the form `Role:NAME`. */
+  readonly roles = new Map<string, string[]>();
+  readonly #patterns = new Map<string, ByPrincipal>();
+  readonly #prefixLengths = new Set<number>();
+  readonly #mqttWildcards: ByPrincipal = new Map();
+  /**
+   * The topic filters of the MQTT ACLs that contain wildcards or placeholders. Each placeholder,
+   * such as the one for the client id, is replaced with the wildcard `+`.
+   */
+  readonly #mqttFilters = new Set<string>();
+
+  constructor(source: Rules) {
+    this.source = source;
+    for (const { user, role } of source.roleMembers.values())
+      append(this.roles, user, `Role:${role}`);
+    for (const rule of source.acls.values()) {
+      const key = patternKey(rule.type, rule.name, rule.prefixed);
+      const ofPattern: ByPrincipal = this.#patterns.get(key) ?? new Map<string, Acl[]>();
+      this.#patterns.set(key, ofPattern);
+      append(ofPattern, rule.principal, rule);
+      append(this.byPrincipal, rule.principal, rule);
+      if (rule.prefixed) this.#prefixLengths.add(rule.name.length);
+      if (rule.type === 'mqttTopic' && /[+#{*]/.test(rule.name)) {
+        append(this.#mqttWildcards, rule.principal, rule);
+        this.#mqttFilters.add(
+          rule.name.replaceAll(/[^/]+/g, (level) => (isPlaceholder(level) ? '+' : level)),
+        );
+      }
+    }
+  }
+
+  /**
+   * Returns the principals' MQTT ACLs that may overlap the topic filter. The result can include
+   * ACLs that do not, so the caller must still match each.
+   */
+  mqttRules(principals: readonly string[], filter: string): Acl[] {
+    const sources = isMqttName(filter)
+      ? [this.#mqttWildcards, this.#patterns.get(patternKey('mqttTopic', filter, false))]
+      : [this.byPrincipal];
+    const rules: Acl[] = [];
+    for (const source of sources)
+      for (const principal of principals)
+        for (const rule of source?.get(principal) ?? [])
+          if (rule.type === 'mqttTopic') rules.push(rule);
+    return rules;
+  }
+
+  /**
+   * Whether any principal has an MQTT ACL for exactly this topic filter, or a wildcard ACL that
+   * matches it. The function `names` decides whether an ACL's filter matches.
+   */
+  hasMqttRule(filter: string, names: typeof namesAll): boolean {
+    for (const rule of this.#mqttFilters) if (names(rule, filter)) return true;
+    return this.#patterns.has(patternKey('mqttTopic', filter, false));
+  }
+
+  /** The rules of each pattern that matches the resource. */
+  matching(type: ResourceType, name: string): ByPrincipal[] {
+    const keys = [patternKey(type, name, false), patternKey(type, '*', false)];
+    for (const length of this.#prefixLengths) {
+      if (length <= name.length) keys.push(patternKey(type, name.slice(0, length), true));
+    }
+    return keys.map((key) => this.#patterns.get(key)).filter((rules) => rules !== undefined);
+  }
+}
+
+const patternKey = (type: ResourceType, name: string, prefixed: boolean): string =>
+  `${type}${prefixed ? '^' : '='}${name}`;
+
+function append<Item>(lists: Map<string, Item[]>, key: string, item: Item): void {
+  const list = lists.get(key);
+  if (list === undefined) lists.set(key, [item]);
+  else list.push(item);
+}

@@ -1,0 +1,187 @@
+/** The logins, rights, quotas and audit log of a node. */
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Origin } from '@relevo/base/ports';
+import type { StateBudgets } from '@relevo/base/state-budgets';
+import { isUnused } from '@relevo/controller/restore-commands';
+import type { Component } from '@relevo/node/component';
+import {
+  aclModeOf,
+  hasLogins,
+  httpListenerName,
+  securityOf,
+} from '@relevo/node/config/listener-security';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import { Access } from '../core/access.ts';
+import type { Authorizer } from '../core/access.ts';
+import { canonicalHost } from '../core/caller.ts';
+import { AclAuthorizer } from './acl-authorizer.ts';
+import { AuditWriter } from './audit-writer.ts';
+import type { AuditWriterDeps } from './audit-writer.ts';
+import { Audit } from './audit.ts';
+import { Logins } from './logins.ts';
+import { Passwords } from './passwords.ts';
+import { Quotas } from './quotas.ts';
+import { SecurityAdmin } from './security-admin.ts';
+import { Sessions } from './sessions.ts';
+
+/** The security services that the protocol handlers (doors) use. */
+export interface SecurityServices {
+  readonly logins: Logins;
+  readonly passwords: Passwords;
+  readonly sessions: Sessions;
+  readonly quotas: Quotas;
+  readonly securityAdmin: SecurityAdmin;
+}
+
+export interface SecurityDeps
+  extends NodeDeps, Pick<AuditWriterDeps, 'image' | 'brokerCalls' | 'partitions'> {
+  readonly stateBudgets: StateBudgets;
+  readonly settings: NodeSettings;
+  readonly freshness: MetadataFreshness;
+  readonly topicsOfMqttFilter: (filter: string) => readonly string[];
+  readonly controller: ControllerAdminClient;
+}
+
+export interface Security extends SecurityServices {
+  readonly access: Access;
+  readonly admitMonitor: (origin: Origin, authorization: string | undefined) => Promise<void>;
+  /**
+   * Ends the sessions that lose their login or a right. It must start before the listeners, and see
+   * each cluster image before the services do.
+   */
+  readonly revocations: Component;
+  /**
+   * The audit log. It writes its last events when it stops, so it must be stopped while other
+   * brokers can still be called.
+   */
+  readonly auditLog: Component;
+}
+
+/** Creates a node's security services. A `given` authorizer replaces the ACLs and `acl.mode`. */
+export function createSecurity(
+  config: NodeConfig,
+  deps: SecurityDeps,
+  given?: Authorizer,
+): Security {
+  const { image, settings, metrics } = deps;
+  const current = settings.view((now) => ({ mode: aclModeOf(now), hasLogins: hasLogins(now) }));
+  let isStopped = false;
+  const isOn = (): boolean => !isStopped && (current.hasLogins || current.mode !== 'off');
+  const writer = new AuditWriter(config['offsets.topic.replication.factor'], {
+    ...deps,
+    onDropped: (count) => audit.emit({ kind: 'dropped' }, count),
+  });
+  const audit: Audit = new Audit(config['node.id'], {
+    ...deps,
+    isOn,
+    write: (event) => writer.write(event),
+  });
+  const quotas = new Quotas(deps);
+  const authorizer = new AclAuthorizer(config, image, deps.topicsOfMqttFilter);
+  const denials = metrics.counter(
+    'relevo_access_denied_total',
+    'Operations that were refused for lack of a right.',
+  );
+  const access = new Access(given ?? authorizer, {
+    mode: () => (given ? 'enforce' : current.mode),
+    audit,
+    quotas,
+    denials,
+  });
+  const passwords = new Passwords(deps);
+  const sessions = new Sessions(config['security.stale.metadata.max.ms'], {
+    ...deps,
+    awaitsRestore: () => config['backup.restore.wait'] && isUnused(image()),
+    isBroker: deps.partitions !== undefined,
+    access,
+    passwords,
+  });
+  const parts = { ...deps, access, audit, authorizer, passwords, sessions };
+  const logins = new Logins(config, parts);
+  metrics.measure(
+    'relevo_certificate_expiry_timestamp_seconds',
+    "When the node's TLS certificate, or that of its CA, expires.",
+    () =>
+      (deps.certificates?.() ?? []).map(({ kind, expiresMs }) => ({
+        value: expiresMs / 1000,
+        labels: { kind },
+      })),
+  );
+  metrics.measure(
+    'relevo_tls_files_refused',
+    '1 while the node keeps its earlier TLS files, because the changed ones would not work.',
+    () => [{ value: deps.tlsRefusal?.() === undefined ? 0 : 1 }],
+  );
+  let seen = { image: image(), mode: current.mode };
+  const revocations: Component = {
+    name: 'logins and rights',
+    start: () => {
+      if (isOn()) sessions.sweep();
+      return passwords.start();
+    },
+    imageChanged: (_, now) => {
+      const { image: before, mode } = seen;
+      seen = { image: now, mode: current.mode };
+      const isNewMode = mode !== current.mode;
+      const hasNewPasswords = before.credentials !== now.credentials;
+      if (isOn() && (isNewMode || hasNewPasswords)) sessions.sweep();
+      if (isNewMode) audit.flush();
+      if (
+        isNewMode ||
+        before.acls !== now.acls ||
+        before.roleMembers !== now.roleMembers ||
+        before.deletedUsers !== now.deletedUsers
+      )
+        access.rulesChanged();
+    },
+    stop: () => sessions.stop(),
+  };
+  const auditLog: Component = {
+    name: 'audit log',
+    stop: () => {
+      isStopped = true;
+      audit.flush();
+      return writer.stop();
+    },
+  };
+  return {
+    access,
+    passwords,
+    sessions,
+    quotas,
+    logins,
+    admitMonitor: monitorGate(config, { ...parts, logins }),
+    securityAdmin: new SecurityAdmin(parts),
+    revocations,
+    auditLog,
+  };
+}
+
+/**
+ * Makes the access check for a node's metrics and warnings. An HTTP listener without logins is open
+ * to all who reach it.
+ */
+const monitorGate =
+  (
+    config: NodeConfig,
+    { logins, access }: Pick<Security, 'logins' | 'access'>,
+  ): Security['admitMonitor'] =>
+  async ({ host, tls }, authorization) => {
+    const listener = httpListenerName(config);
+    const security = securityOf(config, listener);
+    if (security.login === 'none') return;
+    const caller = {
+      principal: ANONYMOUS,
+      listener,
+      address: host,
+      host: canonicalHost(host),
+      clientId: '',
+      protocol: 'http',
+    };
+    const { principal } = await logins.withHeader({ caller, security, tls }, authorization);
+    access.check({ ...caller, principal }, 'describeCluster', 'cluster');
+  };

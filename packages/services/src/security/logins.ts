@@ -1,0 +1,352 @@
+/**
+ * Authenticates clients, for every protocol. Each attempt is audited. A failed one is answered
+ * late, and delays the next attempt for that user from that address. So guessing passwords is slow
+ * even for a client that does not wait for the answers.
+ */
+import { Buffer } from 'node:buffer';
+import { ApiError } from '@relevo/base/errors';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relevo/base/ports';
+import type { ScramMechanism } from '@relevo/base/scram';
+import { sleep } from '@relevo/base/sleep';
+import type { Credential } from '@relevo/controller/parts/security';
+import { mechanismsOf } from '@relevo/node/config/listener-security';
+import type { ListenerSecurity } from '@relevo/node/config/listener-security';
+import { principalRules } from '@relevo/node/config/principal-rules';
+import type { NameOfSubject } from '@relevo/node/config/principal-rules';
+import type { Mechanism, SecurityConfig } from '@relevo/node/config/security-config';
+import type { Caller } from '../core/caller.ts';
+import type { Audit } from './audit.ts';
+import { ADMIN } from './passwords.ts';
+import type { Passwords } from './passwords.ts';
+import type { Login, Sessions } from './sessions.ts';
+
+/** The largest message of a client that has not logged in. */
+export const LOGIN_BYTES_MAX: number = 64 * 1024;
+/** The time that a new client has to complete its login. */
+export const LOGIN_TIMEOUT_MS = 30_000;
+/**
+ * A login waits for the delays caused by failed logins of the same user and address. If it would
+ * have to wait for more than this many, it is refused.
+ */
+const WAITS_MAX = 50;
+const TICKET_PREFIX = 'relevo.';
+const TICKET_MS = 12 * 3_600_000;
+
+/** A client that is not authenticated yet. */
+export interface Applicant {
+  readonly caller: Caller;
+  readonly security: ListenerSecurity;
+  readonly tls: TlsPeer | undefined;
+}
+
+export interface LoginsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics' | 'cryptography'> {
+  readonly clusterSecrets: readonly Uint8Array[];
+  readonly tokens?: TokenVerifier | undefined;
+  readonly passwords: Passwords;
+  readonly sessions: Sessions;
+  readonly audit: Audit;
+}
+
+const NO_LOGIN: Login = { principal: ANONYMOUS };
+
+export const loginRefusal = (why: string): ApiError =>
+  new ApiError('SASL_AUTHENTICATION_FAILED', why);
+
+export class Logins {
+  readonly #config: SecurityConfig;
+  readonly #deps: LoginsDeps;
+  readonly #nameOf: NameOfSubject | undefined;
+  readonly #failures: Counter;
+  /**
+   * The running delays after failed logins, by address and user. Further attempts wait for them.
+   */
+  readonly #penalties = new Map<string, Promise<void>>();
+
+  constructor(config: SecurityConfig, deps: LoginsDeps) {
+    this.#config = config;
+    this.#deps = deps;
+    this.#nameOf = principalRules(config['ssl.principal.mapping.rules']);
+    this.#failures = deps.metrics.counter(
+      'relevo_logins_failed_total',
+      'Logins that were refused.',
+    );
+  }
+
+  /** Returns the SASL mechanisms that this client may use. */
+  mechanisms(applicant: Applicant): readonly Mechanism[] {
+    if (applicant.security.login !== 'sasl') return [];
+    return mechanismsOf(this.#config).filter(
+      (name) => name.startsWith('SCRAM') || this.acceptsSecrets(applicant),
+    );
+  }
+
+  /** Whether the admin of `sasl.admin.password.file` can log in with this mechanism. */
+  admitsAdmin(mechanism: string): boolean {
+    return mechanism !== 'OAUTHBEARER' && this.#deps.passwords.isAdmin(ADMIN);
+  }
+
+  /** Rejects with LOGIN_UNAVAILABLE if a user's login that begins now may find this node unable to check it. */
+  async checkAvailable(mechanism: string): Promise<void> {
+    const { tokens, sessions } = this.#deps;
+    if (mechanism === 'OAUTHBEARER') await tokens?.prepare();
+    const { comingStaleness } = sessions;
+    if (comingStaleness !== undefined) throw comingStaleness;
+  }
+
+  /**
+   * Logs in a client that sends neither password nor token, by its certificate or as anonymous.
+   * Throws an ApiError if the listener does not accept that.
+   */
+  implicit(applicant: Applicant): Login {
+    const { security, tls: { subject, rejection } = {} } = applicant;
+    if (security.login === 'certificate' && (subject ?? rejection) !== undefined) {
+      const name = rejection === undefined && this.#nameOf?.(subject ?? '');
+      if (name)
+        return this.#accepted(applicant, 'certificate', { principal: { kind: 'user', name } });
+      const why =
+        rejection === undefined
+          ? `ssl.principal.mapping.rules gives no name for the certificate of "${subject}"`
+          : `the client's certificate is not accepted (${rejection}): use a current one from a CA in the broker's ssl.ca.location`;
+      throw this.refused(applicant, 'certificate', loginRefusal(why));
+    }
+    if (security.isLoginOptional) return NO_LOGIN;
+    const needed =
+      security.login === 'sasl'
+        ? 'a login: give the client a user and a password, or a token'
+        : 'a client certificate: give the client one, and its key';
+    throw this.refused(applicant, 'none', loginRefusal(`this listener needs ${needed}`));
+  }
+
+  /**
+   * Logs in a client by the `authorization` header of HTTP or gRPC. A listener without SASL ignores
+   * the header, which may be meant for a proxy.
+   */
+  withHeader(applicant: Applicant, header: string | undefined): Login | Promise<Login> {
+    if (header === undefined || applicant.security.login !== 'sasl')
+      return this.implicit(applicant);
+    const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
+    if (!this.acceptsSecrets(applicant)) {
+      const { protocol, listener } = applicant.caller;
+      const remedy =
+        protocol === 'http'
+          ? `add ${listener}:SASL_SSL to listener.security.protocol.map`
+          : 'turn it on, use SCRAM';
+      throw this.refused(
+        applicant,
+        'header',
+        loginRefusal(
+          `passwords and tokens need TLS: ${remedy}, or set sasl.plaintext.secrets.allowed`,
+        ),
+      );
+    }
+    if (scheme.toLowerCase() === 'bearer') {
+      const isTicket = applicant.caller.protocol === 'http' && value.startsWith(TICKET_PREFIX);
+      return isTicket ? this.#withTicket(applicant, value) : this.withToken(applicant, value);
+    }
+    const [, user, password = ''] =
+      /^([^:]*):(.*)$/s.exec(Buffer.from(value, 'base64').toString()) ?? [];
+    const hasPasswords = this.mechanisms(applicant).some((name) => name !== 'OAUTHBEARER');
+    if (hasPasswords && scheme.toLowerCase() === 'basic' && user !== undefined)
+      return this.withPassword(applicant, user, password);
+    const forms = `${hasPasswords ? '"Basic base64(USER:PASSWORD)" or ' : ''}"Bearer TOKEN"`;
+    throw this.refused(
+      applicant,
+      'header',
+      loginRefusal(`the header authorization must be ${forms}`),
+    );
+  }
+
+  async withPassword(applicant: Applicant, user: string, password: string): Promise<Login> {
+    const credential = this.credentialOf(user);
+    const { host = '' } = applicant.caller;
+    return this.withProof(applicant, 'PLAIN', credential, () =>
+      this.#deps.passwords.matches(credential, password, host),
+    );
+  }
+
+  /**
+   * Returns the user's credential, or for an unknown user a decoy that matches no password. Throws
+   * LOGIN_UNAVAILABLE if this node's metadata may be out of date.
+   */
+  credentialOf(user: string, mechanism?: ScramMechanism): Credential {
+    const { passwords, sessions } = this.#deps;
+    const { staleness } = sessions;
+    if (staleness !== undefined && !passwords.isAdmin(user)) throw staleness;
+    return passwords.find(user, mechanism) ?? passwords.decoy(user, mechanism ?? 'SCRAM-SHA-256');
+  }
+
+  /**
+   * Completes a password login, or refuses it after a delay. `isRight` tells whether the client
+   * knows the password of this credential.
+   */
+  async withProof(
+    applicant: Applicant,
+    mechanism: Mechanism,
+    credential: Credential,
+    isRight: () => boolean | Promise<boolean>,
+  ): Promise<Login> {
+    const { passwords, clock } = this.#deps;
+    const { user } = credential;
+    const key = `${applicant.caller.host} ${user}`;
+    for (let waits = 0; this.#penalties.has(key); waits++) {
+      if (waits === WAITS_MAX)
+        throw new ApiError(
+          'LOGIN_UNAVAILABLE',
+          'too many failed logins from this address: try again later',
+        );
+      await this.#penalties.get(key);
+    }
+    const startMs = clock.monotonicMs();
+    const exists = passwords.isCurrent(credential);
+    const verdict = exists && isRight();
+    // Await only if the verdict is a promise. A needless `await` would let other waiting login
+    // attempts run before a wrong password has set the delay that should hold them back.
+    if (verdict instanceof Promise ? await verdict : verdict) {
+      return this.#accepted(applicant, mechanism, {
+        principal: { kind: 'user', name: user, isAdmin: passwords.isAdmin(user) },
+        credential,
+      });
+    }
+    const penalty = this.#delay(startMs).then(() => void this.#penalties.delete(key));
+    this.#penalties.set(key, penalty);
+    await penalty;
+    // Audit the name only if the user exists: an unknown name may be a password in the wrong field.
+    const refusal = this.refused(
+      applicant,
+      mechanism,
+      loginRefusal('wrong user name or password'),
+      exists ? user : undefined,
+    );
+    // A restore may yet bring the user back, so the client must not give up.
+    if (!passwords.isAdmin(user)) this.#deps.sessions.checkServesClients('LOGIN_UNAVAILABLE');
+    throw refusal;
+  }
+
+  /** A token that stands for a login with a password, so that a browser need not keep the password. */
+  newTicket({ credential, expiresMs }: Login): {
+    readonly token: string;
+    readonly expiresMs: number;
+  } {
+    if (credential === undefined || expiresMs !== undefined) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'only a login with a password gets a token: send the header "Authorization: Basic …"',
+      );
+    }
+    const endMs = Math.floor(this.#deps.clock.wallMs()) + TICKET_MS;
+    return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
+  }
+
+  async #withTicket(applicant: Applicant, ticket: string): Promise<Login> {
+    const [, user = '', end] = ticket.split('.');
+    const credential = this.credentialOf(Buffer.from(user, 'base64url').toString());
+    const expiresMs = Number(end);
+    const isRight = (): boolean =>
+      this.#deps.cryptography.isEqual(
+        Buffer.from(ticket),
+        Buffer.from(this.#ticketOf(credential, expiresMs)),
+      );
+    const login = { ...(await this.withProof(applicant, 'PLAIN', credential, isRight)), expiresMs };
+    this.#deps.sessions.check(login);
+    return login;
+  }
+
+  /**
+   * Makes a signed login token that every broker can check. The signing key includes the cluster
+   * secret, so a copy of the metadata is not enough to forge a token.
+   */
+  #ticketOf({ user, serverKey }: Credential, expiresMs: number): string {
+    const { cryptography, clusterSecrets } = this.#deps;
+    const claim = `${TICKET_PREFIX}${Buffer.from(user).toString('base64url')}.${expiresMs}`;
+    const key = Buffer.concat([Buffer.from(serverKey), ...clusterSecrets.slice(0, 1)]);
+    return `${claim}.${Buffer.from(cryptography.hmac('sha256', key, claim)).toString('base64url')}`;
+  }
+
+  async withToken(applicant: Applicant, token: string): Promise<Login> {
+    const { tokens, clock } = this.#deps;
+    const startMs = clock.monotonicMs();
+    try {
+      if (tokens === undefined)
+        throw loginRefusal('this cluster takes no tokens: log in with a password');
+      return this.#accepted(applicant, 'OAUTHBEARER', this.#loginOf(await tokens.verify(token)));
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.retriable) throw error;
+      await this.#delay(startMs);
+      throw this.refused(applicant, 'OAUTHBEARER', error);
+    }
+  }
+
+  /** Records a failed login, and returns its error. */
+  refused(
+    { caller }: Pick<Applicant, 'caller'>,
+    mechanism: string,
+    error: ApiError,
+    user?: string,
+  ): ApiError {
+    this.#failures.add(1);
+    this.#deps.audit.record('loginFailed', caller, {
+      user,
+      operation: mechanism,
+      error: error.message,
+    });
+    return error;
+  }
+
+  #accepted({ caller }: Applicant, mechanism: string, login: Login): Login {
+    this.#deps.sessions.check(login);
+    this.#deps.audit.record(
+      'login',
+      { ...caller, principal: login.principal },
+      { operation: mechanism },
+    );
+    return login;
+  }
+
+  #loginOf(claims: TokenClaims): Login {
+    const {
+      'sasl.oauthbearer.sub.claim.name': ofName,
+      'sasl.oauthbearer.roles.claim.name': ofRoles,
+    } = this.#config;
+    const name = claimAt(claims, ofName);
+    if (typeof name !== 'string' || name === '') {
+      throw loginRefusal(
+        `the token has no claim "${ofName}" with the name of the user: see sasl.oauthbearer.sub.claim.name`,
+      );
+    }
+    const told = ofRoles === '' ? [] : claimAt(claims, ofRoles);
+    const roles = (typeof told === 'string' ? told.split(' ') : [told].flat()).filter(
+      (role) => typeof role === 'string',
+    );
+    return { principal: { kind: 'user', name, roles }, expiresMs: claims.exp * 1000 };
+  }
+
+  /**
+   * Whether this client may send an unhashed password or a token. That needs TLS, or
+   * `sasl.plaintext.secrets.allowed`.
+   */
+  acceptsSecrets({ tls }: Applicant): boolean {
+    return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
+  }
+
+  /**
+   * Waits before a failed login is answered. The delay counts from the start of the check, whose
+   * duration would otherwise tell whether the user exists.
+   */
+  #delay(startMs: number): Promise<void> {
+    const { clock, timers } = this.#deps;
+    const leftMs =
+      startMs + this.#config['connection.failed.authentication.delay.ms'] - clock.monotonicMs();
+    return sleep(timers, Math.max(0, leftMs));
+  }
+}
+
+/** Returns the token's claim of this name. If there is none, reads the name as a path with dots. */
+const claimAt = (claims: TokenClaims, path: string): unknown =>
+  claims[path] ??
+  path
+    .split('.')
+    .reduce<unknown>(
+      (at, name) => (at instanceof Object ? Reflect.get(at, name) : undefined),
+      claims,
+    );

@@ -1,0 +1,222 @@
+/** Describes and changes users, rights and quotas. */
+import type { Cryptography, Random } from '@relevo/base/ports';
+import type { DeadLetterRight, Right } from '@relevo/base/rights';
+import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import { shareSettingsOf } from '@relevo/controller/group-config';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { PlainFields } from '@relevo/controller/parts/part';
+import { parseRight } from '@relevo/controller/parts/security';
+import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
+import { validateRecord } from '@relevo/controller/records';
+import { checkSecurityLevel } from '@relevo/controller/security-commands';
+import type { AclMode } from '@relevo/node/config/security-config';
+import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { SearchedPrincipals } from '@relevo/node/lifecycle/change-subjects';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { Access } from '../core/access.ts';
+import { callerFor, canonicalHost, userOf } from '../core/caller.ts';
+import type { Caller } from '../core/caller.ts';
+import { checkCount } from '../core/request-limits.ts';
+import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
+import { base64 } from './passwords.ts';
+import type { Passwords } from './passwords.ts';
+import { checkManaged, parsed, passwordRecord, removalOf } from './security-records.ts';
+
+export type Part = keyof SecurityState;
+
+/** Limit for the changes of users, ACLs and quotas in one request, as in Kafka. */
+export const CHANGES_MAX = 10_000;
+const CHANGES_PER_EVENT = 50;
+
+export interface RightsQuestion {
+  /** The user whose rights are checked, or empty for the caller. */
+  readonly user: string;
+  readonly roles: readonly string[];
+  readonly host: string;
+  readonly rights: readonly PlainFields<Right>[];
+}
+
+export interface SecurityAdminDeps {
+  readonly random: Random;
+  readonly cryptography: Cryptography;
+  readonly access: Access;
+  readonly authorizer: AclAuthorizer;
+  readonly passwords: Passwords;
+  readonly image: () => ClusterImage;
+  readonly controller: Pick<ControllerAdminClient, 'alterSecurity' | 'for'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+}
+
+export class SecurityAdmin {
+  readonly #deps: SecurityAdminDeps;
+
+  constructor(deps: SecurityAdminDeps) {
+    this.#deps = deps;
+  }
+
+  get mode(): AclMode {
+    return this.#deps.access.mode;
+  }
+
+  /**
+   * Returns one part of the current security metadata. Credentials include their keys, which must
+   * not be passed on to clients.
+   */
+  async describe<Asked extends Part>(caller: Caller, part: Asked): Promise<SecurityState[Asked]> {
+    const { access, freshness, image } = this.#deps;
+    access.check(caller, part === 'quotas' ? 'describeQuotas' : 'describeRights', 'cluster');
+    await freshness.untilCurrent();
+    return image()[part];
+  }
+
+  /**
+   * Commits the records that `decide` makes from the current state, all or none. They must belong
+   * to `parts`, for which the caller is authorized. `changeId` is the same in all of a client's
+   * attempts, or empty if the client has no such id.
+   */
+  async alter(
+    caller: Caller,
+    parts: readonly Part[],
+    decide: (state: SecurityState) => readonly SecurityChange[],
+    changeId = '',
+    searched: SearchedPrincipals = [null],
+  ): Promise<void> {
+    const { access, freshness, image, controller, random } = this.#deps;
+    for (const part of parts)
+      access.check(caller, part === 'quotas' ? 'alterQuotas' : 'alterRights', 'cluster');
+    await freshness.untilCurrent();
+    checkSecurityLevel(image());
+    const records = decide(image());
+    checkSecurityLevel(image(), records);
+    checkCount(
+      'changes',
+      records.filter(({ kind }) => kind !== 'userDeletion').length,
+      CHANGES_MAX,
+    );
+    // Whether the change takes a claim (an optimistic lock). A revocation that finds nothing to
+    // remove still takes one, so that a delayed grant cannot be applied after it.
+    const claims =
+      records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
+    // A request with a `changeId` may be a retry. Ask the controller even if nothing is left to
+    // change, because the earlier attempt's change may not have reached all brokers yet.
+    if (!claims && changeId === '') return;
+    const id = changeId || base64(random.bytes(16));
+    const outcome = (claims ? controller.for(caller) : controller).alterSecurity(
+      id,
+      records,
+      searched,
+    );
+    for (let at = 0; at < records.length; at += CHANGES_PER_EVENT) {
+      void access.audited(
+        caller,
+        'alterSecurity',
+        records.slice(at, at + CHANGES_PER_EVENT).map(withoutKeys),
+        outcome,
+      );
+    }
+    await outcome;
+  }
+
+  /**
+   * Sets a user's password for all SCRAM mechanisms, for clients that send it without hashing it.
+   */
+  async setPassword(caller: Caller, user: string, password: string): Promise<void> {
+    const { access, cryptography, passwords, random } = this.#deps;
+    access.check(caller, 'alterRights', 'cluster');
+    const records: SecurityChange[] = [];
+    for (const mechanism of SCRAM_MECHANISMS) {
+      const salt = random.bytes(SALT_BYTES);
+      const saltedPassword = await cryptography.pbkdf2(
+        hashOf(mechanism),
+        password,
+        salt,
+        ITERATIONS_MIN,
+      );
+      records.push(
+        passwordRecord(passwords, {
+          user,
+          mechanism,
+          iterations: ITERATIONS_MIN,
+          salt,
+          saltedPassword,
+        }),
+      );
+    }
+    await this.alter(caller, ['credentials'], () => records);
+  }
+
+  /**
+   * Returns the records that delete the users, so that a later user of the same name inherits
+   * nothing. ACLs that deny stay, because a certificate or token may have the name too.
+   */
+  deletionOf(
+    users: readonly string[],
+    { credentials, roleMembers, acls, quotas }: SecurityState,
+  ): SecurityChange[] {
+    for (const user of users) checkManaged(this.#deps.passwords, user);
+    const principals = new Set(users.map((user) => `User:${user}`));
+    const removals = [
+      ...[...credentials.values(), ...roleMembers.values(), ...quotas.values()].filter(
+        ({ user }) => user !== undefined && principals.has(`User:${user}`),
+      ),
+      ...[...acls.values()].filter(({ principal, deny }) => !deny && principals.has(principal)),
+    ].map(removalOf);
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) < OWNERS_LEVEL) return removals;
+    const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
+    return [...removals, ...deletions.filter((one) => validateRecord(one) === undefined)];
+  }
+
+  /**
+   * A queue (share group) writes to its dead-letter topic on behalf of a user. Lists for each such
+   * queue whether that user may produce to the topic, sorted by queue.
+   */
+  async deadLetterRights(caller: Caller): Promise<DeadLetterRight[]> {
+    const { access, freshness, image } = this.#deps;
+    access.check(caller, 'describeRights', 'cluster');
+    await freshness.untilCurrent();
+    return [...image().groupSettings.keys()].toSorted().flatMap((queue) => {
+      const topic = shareSettingsOf(image(), queue).deadLetterTopic;
+      if (topic === '') return [];
+      const owner = image().deadLetterOwners.get(queue);
+      const allowed = !owner || access.allows(callerFor(owner), 'produce', 'topic', topic);
+      return { queue, topic, user: owner?.user ?? '', allowed };
+    });
+  }
+
+  /**
+   * Tells whether a user has the given rights. It looks only at ACLs, so it does not reveal which
+   * topics or groups exist.
+   */
+  async check(
+    caller: Caller,
+    { user, roles, host, rights }: RightsQuestion,
+  ): Promise<{ readonly user: string; readonly verdicts: Verdict[] }> {
+    const { access, authorizer, passwords, freshness } = this.#deps;
+    const isOwn =
+      ['', userOf(caller.principal)].includes(user) && roles.length === 0 && host === '';
+    if (!isOwn) access.check(caller, 'describeRights', 'cluster');
+    checkCount('rights and roles', rights.length * (1 + roles.length));
+    await freshness.untilCurrent();
+    const name = user || userOf(caller.principal);
+    const other = {
+      principal: { kind: 'user', name, roles, isAdmin: passwords.isAdmin(name) },
+      host: canonicalHost(host),
+    } as const;
+    return {
+      user: name,
+      verdicts: rights.map((right) =>
+        authorizer.verdict(
+          isOwn ? caller : other,
+          parsed(() => parseRight(right)),
+        ),
+      ),
+    };
+  }
+}
+
+function withoutKeys(record: SecurityChange): object {
+  if (record.kind !== 'userCredential') return record;
+  const { kind, user, mechanism, removed } = record;
+  return { kind, user, mechanism, removed };
+}

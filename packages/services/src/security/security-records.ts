@@ -1,0 +1,163 @@
+/**
+ * Validates changes of users, ACLs and quotas, and makes their metadata records. Invalid input
+ * throws an ApiError.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { ANONYMOUS_NAME, CLUSTER_NAME } from '@relevo/base/rights';
+import type { Acl } from '@relevo/base/rights';
+import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
+import type { ScramMechanism } from '@relevo/base/scram';
+import type { PlainFields } from '@relevo/controller/parts/part';
+import { SECURITY_RECORDS } from '@relevo/controller/parts/security';
+import type {
+  AccessRule,
+  QuotaEntity,
+  RoleMember,
+  SecurityRecord,
+} from '@relevo/controller/parts/security';
+import { validateRecord } from '@relevo/controller/records';
+import { validateMqttRule } from '@relevo/domain/mqtt-rules';
+import { z } from 'zod';
+import { canonicalHost } from '../core/caller.ts';
+import { base64 } from './passwords.ts';
+import type { Passwords } from './passwords.ts';
+
+export interface NewPassword {
+  readonly user: string;
+  readonly mechanism: string;
+  readonly iterations: number;
+  readonly salt: Uint8Array;
+  readonly saltedPassword: Uint8Array;
+}
+
+const IP_ADDRESS = z.union([z.ipv4(), z.ipv6()]);
+const invalid = (why: string): ApiError => new ApiError('INVALID_REQUEST', why);
+
+export function passwordRecord(passwords: Passwords, wanted: NewPassword): SecurityRecord {
+  const { user, iterations, salt, saltedPassword } = wanted;
+  const unacceptable = (why: string): ApiError => new ApiError('UNACCEPTABLE_CREDENTIAL', why);
+  checkManaged(passwords, user);
+  const mechanism = mechanismNamed(wanted.mechanism);
+  if (iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX) {
+    throw unacceptable(`${iterations} iterations: use ${ITERATIONS_MIN} to ${ITERATIONS_MAX}`);
+  }
+  if (saltedPassword.length === 0) throw unacceptable('the salted password is empty');
+  const keys = passwords.keysOf(mechanism, saltedPassword);
+  return valid(
+    {
+      kind: 'userCredential',
+      removed: false,
+      user,
+      mechanism,
+      iterations,
+      salt: base64(salt),
+      ...keys,
+    },
+    'UNACCEPTABLE_CREDENTIAL',
+  );
+}
+
+export function passwordRemoval(
+  passwords: Passwords,
+  user: string,
+  mechanism: string,
+): SecurityRecord {
+  checkManaged(passwords, user);
+  const credential = passwords.find(user, mechanismNamed(mechanism));
+  if (credential === undefined)
+    throw new ApiError('RESOURCE_NOT_FOUND', `this user has no password for ${mechanism}`);
+  return { ...credential, kind: 'userCredential', removed: true };
+}
+
+function mechanismNamed(name: string): ScramMechanism {
+  const mechanism = SCRAM_MECHANISMS.find((one) => one === name);
+  if (mechanism !== undefined) return mechanism;
+  throw new ApiError(
+    'UNSUPPORTED_SASL_MECHANISM',
+    `unknown mechanism: use ${SCRAM_MECHANISMS.join(' or ')}`,
+  );
+}
+
+/**
+ * Throws if the user's password cannot be managed through the API: the admin's password comes from
+ * a file, and some names are reserved.
+ */
+export function checkManaged(passwords: Passwords, user: string): void {
+  if (passwords.isAdmin(user)) {
+    throw new ApiError(
+      'UNACCEPTABLE_CREDENTIAL',
+      `the password of "${user}" is in sasl.admin.password.file: change it there, and restart the nodes`,
+    );
+  }
+  if (['', '*', ANONYMOUS_NAME].includes(user))
+    throw new ApiError(
+      'UNACCEPTABLE_CREDENTIAL',
+      `a user cannot be called "${user}": choose another name`,
+    );
+}
+
+export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: string): AccessRule {
+  if (acl.type === 'cluster' && acl.name !== CLUSTER_NAME)
+    throw invalid(`the name of the cluster in a rule must be ${CLUSTER_NAME}`);
+  if (!acl.principal.includes(':')) throw invalid('the principal must be User:NAME or Role:NAME');
+  const record = parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed, mirror }));
+  valid(record);
+  const problem = record.type === 'mqttTopic' ? validateMqttRule(record) : undefined;
+  if (problem !== undefined) throw invalid(problem);
+  return record;
+}
+
+/**
+ * Throws for an ACL that can never match a caller. Kafka's protocol accepts such ACLs, but Relevo's
+ * own does not.
+ */
+export function checkCanMatch({ principal, host }: PlainFields<Acl>): void {
+  if (!/^(User|Role):./.test(principal) || principal === 'Role:*')
+    throw invalid('the principal must be User:NAME, Role:NAME or User:*');
+  if (host !== '*' && !IP_ADDRESS.safeParse(host).success)
+    throw invalid('the host must be one IP address, or *');
+}
+
+export const memberRecord = ({ role, user }: RoleMember, removed: boolean): SecurityRecord =>
+  valid({ kind: 'roleMember', role, user, removed });
+
+/** Makes the metadata record that sets a quota, or removes it if `rate` is undefined. */
+export function quotaRecord(
+  { user, clientId, ip }: QuotaEntity,
+  name: string,
+  rate: string | undefined,
+): SecurityRecord {
+  if ((ip === undefined) === ((user ?? clientId) === undefined))
+    throw invalid('a quota is for a user, a client id, both, or an IP address');
+  if (ip && !IP_ADDRESS.safeParse(ip).success)
+    throw invalid('the address of a quota must be one IP address');
+  if (ip !== undefined && name !== 'connection_creation_rate')
+    throw invalid('an IP address can only have the quota connection_creation_rate');
+  const fields = {
+    user,
+    clientId,
+    ip: ip && canonicalHost(ip),
+    name,
+    rate: rate ?? '',
+    removed: rate === undefined,
+  };
+  return valid(parsed(() => SECURITY_RECORDS.clientQuota.parse(fields)));
+}
+
+export const removalOf = (record: SecurityRecord): SecurityRecord => ({ ...record, removed: true });
+
+/** Turns the RangeError of a parser into INVALID_REQUEST. */
+export function parsed<Value>(parse: () => Value): Value {
+  try {
+    return parse();
+  } catch (error) {
+    throw error instanceof RangeError ? invalid(error.message) : error;
+  }
+}
+
+function valid(record: SecurityRecord, code: ErrorCode = 'INVALID_REQUEST'): SecurityRecord {
+  const problem = validateRecord(record);
+  if (problem !== undefined) throw new ApiError(code, problem);
+  return record;
+}

@@ -1,0 +1,38 @@
+import { errorCodeOf } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
+import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
+import { SimulatedCluster, hostOf } from '@relevo/simulation/simulated-cluster';
+import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
+
+test('a topic that cannot be created until a broker is back does not hold up the connection', () => {
+  const world = new World({ seed: 1, limitMs: 120_000 });
+  const cluster = new SimulatedCluster(world, {
+    brokers: 3,
+    settings: (id) => ({ 'listener.kafka': `${hostOf(id)}:9092` }),
+  });
+  return world.run(async () => {
+    cluster.bootAll();
+    await world.sleep(15_000);
+    await cluster.stop(2);
+    await world.sleep(5_000);
+    const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
+    const kafka = await KafkaLink.open({
+      ports,
+      address: `${hostOf(0)}:9092`,
+      clientId: 'producer',
+      requestTimeoutMs: 500,
+      choose: (_, __, max) => max,
+      onWrong: (error) => world.fail(error),
+    });
+    const request = metadataRequest({ topics: [metadataRequestTopic({ name: 'new' })] });
+    const ask = async () =>
+      (await kafka.call(MetadataApi, request)).topics.map((each) => errorCodeOf(each.errorCode));
+    expect(await ask()).toEqual(['LEADER_NOT_AVAILABLE']);
+    cluster.boot(2);
+    await world.sleep(5_000);
+    expect(await ask()).toEqual(['NONE']);
+  });
+});

@@ -1,0 +1,156 @@
+/** What Relevo adds to Kafka's ACLs and quotas. The differential test compares the rest with Kafka. */
+import { ApiError } from '@relevo/base/errors';
+import { StateBudgets } from '@relevo/base/state-budgets';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import { replay } from '@relevo/controller/replay';
+import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
+import { PromMetrics } from '@relevo/runtime/metrics';
+import { AclAuthorizer } from '#compiled/security/acl-authorizer';
+import { Audit } from '#compiled/security/audit';
+import { Quotas } from '#compiled/security/quotas';
+import { aclRecord, memberRecord, quotaRecord } from '#compiled/security/security-records';
+import { expect, test } from 'vitest';
+
+const RATE = 'producer_byte_rate';
+const callerOf = (name: string, clientId = 'app') => ({
+  principal: { kind: 'user', name },
+  host: '10.0.0.7',
+  clientId,
+  protocol: 'grpc',
+});
+const imageOf = (records) => replay(EMPTY_IMAGE, records, { index: 1, term: 1 }).image;
+const rule = (principal: string, name: string, more = {}) =>
+  aclRecord(
+    {
+      principal,
+      name,
+      host: '*',
+      action: 'read',
+      type: 'topic',
+      prefixed: false,
+      deny: false,
+      ...more,
+    },
+    false,
+  );
+
+function readers(topic: string, ...records) {
+  const authorizer = new AclAuthorizer(
+    { 'super.users': 'Role:root', 'allow.everyone.if.no.acl.found': true },
+    () => imageOf(records),
+  );
+  return ['anna', 'ben', 'root'].filter((user) =>
+    authorizer.allows(callerOf(user), 'read', 'topic', topic),
+  );
+}
+
+test('a role allows, denies and makes super users', () => {
+  const [staff, root] = ['staff', 'root'].map((role) =>
+    memberRecord({ role, user: 'anna' }, false),
+  );
+  const denied = [
+    rule('User:*', 'orders'),
+    rule('Role:staff', 'ord', { prefixed: true, deny: true }),
+  ];
+  expect(readers('orders', staff, rule('Role:staff', 'orders'))).toEqual(['anna']);
+  expect(readers('orders', staff, ...denied)).toEqual(['ben', 'root']);
+  expect(readers('orders', root, rule('User:*', '*', { deny: true }))).toEqual(['anna']);
+});
+
+test("a right on a topic opens its subjects only in the topic's context", () => {
+  const config = new Map([['confluent.schema.validation.context.name', '.prod']]);
+  const authorizer = new AclAuthorizer({ 'super.users': '' }, () => ({
+    ...imageOf([rule('User:anna', '*')]),
+    topicsByName: new Map([['orders', { config }]]),
+  }));
+  const readable = [':.prod:orders-value', ':.eu:orders-value', ':.prod:bills-value'].filter(
+    (subject) => authorizer.allows(callerOf('anna'), 'read', 'subject', subject),
+  );
+  expect(readable).toEqual([':.prod:orders-value']);
+});
+
+test('only a rule that names the audit log opens it', () => {
+  expect(readers('__relevo_audit')).toEqual([]);
+  expect(
+    readers(
+      '__relevo_audit',
+      rule('User:*', '*'),
+      rule('User:anna', '_', { prefixed: true }),
+      rule('User:ben', '__relevo_audit'),
+    ),
+  ).toEqual(['ben']);
+});
+
+function quotasWith(records, clock = { monotonicMs: () => 0 }) {
+  const image = imageOf(records);
+  return new Quotas({
+    stateBudgets: new StateBudgets(100_000),
+    image: () => image,
+    clock,
+    metrics: new PromMetrics(),
+  });
+}
+
+test("the first quota in Kafka's order counts", () => {
+  const entities = ['anna', '', undefined].flatMap((user) =>
+    ['app', '', undefined].map((clientId) => ({ user, clientId })),
+  );
+  const records = entities
+    .slice(0, -1)
+    .map((entity, at) => quotaRecord(entity, RATE, String(at + 1)));
+  expect(
+    entities.map((_, at) => quotasWith(records.slice(at)).rateOf(callerOf('anna'), RATE)),
+  ).toEqual([1, 2, 3, 4, 5, 6, 7, 8, undefined]);
+});
+
+test('a user gets its rate under any number of client ids, and a default is not shared', () => {
+  let [nowMs, sent] = [0, 0];
+  const quotas = quotasWith([quotaRecord({ user: '' }, RATE, '1000')], {
+    monotonicMs: () => nowMs,
+  });
+  for (; nowMs < 100_000; sent += 100)
+    nowMs += Math.max(10, quotas.charge(callerOf('anna', `${sent}`), RATE, 100));
+  expect(sent).toBe(101_000);
+  expect(quotas.charge(callerOf('ben'), RATE, 1000)).toBe(0);
+});
+
+test('a small heap forgets the debts of the least recently active clients', () => {
+  const quotas = quotasWith([quotaRecord({ user: '' }, RATE, '1000')]);
+  for (let user = 0; user < 100; user++) quotas.charge(callerOf(`u${user}`), RATE, 2000);
+  expect(['u99', 'u0'].map((user) => quotas.delayMs(callerOf(user), RATE))).toEqual([1000, 0]);
+});
+
+function newAudit() {
+  const events = [];
+  const ports = { clock: new SystemClock(), timers: new NodeTimers(), random: new CryptoRandom() };
+  return {
+    events,
+    audit: new Audit(1, { ...ports, isOn: () => true, write: (event) => events.push(event) }),
+  };
+}
+
+test('a flood of denials is counted in a few events, and hides no other user', () => {
+  const { audit, events } = newAudit();
+  for (let count = 0; count < 10_000; count++)
+    audit.record('denied', callerOf('anna'), { right: { name: `t${count % 1000}` } });
+  audit.record('denied', callerOf('ben'), { right: { name: 'salaries' } });
+  expect(events.at(-1)).toMatchObject({ user: 'ben', right: { name: 'salaries' } });
+  audit.flush();
+  expect(events).toHaveLength(102);
+  expect(events.reduce((sum, { count }) => sum + count, 0)).toBe(10_001);
+});
+
+test('a refused change of settings is recorded without its values', async () => {
+  const { audit, events } = newAudit();
+  const outcome = Promise.reject(new ApiError('INVALID_CONFIG', 'hunter2 is invalid'));
+  audit.change(
+    callerOf('anna'),
+    'alterBrokerSettings',
+    { set: new Map([['ssl.key.password', 'hunter2']]) },
+    outcome,
+  );
+  await Promise.allSettled([outcome]);
+  expect(events).toMatchObject([
+    { details: { set: ['ssl.key.password'] }, error: 'INVALID_CONFIG' },
+  ]);
+});

@@ -1,0 +1,118 @@
+import { brokerId } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { limitedLogger } from '@relevo/base/limited-logger';
+import { TRANSACTIONS_LEVEL } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { labelOf } from '@relevo/controller/topic-image';
+import type {
+  MarkerOrder,
+  TransactionCalls,
+} from '@relevo/coordination/transactions/transaction-calls';
+import { TransactionShard } from '@relevo/coordination/transactions/transaction-shard';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import type { Component } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import type { OrderedMarker } from '@relevo/node/peers/calls/transactions';
+import { TRANSACTION_SHARDS, WRITE_MARKER } from '@relevo/node/peers/calls/transactions';
+import { MarkerSender } from './marker-sender.ts';
+import { MarkerWriter } from './marker-writer.ts';
+import type { MarkerWriterDeps } from './marker-writer.ts';
+import type { TransactionCoordinators } from './transaction-coordinators.ts';
+import { TransactionMonitor } from './transaction-monitor.ts';
+import { UncleanElections } from './unclean-elections.ts';
+
+/** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
+const PARTITION_BYTES = 100;
+
+export interface RunningTransactions {
+  readonly coordinators: TransactionCoordinators;
+  readonly markerWriter: MarkerWriter;
+  readonly component: Component;
+}
+
+export function createTransactions(
+  config: NodeConfig,
+  deps: CoordinatorsDeps & Pick<MarkerWriterDeps, 'groups'>,
+): RunningTransactions {
+  const uncleanElections = new UncleanElections(deps.clock);
+  const coordinators = createCoordinators(config, deps, uncleanElections, (order, shard) =>
+    sender.send(order, shard),
+  );
+  const markerWriter = new MarkerWriter(deps);
+  const sender: MarkerSender = new MarkerSender({
+    ...deps,
+    logger: limitedLogger(deps),
+    writeMarker: deps.brokerCalls.define(WRITE_MARKER, (ordered: OrderedMarker) =>
+      markerWriter.writeOrdered(ordered),
+    ),
+    coordinatorEpoch: (partition) =>
+      deps.partitions.led({ topicId: coordinators.topic?.id ?? '', partition })?.leaderEpoch,
+    report: (shard, order) => coordinators.callShard(shard, 'markersWritten', order),
+  });
+  const monitor = new TransactionMonitor({ ...deps, coordinators }, config['transaction.stall.ms']);
+  const component: Component = {
+    name: 'coordinators of transactions',
+    start: () => monitor.start(),
+    imageChanged: (delta) => uncleanElections.imageChanged(delta),
+    stop: () => {
+      monitor.stop();
+      sender.stop();
+      coordinators.stop();
+    },
+  };
+  return { coordinators, markerWriter, component };
+}
+
+function createCoordinators(
+  config: NodeConfig,
+  deps: CoordinatorsDeps,
+  uncleanElections: UncleanElections,
+  notify: (order: MarkerOrder, shard: number) => void,
+): TransactionCoordinators {
+  const settings = {
+    timeoutMaxMs: config['transaction.max.timeout.ms'],
+    idExpirationMs: config['transactional.id.expiration.ms'],
+    idsMax: config['transactional.ids.per.partition.max'],
+  };
+  let lastOrderId = 0;
+  return new Coordinators<TransactionCalls, MarkerOrder>(deps, {
+    call: TRANSACTION_SHARDS,
+    brokerId: brokerId(config['node.id']),
+    level: TRANSACTIONS_LEVEL,
+    partitions: config['transaction.state.log.num.partitions'],
+    replicationFactor: config['transaction.state.log.replication.factor'],
+    segmentBytes: config['transaction.state.log.segment.bytes'],
+    names: {
+      feature: 'transactions',
+      key: 'transactional id',
+      replicationSetting: 'transaction.state.log.replication.factor',
+    },
+    newShard: () =>
+      new TransactionShard(settings, {
+        topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
+        nameOf: (storageName) => {
+          const topic = deps.image().topicsByStorageName.get(storageName);
+          return topic === undefined ? storageName : labelOf(topic);
+        },
+        newOrderId: () => ++lastOrderId,
+        mayHaveLostRecords: (open) => uncleanElections.haveTouched(open),
+      }),
+    notify,
+    sizeOf: ({ kind, request }) =>
+      kind === 'addPartitions' ? request.partitions.length * PARTITION_BYTES : 0,
+  });
+}
+
+/**
+ * Returns the topic's storage name (the name of its directories, which never changes), if the
+ * partition exists and transactions may write to it. The only internal topic that they may write to
+ * is `__consumer_offsets`.
+ */
+function topicOf(image: ClusterImage, topicId: string, partition: number): string | undefined {
+  // The cast is safe: an invalid id is just not found.
+  const topic = image.topicsById.get(topicId as Uuid);
+  if (topic?.partitions[partition] === undefined) return undefined;
+  return topic.internal && topic.name !== GROUPS_TOPIC ? undefined : topic.storageName;
+}

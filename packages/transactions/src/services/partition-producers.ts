@@ -1,0 +1,276 @@
+/**
+ * What operators ask the leaders of partitions about producers (KIP-664). Any broker answers, and all calls reject with an
+ * ApiError.
+ *
+ * A transaction hangs if it is open in a partition, but no coordinator will send a marker there. That takes a loss of data,
+ * such as an unclean election. The leader looks at its partition, asks all coordinators, and looks again. A coordinator knows
+ * a live transaction from before its first record until after its marker, so a live one is never taken for hanging.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER, partitionName } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock, Logger } from '@relevo/base/ports';
+import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { whyNoLeader } from '@relevo/controller/no-leader';
+import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
+import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type {
+  HangingFilter,
+  HangingTransaction,
+  NamedPartition,
+  PartitionProducer,
+} from '@relevo/node/peers/calls/transactions';
+import {
+  ABORT_HANGING,
+  DESCRIBE_PRODUCERS,
+  FIND_HANGING,
+} from '@relevo/node/peers/calls/transactions';
+import type { KnownProducer, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { distinct } from '@relevo/services/core/request-limits';
+import type { MarkerWriter } from '../coordinator/marker-writer.ts';
+import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
+import { keyOfOpen } from '../coordinator/transaction-monitor.ts';
+
+/** Limit for the number of producers in one answer. */
+const PRODUCERS_MAX = 30_000;
+
+export interface PartitionProducersDeps {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly image: () => ClusterImage;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
+  readonly partitions: Pick<PartitionIo, 'producers' | 'openTransactions'>;
+  readonly brokerCalls: BrokerCalls;
+  readonly access: Access;
+  readonly coordinators: TransactionCoordinators;
+  readonly markerWriter: Pick<MarkerWriter, 'write'>;
+}
+
+export class PartitionProducers {
+  readonly #deps: PartitionProducersDeps;
+  readonly #describe: BrokerCall<readonly NamedPartition[], readonly PartitionProducer[]>;
+  readonly #findHanging: BrokerCall<HangingFilter, readonly PartitionProducer[]>;
+  readonly #abortHanging: BrokerCall<HangingTransaction, PartitionProducer>;
+
+  constructor(deps: PartitionProducersDeps) {
+    this.#deps = deps;
+    const { brokerCalls } = deps;
+    this.#describe = brokerCalls.define(DESCRIBE_PRODUCERS, async (all) => this.#describeHere(all));
+    this.#findHanging = brokerCalls.define(FIND_HANGING, (filter) => this.#findHere(filter));
+    this.#abortHanging = brokerCalls.define(ABORT_HANGING, (named) => this.#abortHere(named));
+  }
+
+  /**
+   * Lists the producers that a topic's partitions know. An empty `partitions` means all partitions.
+   */
+  async describe(
+    caller: Caller,
+    topic: string,
+    partitions: readonly number[],
+  ): Promise<readonly PartitionProducer[]> {
+    this.#deps.access.check(caller, 'describeProducers', 'topic', topic);
+    await this.#untilReady();
+    const numbers =
+      partitions.length > 0
+        ? distinct('partitions', partitions)
+        : this.#topic(topic).partitions.keys();
+    const byLeader = new Map<BrokerId, NamedPartition[]>();
+    for (const partition of numbers) {
+      const leader = this.#leaderOf({ topic, partition });
+      const led = byLeader.get(leader) ?? [];
+      led.push({ topic, partition });
+      byLeader.set(leader, led);
+    }
+    return merged(
+      await Promise.all([...byLeader].map(([leader, led]) => this.#describe(leader, led))),
+    );
+  }
+
+  /**
+   * Looks for hanging transactions in all partitions that have a leader. Topics that the caller may
+   * not read are left out.
+   */
+  async findHanging(caller: Caller, filter: HangingFilter): Promise<readonly PartitionProducer[]> {
+    const { access, image } = this.#deps;
+    if (filter.topic !== undefined)
+      access.check(caller, 'describeProducers', 'topic', filter.topic);
+    await this.#untilReady();
+    const topics =
+      filter.topic === undefined ? [...image().topicsById.values()] : [this.#topic(filter.topic)];
+    const leaders = new Set(
+      topics.flatMap(({ partitions }) => partitions.map(({ leader }) => leader)),
+    );
+    leaders.delete(NO_BROKER);
+    const lists = await Promise.all(
+      [...leaders].map((leader) => this.#findHanging(leader, filter)),
+    );
+    return merged(lists).filter(({ topic }) =>
+      access.allows(caller, 'describeProducers', 'topic', topic),
+    );
+  }
+
+  /**
+   * Aborts a hanging transaction in one partition. Rejects with INVALID_TXN_STATE if the
+   * transaction is not open, or does not hang.
+   */
+  async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducer> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    await this.#untilReady();
+    return this.#deps.access.audited(
+      caller,
+      'abortTransaction',
+      named,
+      this.#abortHanging(this.#leaderOf(named), named),
+    );
+  }
+
+  // --------------------------------------------------------------------------------- on the leader
+
+  #describeHere(all: readonly NamedPartition[]): readonly PartitionProducer[] {
+    let count = 0;
+    return all.flatMap((named) => {
+      const producers = this.#producersOf(named);
+      count += producers.length;
+      checkProducerCount(count);
+      return producers.map((producer) => ({ ...producer, ...named }));
+    });
+  }
+
+  async #findHere({ topic, minOpenMs }: HangingFilter): Promise<readonly PartitionProducer[]> {
+    const { clock, partitions } = this.#deps;
+    const wallMs = clock.wallMs();
+    const suspects = partitions
+      .openTransactions()
+      .filter(({ held }) => topic === undefined || held.topic === topic)
+      .filter(({ transaction }) => Math.max(0, wallMs - transaction.startedMs) >= minOpenMs);
+    if (suspects.length === 0) return [];
+    const live = await this.#openOf(suspects.map(({ producerId }) => producerId));
+    const stillOpen = new Set(partitions.openTransactions().map(keyOfOpen));
+    return suspects
+      .filter((open) => stillOpen.has(keyOfOpen(open)))
+      .map(({ held, ...producer }) => ({ ...producer, topic: held.topic, partition: held.number }))
+      .filter((producer) => !hasPartition(live.get(producer.producerId), producer));
+  }
+
+  async #abortHere(named: HangingTransaction): Promise<PartitionProducer> {
+    const { markerWriter, logger } = this.#deps;
+    const { topic, partition } = named;
+    const name = partitionName(topic, partition);
+    const producer = this.#openProducer(named);
+    const { producerId, producerEpoch } = producer;
+    const firstOffset = producer.transaction?.firstOffset;
+    const live = (await this.#openOf([producerId])).get(producerId);
+    if (live !== undefined && hasPartition(live, named)) {
+      const message = `the transaction at offset ${firstOffset} of ${name} is not hanging: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
+      throw new ApiError('INVALID_TXN_STATE', message);
+    }
+    // The transaction may have ended while the coordinators were asked, and the producer may have
+    // started another one.
+    const again = this.#openProducer({ topic, partition, producerId, producerEpoch });
+    if (again.transaction?.firstOffset !== firstOffset) throw notOpen(named);
+    await markerWriter.write(this.#addressOf(named), {
+      producerId,
+      producerEpoch,
+      result: 'abort',
+      coordinatorEpoch: -1,
+      transactionVersion: 0,
+    });
+    logger.info('an operator has aborted a hanging transaction', {
+      partition: name,
+      producerId,
+      firstOffset,
+    });
+    return { ...producer, topic, partition };
+  }
+
+  /** The open transactions of these producers, by producer id. Rejects unless all coordinators answer. */
+  async #openOf(producerIds: readonly number[]): Promise<Map<number, TransactionDescription>> {
+    const filter = { producerIds: [...new Set(producerIds)], minOpenMs: 0, withTopics: true };
+    const lists = await Promise.all(this.#deps.coordinators.callEach('listTransactions', filter));
+    return new Map(lists.flat().map((found) => [found.producerId, found]));
+  }
+
+  #openProducer(named: HangingTransaction): KnownProducer {
+    const found = this.#producersOf(named).find(({ producerId, producerEpoch, transaction }) => {
+      if (transaction === undefined) return false;
+      if ('firstOffset' in named) return transaction.firstOffset === named.firstOffset;
+      return producerId === named.producerId && producerEpoch === named.producerEpoch;
+    });
+    if (found === undefined) throw notOpen(named);
+    return found;
+  }
+
+  #producersOf(named: NamedPartition): readonly KnownProducer[] {
+    const found = this.#deps.partitions.producers(this.#addressOf(named));
+    if ('kind' in found) throw new ApiError(found.code, found.message);
+    return found;
+  }
+
+  // -------------------------------------------------------------------------------------- metadata
+
+  async #untilReady(): Promise<void> {
+    await this.#deps.freshness.untilCurrent();
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) >= TRANSACTIONS_LEVEL) return;
+    const message = `this call needs metadata.version ${TRANSACTIONS_LEVEL}: it works as soon as all nodes run a version that supports it`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
+  }
+
+  #topic(name: string): LiveTopic {
+    const topic = this.#deps.image().topicsByName.get(name);
+    if (topic !== undefined) return topic;
+    throw new ApiError(
+      'UNKNOWN_TOPIC_OR_PARTITION',
+      `there is no topic "${name.slice(0, 255)}": check the name`,
+    );
+  }
+
+  #addressOf({ topic, partition }: NamedPartition): PartitionAddress {
+    return { topicId: this.#topic(topic).id, partition };
+  }
+
+  #leaderOf({ topic, partition }: NamedPartition): BrokerId {
+    const { partitions } = this.#topic(topic);
+    const known = partitions[partition];
+    if (known === undefined) {
+      const message = `topic "${topic}" has no partition ${partition}: use 0 to ${partitions.length - 1}`;
+      throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+    }
+    if (known.leader !== NO_BROKER) return known.leader;
+    const message = `${partitionName(topic, partition)} has no leader: ${whyNoLeader(known)}`;
+    throw new ApiError('LEADER_NOT_AVAILABLE', message);
+  }
+}
+
+const hasPartition = (live: TransactionDescription | undefined, named: NamedPartition): boolean =>
+  live?.topics.find(({ topic }) => topic === named.topic)?.partitions.includes(named.partition) ===
+  true;
+
+function merged(lists: readonly (readonly PartitionProducer[])[]): readonly PartitionProducer[] {
+  const all = lists.flat();
+  checkProducerCount(all.length);
+  return all.sort((a, b) => {
+    if (a.topic !== b.topic) return a.topic < b.topic ? -1 : 1;
+    return a.partition - b.partition || a.producerId - b.producerId;
+  });
+}
+
+function checkProducerCount(count: number): void {
+  if (count <= PRODUCERS_MAX) return;
+  throw new ApiError(
+    'INVALID_REQUEST',
+    `the answer would have more than ${PRODUCERS_MAX} producers: ask for fewer partitions`,
+  );
+}
+
+function notOpen(named: HangingTransaction): ApiError {
+  const which =
+    'firstOffset' in named
+      ? `that starts at offset ${named.firstOffset}`
+      : `of producer ${named.producerId} with epoch ${named.producerEpoch}`;
+  const message = `${partitionName(named.topic, named.partition)} has no open transaction ${which}: see \`relevo transaction find-hanging\``;
+  return new ApiError('INVALID_TXN_STATE', message);
+}

@@ -1,0 +1,207 @@
+/**
+ * Appends the batches of transactions (KIP-890). A batch may start a transaction in a partition only if the coordinator will
+ * send a marker there. Otherwise the transaction would hang, and block read_committed consumers for ever.
+ *
+ *     verify ──ongoing──────────────────────────────────────────────────────> append
+ *        └─────guard──> the coordinator adds or verifies ──the guard holds──> append with the guard
+ *
+ * Later batches of the producer wait behind the first, so their order is kept. `Produces` limits their bytes.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
+import type { ClusterImage } from '@relevo/controller/image';
+import { BatchError } from '@relevo/record/batch-error';
+import { readSentHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type {
+  AppendOptions,
+  AppendOutcome,
+  PartitionIo,
+  Refusal,
+  Verification,
+  VerificationGuard,
+} from '@relevo/replicas/partition-io';
+import type { ProduceRequest } from '@relevo/services/core/produces';
+import type { TransactionalWrite, Transactions } from './transactions.ts';
+
+/** How long the coordinator is asked again before the producer gets a retriable error. */
+const RETRY_MS = 2_000;
+
+export interface TransactionalAppendsDeps extends Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger'
+> {
+  readonly image: () => ClusterImage;
+  readonly partitions: Pick<PartitionIo, 'append' | 'verify'>;
+  readonly transactions: Pick<Transactions, 'addOrVerify'>;
+}
+
+interface Batch {
+  readonly request: ProduceRequest;
+  readonly options: AppendOptions;
+  readonly sequence: number;
+  readonly done: (outcome: AppendOutcome) => void;
+}
+
+export class TransactionalAppends {
+  readonly #deps: TransactionalAppendsDeps;
+  /** Batches that wait for the coordinator, by partition and producer. */
+  readonly #waiting = new Map<string, Batch[]>();
+  /**
+   * The lowest sequence number that was refused because the transaction coordinator was
+   * unreachable, keyed by the producer's verification guard (KIP-890). Higher sequence numbers are
+   * refused until the producer retries the refused batch. Otherwise a log that does not know the
+   * producer yet could accept batches out of order.
+   */
+  readonly #missing = new WeakMap<VerificationGuard, number>();
+
+  constructor(deps: TransactionalAppendsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Like `PartitionIo.append`, for a request with a transactional id. */
+  append(request: ProduceRequest, options: AppendOptions, done: Batch['done']): void {
+    const { partitions, image } = this.#deps;
+    const { topicId, partition, transactionalId = '', verifyOnly = false } = request;
+    const header = headerOf(request.batch);
+    // The cast is safe: an invalid id is just not found.
+    const isInternal = image().topicsById.get(topicId as Uuid)?.internal === true;
+    if (header === undefined || !header.isTransactional || header.isControl || isInternal) {
+      // Malformed, non-transactional and control batches, and those for internal topics, need no
+      // transaction coordinator. The partition refuses those that are invalid.
+      partitions.append(request, request.batch, options, done);
+      return;
+    }
+    const { producerId, producerEpoch, baseSequence: sequence } = header;
+    const batch = { request, options, sequence, done };
+    if (options.acks !== -1) {
+      const message = `acks is ${options.acks}: transactions need -1 (all in-sync replicas)`;
+      refuse(batch, { code: 'INVALID_REQUIRED_ACKS', message });
+      return;
+    }
+    const key = `${topicId} ${partition} ${producerId} ${producerEpoch} ${transactionalId}`;
+    const earlier = this.#waiting.get(key);
+    if (earlier !== undefined) {
+      earlier.push(batch);
+      return;
+    }
+    const verification = partitions.verify(request, producerId, producerEpoch);
+    if (!isGuard(verification)) {
+      this.#settle(batch, verification);
+      return;
+    }
+    const write = { transactionalId, producerId, producerEpoch, at: request, adds: !verifyOnly };
+    void this.#wait(key, batch, write, verification);
+  }
+
+  async #wait(
+    key: string,
+    first: Batch,
+    write: TransactionalWrite,
+    guard: VerificationGuard,
+  ): Promise<void> {
+    const batches = [first];
+    this.#waiting.set(key, batches);
+    const verification = await this.#confirm(write, guard, first);
+    // The list can grow during this loop: an answer can resume a paused connection, whose batches
+    // are added at the end.
+    for (const batch of batches) {
+      try {
+        this.#settle(batch, verification);
+      } catch (error) {
+        refuse(batch, this.#failed(error));
+      }
+    }
+    this.#waiting.delete(key);
+  }
+
+  /**
+   * Asks the transaction coordinator to add or verify the partition, with retries. A returned
+   * verification guard (KIP-890) proves that no marker of the producer has arrived meanwhile.
+   */
+  async #confirm(
+    write: TransactionalWrite,
+    firstGuard: VerificationGuard,
+    { options, sequence }: Batch,
+  ): Promise<Verification> {
+    const { clock, timers, random, partitions, transactions } = this.#deps;
+    const untilMs = clock.monotonicMs() + Math.min(options.timeoutMs, RETRY_MS);
+    let guard = firstGuard;
+    for (let attempt = 0; ; attempt++) {
+      let failure: string | undefined;
+      try {
+        await transactions.addOrVerify(write);
+      } catch (error) {
+        if (!(error instanceof ApiError)) return { kind: 'refused', ...this.#failed(error) };
+        if (!error.retriable) return { kind: 'refused', code: error.code, message: error.message };
+        failure = error.message;
+        await sleep(timers, backoffMs(FAILOVER_RETRY, attempt, random));
+      }
+      const latest = partitions.verify(write.at, write.producerId, write.producerEpoch);
+      if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
+      guard = latest;
+      if (clock.monotonicMs() < untilMs) continue;
+      this.#missing.set(guard, Math.min(sequence, this.#missing.get(guard) ?? sequence));
+      return {
+        kind: 'refused',
+        ...unconfirmed(failure ?? 'a marker has arrived meanwhile: try again'),
+      };
+    }
+  }
+
+  #settle(batch: Batch, verification: Verification): void {
+    const { partitions } = this.#deps;
+    const { request, options, sequence, done } = batch;
+    if (verification === 'ongoing') {
+      partitions.append(request, request.batch, options, done);
+    } else if (verification.kind === 'refused') {
+      refuse(batch, verification);
+    } else if (sequence > (this.#missing.get(verification) ?? sequence)) {
+      refuse(batch, unconfirmed('an earlier batch was refused: send that one first'));
+    } else {
+      this.#missing.delete(verification);
+      partitions.append(request, request.batch, { ...options, guard: verification }, (outcome) => {
+        // A transaction marker can invalidate the verification guard while the batch is
+        // decompressed. The log then answers INVALID_TXN_STATE, after which producers give up, so a
+        // retriable code replaces it.
+        const isVoid = outcome.kind === 'refused' && outcome.code === 'INVALID_TXN_STATE';
+        done(isVoid ? { ...outcome, ...unconfirmed(outcome.message) } : outcome);
+      });
+    }
+  }
+
+  #failed(error: unknown): Refusal {
+    this.#deps.logger.error('a transactional append failed', { error: messageOf(error) });
+    const message = `the broker failed to append the batch (${messageOf(error)}); see its log`;
+    return { code: 'UNKNOWN_SERVER_ERROR', message };
+  }
+}
+
+const isGuard = (verification: Verification): verification is VerificationGuard =>
+  verification !== 'ongoing' && verification.kind === 'guard';
+
+const refuse = ({ done }: Batch, { code, message }: Refusal): void =>
+  done({ kind: 'refused', code, message, written: 'no' });
+
+/**
+ * The refusal for a batch whose transaction the coordinator has not confirmed. The code is
+ * NOT_ENOUGH_REPLICAS, as in Kafka: all producers repeat the batch after it, and none expects a
+ * coordinator's errors here.
+ */
+const unconfirmed = (reason: string): Refusal => ({
+  code: 'NOT_ENOUGH_REPLICAS',
+  message: `nothing was written, because the coordinator has not confirmed the transaction: ${reason}`,
+});
+
+/** Reads the header of a producer's batch, or returns undefined if the batch is malformed. */
+function headerOf(batch: Uint8Array): BatchHeader | undefined {
+  try {
+    return readSentHeader(batch);
+  } catch (error) {
+    if (error instanceof BatchError) return undefined;
+    throw error;
+  }
+}
