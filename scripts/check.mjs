@@ -17,7 +17,7 @@ const STEPS = {
   types: () => tool('tsc', '-b'),
   /** Bugs, floating promises, and imports or globals that a layer may not use (.oxlintrc.json). */
   lint: () => tool('oxlint', '--type-aware', '--report-unused-disable-directives'),
-  format: () => run(process.execPath, [...NODE_TS, 'test/ci/check-format.ts']),
+  format: () => tool('oxfmt', '--check'),
   /** Unused files, exports and dependencies (knip.json). */
   dead: () => tool('knip', '--no-progress', '--no-config-hints'),
   /** The generated code must be up to date. */
@@ -33,12 +33,7 @@ async function main(asked) {
     process.exit(2);
   }
   const names = Object.keys(STEPS).filter((name) => asked.length === 0 || asked.includes(name));
-  // With an empty cache the formatter uses one core, for as long as all other steps together.
-  const lanes = [
-    names.filter((name) => name === 'format'),
-    names.filter((name) => name !== 'format'),
-  ];
-  const failed = (await Promise.all(lanes.map(runInTurn))).flat();
+  const failed = await runInTurn(names);
   if (failed.length > 0) {
     process.stdout.write(`check failed: ${failed.join(', ')}\n`);
     process.exit(1);

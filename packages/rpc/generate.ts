@@ -17,7 +17,7 @@ import {
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Audience } from '@relevo/base/ports';
-import { format } from 'prettier';
+import { format } from 'oxfmt';
 import protobuf from 'protobufjs';
 import { fileDescriptors } from './descriptors.ts';
 import { loadProto, moduleOf, protoPaths } from './proto-files.ts';
@@ -37,8 +37,14 @@ export async function generate(): Promise<ReadonlyMap<string, string>> {
   return output;
 }
 
-const pretty = (source: string): Promise<string> =>
-  format(source, { parser: 'typescript', printWidth: COLUMNS, singleQuote: true });
+async function pretty(source: string): Promise<string> {
+  const { code, errors } = await format('gen.ts', source, {
+    printWidth: COLUMNS,
+    singleQuote: true,
+  });
+  if (errors.length > 0) throw new Error(`the generated code is invalid: ${errors[0]?.message}`);
+  return code;
+}
 
 // -------------------------------------------------------------------------------------------- modules
 

@@ -97,7 +97,7 @@ export const sdkSasl = ({
   token = '',
 }: Login): SaslOptions | undefined =>
   (
-    ({
+    {
       'SCRAM-SHA-256': { mechanism: 'scram-sha-256', username, password },
       'SCRAM-SHA-512': { mechanism: 'scram-sha-512', username, password },
       PLAIN: { mechanism: 'plain', username, password },
@@ -106,7 +106,7 @@ export const sdkSasl = ({
         oauthBearerProvider: () => Promise.resolve({ value: token }),
       },
       certificate: undefined,
-    }) as const
+    } as const
   )[mechanism];
 
 /** The header `authorization` of gRPC. Empty: none is needed. */

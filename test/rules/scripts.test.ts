@@ -120,7 +120,7 @@ test('the launcher leaves the bundle only for modules that were changed and comp
 describe('Windows', () => {
   test('the scripts need nothing that cmd.exe lacks', () => {
     const commands = Object.values(scripts).flatMap((script) => script.split(' && '));
-    expect(commands.filter((one) => !/^(node|prettier) [\w ./=@-]+$/.test(one))).toEqual([]);
+    expect(commands.filter((one) => !/^(oxfmt|node [\w ./=@-]+)$/.test(one))).toEqual([]);
   });
 
   test('a fresh clone is installed, also if npm has not started the script', () => {

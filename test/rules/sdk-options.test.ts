@@ -1,7 +1,7 @@
 /** Generates docs/sdk-options.md from the SDK's types and their comments. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { format, resolveConfig } from 'prettier';
+import { format } from 'oxfmt';
 import { SymbolFlags } from 'typescript/unstable/sync';
 import type { Checker, Project, Symbol as TypeSymbol } from 'typescript/unstable/sync';
 import { expect, test } from 'vitest';
@@ -53,7 +53,7 @@ const SECTIONS: readonly (readonly [title: string, where: string, ...types: stri
 test('docs/sdk-options.md says what the types say', async () => {
   const made = inUsersProject(new Map([[ENTRY, "export * from 'relevo/client';"]]), pageText);
   expect(made.match(/.*\|  \|$/gm), 'options without a comment').toBeNull();
-  const text = await format(made, { ...(await resolveConfig(PAGE)), parser: 'markdown' });
+  const { code: text } = await format(PAGE, made, { singleQuote: true });
   if (process.env['RELEVO_REWRITE'] === '1') writeFileSync(PAGE, text);
   expect(readFileSync(PAGE, 'utf8'), 'RELEVO_REWRITE=1 writes it').toBe(text);
 });

@@ -18,7 +18,7 @@ import {
 } from '@relevo/controller/topic-config';
 import { CHANGEABLE } from '@relevo/node/config/changeable';
 import { CONFIG_KEYS, ConfigError, resolveConfig } from '@relevo/node/config/node-config';
-import { format, resolveConfig as prettierOptions } from 'prettier';
+import { format } from 'oxfmt';
 import { expect, test } from 'vitest';
 
 const root = resolve(import.meta.dirname, '..', '..');
@@ -298,11 +298,10 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = ${record
 }
 
 test.each([
-  ['docs/settings.md lists all settings', PAGE, pageText, 'markdown'],
-  ['clients of the Kafka protocol get the same meanings', MEANINGS, meaningsText, 'typescript'],
-] as const)('%s', async (_, path, made, parser) => {
-  const options = await prettierOptions(path);
-  const text = await format(made(), { ...options, parser });
+  ['docs/settings.md lists all settings', PAGE, pageText],
+  ['clients of the Kafka protocol get the same meanings', MEANINGS, meaningsText],
+] as const)('%s', async (_, path, made) => {
+  const { code: text } = await format(path, made(), { singleQuote: true });
   if (process.env['RELEVO_REWRITE'] === '1') writeFileSync(path, text);
   expect(readFileSync(path, 'utf8'), 'RELEVO_REWRITE=1 writes it').toBe(text);
 });

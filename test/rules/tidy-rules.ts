@@ -21,8 +21,7 @@ const TOP_LEVEL = new Set([
   ...[
     '.dockerignore',
     'docker-compose.yml',
-    '.prettierignore',
-    '.prettierrc.json',
+    '.oxfmtrc.json',
     'ARCHITECTURE.md',
     'CONTRIBUTING.md',
     'LICENSE',

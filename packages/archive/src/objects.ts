@@ -220,13 +220,13 @@ export class Objects {
 export const isLost = (error: unknown): error is StoreError =>
   error instanceof StoreError && (error.code === 'NOT_FOUND' || error.code === 'DAMAGED');
 
-export const unlessLost = <Result,>(work: Promise<Result>): Promise<Result | undefined> =>
+export const unlessLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
     if (isLost(error)) return undefined;
     throw error;
   });
 
-const unlessMissing = <Result,>(work: Promise<Result>): Promise<Result | undefined> =>
+const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
     if (error instanceof StoreError && error.code === 'NOT_FOUND') return undefined;
     throw error;

@@ -45,7 +45,9 @@ export type ProposeResult =
   | { readonly ok: false; readonly reason: 'tooLarge' | 'busy' | 'transferring' };
 
 export type ReadResult =
-  { readonly ok: true } | NotLeader | { readonly ok: false; readonly reason: 'busy' };
+  | { readonly ok: true }
+  | NotLeader
+  | { readonly ok: false; readonly reason: 'busy' };
 
 export interface PeerStatus {
   readonly id: BrokerId;

@@ -9,7 +9,8 @@ import type { ReplicaKey } from './replica-key.ts';
 
 /** `problem` is a text for users. */
 export type TransferResult =
-  { readonly ok: true; readonly to: BrokerId } | { readonly ok: false; readonly problem: string };
+  | { readonly ok: true; readonly to: BrokerId }
+  | { readonly ok: false; readonly problem: string };
 
 /** Without `to`, the most up-to-date voter is chosen. A new target replaces the previous one. */
 export function startTransfer(

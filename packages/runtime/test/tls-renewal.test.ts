@@ -109,27 +109,21 @@ test.concurrent.each(['CA', 'certificate'])(
   },
 );
 
-test.concurrent(
-  'a bad certificate does not keep a CA trusted, nor a bad CA file a certificate in use',
-  async () => {
-    const { write, uses } = follow({ ca: root.cert + other.cert });
-    write({ ...expired, ca: root.cert });
-    await uses(first, 'CN=root', 'expired');
-    write({ ...good, ca: '' });
-    await uses(good, 'CN=root', 'not a whole PEM');
-  },
-);
+test.concurrent('a bad certificate does not keep a CA trusted, nor a bad CA file a certificate in use', async () => {
+  const { write, uses } = follow({ ca: root.cert + other.cert });
+  write({ ...expired, ca: root.cert });
+  await uses(first, 'CN=root', 'expired');
+  write({ ...good, ca: '' });
+  await uses(good, 'CN=root', 'not a whole PEM');
+});
 
-test.concurrent(
-  'with an expired certificate, the CA file is still checked, and undoing a change helps',
-  async () => {
-    const { write, uses } = follow(expired);
-    write({ ca: other.cert });
-    await uses(expired, 'CN=root', 'not signed');
-    write({ ca: root.cert });
-    await uses(expired, 'CN=root');
-  },
-);
+test.concurrent('with an expired certificate, the CA file is still checked, and undoing a change helps', async () => {
+  const { write, uses } = follow(expired);
+  write({ ca: other.cert });
+  await uses(expired, 'CN=root', 'not signed');
+  write({ ca: root.cert });
+  await uses(expired, 'CN=root');
+});
 
 test.concurrent.each([
   ['', ''],

@@ -8,7 +8,8 @@ let devices = 0;
 export async function visit(
   { world, cluster }: Stage,
   client:
-    string | { clientId: string; clean?: boolean; acknowledges?: boolean; expirySeconds?: number },
+    | string
+    | { clientId: string; clean?: boolean; acknowledges?: boolean; expirySeconds?: number },
   ...packets: object[]
 ) {
   const { sockets } = await world.boot(`device-${devices++}`);

@@ -29,7 +29,12 @@ interface JobHistory {
 
 type Ending = 'accepted' | 'acceptedUnconfirmed' | 'deadLettered';
 type Anomaly =
-  'lost' | 'endedTwice' | 'deliveredAfterEnd' | 'heldTwice' | 'wrongAttempts' | 'reordered';
+  | 'lost'
+  | 'endedTwice'
+  | 'deliveredAfterEnd'
+  | 'heldTwice'
+  | 'wrongAttempts'
+  | 'reordered';
 
 export interface QueueVerdict {
   readonly endings: Record<Ending, number>;

@@ -16,7 +16,14 @@ type Fault = (typeof DISK_FAULTS)[number] | 'ignored-syncs' | 'none';
 
 /** An operation of FUSE. `mknod` creates a file. `change` is any change or sync. */
 export type Operation =
-  'write' | 'fsync' | 'fsyncdir' | 'rename' | 'mknod' | 'mkdir' | 'unlink' | 'change';
+  | 'write'
+  | 'fsync'
+  | 'fsyncdir'
+  | 'rename'
+  | 'mknod'
+  | 'mkdir'
+  | 'unlink'
+  | 'change';
 
 export const BROKER_IDS = [1, 2, 3];
 

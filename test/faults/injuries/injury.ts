@@ -16,7 +16,12 @@ import { dirname, join, relative } from 'node:path';
 import type { Prng } from '@relevo/simulation/prng';
 
 export type InjuryKind =
-  'flipped bit' | 'zeroed sector' | 'torn sector' | 'shortened' | 'removed' | 'older version';
+  | 'flipped bit'
+  | 'zeroed sector'
+  | 'torn sector'
+  | 'shortened'
+  | 'removed'
+  | 'older version';
 
 export interface Injury {
   readonly kind: InjuryKind;

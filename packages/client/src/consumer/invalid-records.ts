@@ -21,7 +21,9 @@ export interface InvalidRecord extends TopicPartition {
 
 /** The record is skipped when the function returns, or when the promise that it returns is fulfilled. */
 export type InvalidRecordPolicy =
-  'error' | ((record: InvalidRecord) => unknown) | { readonly deadLetterTopic: string };
+  | 'error'
+  | ((record: InvalidRecord) => unknown)
+  | { readonly deadLetterTopic: string };
 
 export class InvalidRecords {
   #policy: InvalidRecordPolicy;

@@ -94,7 +94,8 @@ export class PartitionSet<Key, Value> {
   #current: PartitionReader | undefined;
   #hasEnded = false;
   #failure:
-    { readonly error: RelevoError; readonly reader: PartitionReader | undefined } | undefined;
+    | { readonly error: RelevoError; readonly reader: PartitionReader | undefined }
+    | undefined;
 
   constructor(
     options: ReadingOptions<Key, Value>,

@@ -8,7 +8,8 @@ import type { Serializer } from '../serializers.ts';
 
 export type HeaderValue = string | Uint8Array | null;
 export type RecordHeaders =
-  Readonly<Record<string, HeaderValue>> | readonly (readonly [name: string, value: HeaderValue])[];
+  | Readonly<Record<string, HeaderValue>>
+  | readonly (readonly [name: string, value: HeaderValue])[];
 
 /**
  * Unknown fields are rejected, except `offset` and `leaderEpoch` of a consumed record, which are ignored.

@@ -53,7 +53,8 @@ export interface ReceiptCheck {
   readonly token: string;
   /** Where the token says that the record is. Undefined if it is invalid. */
   readonly record:
-    { readonly topic: string; readonly partition: number; readonly offset: number } | undefined;
+    | { readonly topic: string; readonly partition: number; readonly offset: number }
+    | undefined;
   readonly verdict: ReceiptVerdict;
   /** The verdict in words. */
   readonly message: string;

@@ -13,7 +13,9 @@ import { warnerOf } from './warnings.ts';
 
 /** A Standard Schema that gives JSON Schema, such as zod's; the result of `avro`, `protobuf` or `jsonSchema`; or a serializer. */
 export type DataFormat =
-  Parameters<typeof standardSchema>[0] | TypedSchema<never, unknown> | Serializer<never, unknown>;
+  | Parameters<typeof standardSchema>[0]
+  | TypedSchema<never, unknown>
+  | Serializer<never, unknown>;
 
 export interface TopicOptions<
   Key = DataFormat,

@@ -63,7 +63,10 @@ export interface ListenerAddress {
 }
 
 export type BrokerRecord =
-  BrokerRegistrationRecord | BrokerStateRecord | BrokerDegradationRecord | BrokerRemovalRecord;
+  | BrokerRegistrationRecord
+  | BrokerStateRecord
+  | BrokerDegradationRecord
+  | BrokerRemovalRecord;
 
 /** A broker has started. It is fenced and has a new epoch. */
 export interface BrokerRegistrationRecord {

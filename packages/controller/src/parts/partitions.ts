@@ -50,7 +50,9 @@ export interface PartitionImage extends Assignment {
 }
 
 export type PartitionRecord =
-  PartitionCreationRecord | PartitionsCreationRecord | PartitionChangeRecord;
+  | PartitionCreationRecord
+  | PartitionsCreationRecord
+  | PartitionChangeRecord;
 
 export interface PartitionCreationRecord extends Assignment {
   readonly kind: 'partitionCreation';

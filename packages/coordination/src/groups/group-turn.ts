@@ -6,7 +6,11 @@ import type { Outcome } from './consumer-groups.ts';
 import type { ConsumerHeartbeatAnswer, GroupNotice } from './group-calls.ts';
 
 type Answer =
-  ConsumerHeartbeatAnswer | JoinGroupAnswer | SyncGroupAnswer | readonly LeftMember[] | undefined;
+  | ConsumerHeartbeatAnswer
+  | JoinGroupAnswer
+  | SyncGroupAnswer
+  | readonly LeftMember[]
+  | undefined;
 
 export class GroupTurn {
   readonly now: Now;

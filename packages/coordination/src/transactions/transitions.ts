@@ -203,11 +203,7 @@ function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIde
 // -------------------------------------------------------------------------------------- identities
 
 /** What the producer uses for its next batch. */
-const identityOf = ({
-  producerId,
-  producerEpoch,
-  nextProducerId,
-}: Transaction): ProducerIdentity =>
+const identityOf = ({ producerId, producerEpoch, nextProducerId }: Transaction): ProducerIdentity =>
   nextProducerId === -1
     ? { producerId, producerEpoch }
     : { producerId: nextProducerId, producerEpoch: 0 };

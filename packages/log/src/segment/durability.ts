@@ -40,7 +40,7 @@ export interface DurabilityDeps {
 /** Pending changes are few, and most logs have none. So their sets are arrays, which share this one. */
 const NONE: readonly never[] = [];
 
-const including = <Item,>(items: readonly Item[], item: Item): readonly Item[] =>
+const including = <Item>(items: readonly Item[], item: Item): readonly Item[] =>
   items.includes(item) ? items : [...items, item];
 
 export class Durability {

@@ -13,7 +13,13 @@ export const PRIMITIVES = [
   'string',
 ] as const;
 export type Kind =
-  (typeof PRIMITIVES)[number] | 'record' | 'enum' | 'fixed' | 'array' | 'map' | 'union';
+  | (typeof PRIMITIVES)[number]
+  | 'record'
+  | 'enum'
+  | 'fixed'
+  | 'array'
+  | 'map'
+  | 'union';
 
 /** How values are represented: in a user's program, or as JSON. */
 export type Form = 'typed' | 'json';

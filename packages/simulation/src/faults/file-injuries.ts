@@ -9,7 +9,11 @@ import type { Prng } from '../world/prng.ts';
 import type { DiskFault, SimulatedDisk } from '../world/simulated-disk.ts';
 
 export type FileInjury =
-  'bitFlip' | 'zeroedSector' | 'lostTail' | 'vanishedFile' | 'misdirectedWrite';
+  | 'bitFlip'
+  | 'zeroedSector'
+  | 'lostTail'
+  | 'vanishedFile'
+  | 'misdirectedWrite';
 
 /** What the file belongs to. */
 export type FileOwner = 'partition' | 'journal' | 'quorum' | 'directory';

@@ -111,7 +111,10 @@ export const WORKLOADS = [
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number] | 'stalledMetadata';
 export type DiskFault =
-  (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart' | 'quietDamage';
+  | (typeof DISK_FAULTS)[number]
+  | (typeof DAMAGE)[number]
+  | 'damagedRestart'
+  | 'quietDamage';
 export type StoreFault = (typeof STORE_FAULTS)[number];
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];

@@ -13,7 +13,14 @@ import type { EventOwner } from './scheduler.ts';
 export type OpenMode = 'create' | 'existing' | 'readOnly';
 
 export type DiskOperation =
-  'open' | 'read' | 'write' | 'truncate' | 'datasync' | 'rename' | 'remove' | 'syncDirectory';
+  | 'open'
+  | 'read'
+  | 'write'
+  | 'truncate'
+  | 'datasync'
+  | 'rename'
+  | 'remove'
+  | 'syncDirectory';
 
 /** What a port uses of its disk. */
 export interface PortedDisk {

@@ -43,7 +43,10 @@ export class Faults {
   /** From 0, below `count`. */
   below(count: number): number {
     return (
-      createHash('sha256').update(`${this.seed}/${this.#draws++}`).digest().readUInt32BE() % count
+      createHash('sha256')
+        .update(`${this.seed}/${this.#draws++}`)
+        .digest()
+        .readUInt32BE() % count
     );
   }
 

@@ -33,7 +33,8 @@ export class Announcer {
   readonly #followsTimers: boolean;
   readonly #renewalMs: number;
   #last:
-    { readonly message: string; readonly isCaughtUp: boolean; readonly wallMs: number } | undefined;
+    | { readonly message: string; readonly isCaughtUp: boolean; readonly wallMs: number }
+    | undefined;
 
   constructor(
     node: StepNode,

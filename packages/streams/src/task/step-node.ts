@@ -26,7 +26,8 @@ export class StepNode implements OperatorContext {
   /** Its timers are being read from the local store. */
   isLoading = false;
   readonly #state:
-    { readonly store: Store; readonly timers: Timers; readonly closedWindows: Timers } | undefined;
+    | { readonly store: Store; readonly timers: Timers; readonly closedWindows: Timers }
+    | undefined;
   readonly #operator: Operator;
   /** Steps and operators have many shapes, so V8 is slow to read from them what each event needs. */
   readonly #hasTimers: boolean;

@@ -29,9 +29,7 @@ export interface ForwardedRequest {
   readonly clientAddress: string;
   /** As in Kafka's protocol, without the header. */
   readonly message: Uint8Array;
-  /**
-   * Who asks, as JSON: see packages/node/src/peers/calls/common.ts. Empty from older brokers.
-   */
+  /** Who asks, as JSON: see packages/node/src/peers/calls/common.ts. Empty from older brokers. */
   readonly caller: string;
 }
 

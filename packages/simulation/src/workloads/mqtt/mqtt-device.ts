@@ -62,12 +62,8 @@ export class MqttDevice {
           sessionExpiryInterval: this.#isPersistent ? DAY_SECONDS : 0,
           receiveMaximum: prng.pick([1, 3, 20]),
         };
-      const link: MqttLink = new MqttLink(
-        this.actor,
-        prng.pick(stage.brokers),
-        connect,
-        (packet) =>
-          packet.cmd === 'connack' ? this.#answered(link, packet) : this.#handle(link, packet),
+      const link: MqttLink = new MqttLink(this.actor, prng.pick(stage.brokers), connect, (packet) =>
+        packet.cmd === 'connack' ? this.#answered(link, packet) : this.#handle(link, packet),
       );
       while (link.isOpen && this.#link !== link) await pause(this.actor, LOOK_MS);
       if (this.#link !== link) await pause(this.actor, prng.exponential(100));
