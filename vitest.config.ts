@@ -17,26 +17,25 @@ const INTEGRATION = [
   'packages/{node,services,groups,transactions,queues,mqtt,kafka-server,http-server,server}/test/**/*.test.ts',
   'packages/replicas/test/partitions/*.test.ts',
   'packages/client/test/{group,handlers,queue,receipts,transactions}/*.test.ts',
-  'test/*.test.ts',
-  'test/{ci,rules,faults/chaos}/*.test.ts',
+  'test/{ci,rules,schemas,simulate,faults/chaos}/*.test.ts',
 ];
 
 /** One file for each feature of the README. `npm test` runs these and the unit tests, and they need nothing but npm. */
 const FEATURES = Object.values({
-  'failover and groups': 'test/cluster/groups.test.ts',
-  'the SDK, gRPC and the console': 'test/cluster/one-port.test.ts',
-  "Kafka's clients": 'test/cluster/kafka-groups.test.ts',
+  'failover and groups': 'test/cluster/clients/groups.test.ts',
+  'the SDK, gRPC and the console': 'test/cluster/clients/one-port.test.ts',
+  "Kafka's clients": 'test/cluster/kafka/kafka-groups.test.ts',
   HTTP: 'test/cluster/http/writes.test.ts',
   MQTT: 'test/cluster/mqtt/door.test.ts',
   jobs: 'packages/client/test/queue/workers.test.ts',
   transactions: 'packages/client/test/transactions/transaction.test.ts',
-  'streams and typed topics': 'test/cluster/streams-typed.test.ts',
+  'streams and typed topics': 'test/cluster/streams/streams-typed.test.ts',
   connectors: 'test/cluster/connect/http.test.ts',
   'TLS, logins and ACLs': 'test/cluster/security/revocations.test.ts',
   backups: 'test/cluster/backup/commands.test.ts',
   'tiered storage': 'packages/simulation/test/archive-readers.test.ts',
   zones: 'packages/simulation/test/follower-reads.test.ts',
-  mirrors: 'test/cluster/mirror-command.test.ts',
+  mirrors: 'test/cluster/operations/mirror-command.test.ts',
   'a cluster inside a test': 'packages/testing/examples/vitest.test.ts',
 });
 

@@ -3,7 +3,7 @@
  * that are checked here (`test/interop/install.ts`). Each need but the image is provided once in a run.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fromNpm, installed } from '../interop/install.ts';
 import { ROOT } from '../lib/paths.ts';
@@ -12,12 +12,11 @@ import type { Provided, Try } from './run-job.ts';
 
 type Provider = (attempt: Try) => Promise<Provided>;
 
-const EXTRAS = join(ROOT, '..', 'shared');
-const ENGINE_STARTER = process.env['ENGINE_STARTER'] ?? join(EXTRAS, 'docker', 'engine');
-const LOGHUB_DIR = process.env['LOGHUB_DIR'] ?? join(EXTRAS, 'data', 'loghub');
+/** test/README.md describes these variables. */
+const ENGINE_STARTER = process.env['ENGINE_STARTER'];
 const BASE_IMAGE =
   process.env['BASE_IMAGE'] ??
-  (existsSync(ENGINE_STARTER) ? 'node-base:local' : 'node:24-bookworm-slim');
+  (ENGINE_STARTER === undefined ? 'node:24-bookworm-slim' : 'node-base:local');
 /** Debian's packages for the nodes of a Kubernetes cluster. */
 const NODE_PACKAGES = readFileSync(join(ROOT, 'test/kubernetes/cluster/debian-packages'), 'utf8')
   .trim()
@@ -48,8 +47,6 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
     'test -w /sys/fs/cgroup/memory && unshare --net --mount --pid --cgroup --fork true',
   ),
   containerd: debianPackage(NODE_PACKAGES, `dpkg --status ${NODE_PACKAGES} >/dev/null`),
-  loghub: async () =>
-    existsSync(LOGHUB_DIR) ? { env: { LOGHUB_DIR } } : { missing: 'real logs in $LOGHUB_DIR' },
   'node-24': node24,
   engine,
   image: image('RELEVO_IMAGE', 'HEAD'),
@@ -103,7 +100,7 @@ async function node24(): Promise<Provided> {
 async function engine(attempt: Try): Promise<Provided> {
   const env = { BASE_IMAGE, TESTCONTAINERS_RYUK_DISABLED: 'true' };
   const isRunning = await attempt('docker version');
-  if (!existsSync(ENGINE_STARTER))
+  if (ENGINE_STARTER === undefined)
     return isRunning ? { env } : { missing: 'a container engine, or $ENGINE_STARTER' };
   if (!isRunning) process.once('exit', () => spawnSync(ENGINE_STARTER, ['stop']));
   // An engine that was killed leaves its pid files. If the new one gets one of those ids, it takes

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 /** A folder with `.log` files of the Loghub data set, or empty. */
-export const LOGHUB: string = process.env['LOGHUB_DIR'] ?? '';
+const LOGHUB: string = process.env['LOGHUB_DIR'] ?? '';
 
 export interface InputFile {
   /** Valid as a topic name. */

@@ -3,7 +3,7 @@ import { BaseSequencer } from 'vitest/node';
 import type { TestSpecification } from 'vitest/node';
 
 const SLOW =
-  /\/(cluster\/(testing|streams|groups|mirror-command)|rpc\/test\/codecs|cli\/test\/commands|interop\/(java|go|confluent-kafka|differential\/differential))\.test\.ts$/;
+  /\/(cluster\/\w+\/(testing|streams|groups|mirror-command)|rpc\/test\/codecs|cli\/test\/commands|interop\/(java|go|confluent-kafka|differential\/differential))\.test\.ts$/;
 
 export class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

@@ -5,7 +5,7 @@ import { ROOT } from '../lib/paths.ts';
 import { CODE_BLOCK, USERS_PAGE, readPages } from './pages.ts';
 import { readWorkspace } from './tidy-rules.ts';
 
-/** test/cluster/tour/main.ts and test/cluster/operations-page.long.test.ts go through all blocks of these. */
+/** test/cluster/tour/main.ts and test/cluster/operations/operations-page.long.test.ts go through all blocks of these. */
 const WITH_OWN_RUNNER = ['README.md', 'docs/tour.md', 'docs/operations.md'];
 
 const files = readWorkspace(ROOT);

@@ -19,7 +19,7 @@ import { chosenMutations, readOptions } from '../simulate/options.ts';
 import { VARIANTS, nameOf } from '../simulate/variants.ts';
 
 const JOB_SECONDS_MAX = 300;
-/** `test/cluster/testing.test.ts` runs it with node:test. */
+/** `test/cluster/testing/testing.test.ts` runs it with node:test. */
 const OF_ANOTHER_RUNNER = 'packages/testing/examples/node.test.ts';
 /** The runner itself, and the tools that record data directories, Kafka's answers and screenshots. */
 const NO_CHECKS = ['ci', 'upgrade', 'interop/differential', 'interop/recordings', 'console'].map(
@@ -162,7 +162,7 @@ test.each([
   ['test/upgrade/previous-commit', 'long-last-release', true],
   ['docs/tour.md', 'chaos-brokers', false],
   ['packages/console/src/main.tsx', 'mutations-1', false],
-  ['test/cluster/outage.long.test.ts', 'long-operations', false],
+  ['test/cluster/outages/outage.long.test.ts', 'long-operations', false],
 ])('a change of %s makes %s due: %s', (path, name, isDue) => {
   const [job] = JOBS.filter((each) => each.name === name);
   expect([existsSync(join(ROOT, path)), sources.coveredBy(job).has(path)]).toEqual([true, isDue]);

@@ -26,7 +26,7 @@ export function serveJobs(): void {
   if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=250000');
   let loaded: RecordedCluster[] | undefined;
   const recordings = (): RecordedCluster[] =>
-    (loaded ??= recordingsIn('test/upgrade').map(readRecorded));
+    (loaded ??= recordingsIn('test/upgrade/recordings').map(readRecorded));
   process.on('disconnect', () => process.exit());
   process.on(
     'message',

@@ -1,6 +1,6 @@
 /**
- * `npm run record` writes `test/upgrade/DATE-level-N.json.gz`: the data directories of three brokers as this commit leaves
- * them. Run it when a change of the formats on disk is complete; `test/cluster/upgrade.test.ts` and the swarm's
+ * `npm run record` writes `test/upgrade/recordings/level-N-COMMIT.json.gz`: the data directories of three brokers as this commit leaves
+ * them. Run it when a change of the formats on disk is complete; `test/cluster/upgrades/upgrade.test.ts` and the swarm's
  * profile `upgrades` open all of them.
  */
 import { execFileSync } from 'node:child_process';
@@ -113,8 +113,8 @@ try {
     ),
   );
   const commit = execFileSync('git', ['rev-parse', '--short', 'HEAD']).toString().trim();
-  const date = execFileSync('git', ['log', '-1', '--format=%cs']).toString().trim();
-  const path = join(import.meta.dirname, `${date}-level-${features[0]?.level}.json.gz`);
+  const level = String(features[0]?.level).padStart(2, '0');
+  const path = join(import.meta.dirname, 'recordings', `level-${level}-${commit}.json.gz`);
   writeRecorded(path, {
     commit,
     records,

@@ -18,15 +18,18 @@ import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
 import { UNDO, readUndo } from './undo.ts';
 import { CONTEXTS, SCHEMAS, readContexts, readSchemas } from './schemas.ts';
 
-export const RECORDINGS = recordingsIn(import.meta.dirname).map((path) => basename(path));
-/** The released levels 0, 5, 11 and 15, and the newest. The others are opened by a long test. */
+const FOLDER = join(import.meta.dirname, 'recordings');
+
+export const RECORDINGS = recordingsIn(FOLDER).map((path) => basename(path));
+/** The released levels 0, 5, 11, 15 and 18, and the newest. The others are opened by a long test. */
 export const MAIN_RECORDINGS = [
   ...new Set([
-    '2026-11-21.json.gz',
-    '2026-12-18.json.gz',
-    '2026-12-26-level-5.json.gz',
-    '2026-12-28-level-11.json.gz',
-    '2026-12-30-level-15.json.gz',
+    'level-00-ba7d2a1.json.gz',
+    'level-00-f1da571.json.gz',
+    'level-05-8348b10d.json.gz',
+    'level-11-63c91b85.json.gz',
+    'level-15-d91ef662.json.gz',
+    'level-18-4d013ffc.json.gz',
     ...RECORDINGS.slice(-1),
   ]),
 ];
@@ -59,7 +62,7 @@ const inOrder = (records: readonly RecordedRecord[]): RecordedRecord[] =>
   records.toSorted((a, b) => (place(a) < place(b) ? -1 : 1));
 
 export async function openRecording(name: string): Promise<void> {
-  const earlier = readRecorded(join(import.meta.dirname, name));
+  const earlier = readRecorded(join(FOLDER, name));
   const cluster = await TestCluster.create({
     ...(earlier.hasMqtt === true && WITH_MQTT),
     settings: { ...KEEP_FOREVER, ...(earlier.hasSecurity === true && OPTIONAL_LOGINS) },

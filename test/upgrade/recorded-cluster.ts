@@ -1,5 +1,5 @@
 /**
- * Data directories that earlier versions wrote, each in one file: `DATE….json.gz` holds the files of three brokers and
+ * Data directories that earlier versions wrote, each in one file: `level-N-COMMIT.json.gz` holds the files of three brokers and
  * the records that they must return. Data on disk can always be opened by later versions.
  */
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
@@ -81,7 +81,7 @@ export function writeRecorded(path: string, cluster: RecordedCluster): void {
 export const readRecorded = (path: string): RecordedCluster =>
   JSON.parse(gunzipSync(readFileSync(path)).toString()) as RecordedCluster;
 
-/** The paths of the recordings in a folder, oldest first. */
+/** The paths of the recordings in a folder, in the order of their `metadata.version`. */
 export const recordingsIn = (folder: string): string[] =>
   readdirSync(folder)
     .filter((name) => name.endsWith('.json.gz'))

@@ -4,13 +4,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { DuckDb } from '../../lib/duckdb.ts';
 import { freePorts } from '../../lib/ports.ts';
-import { LOGHUB, realInput } from '../../lib/real-input.ts';
+import { realInput } from '../../lib/real-input.ts';
 import { HDFS, startHdfs } from '../../lib/servers/hdfs.ts';
 import { check, deliver, fileSinkSuite, frozenServerTest, verify } from './file-sink-suite.ts';
 import { connectStage } from './stage.ts';
 
 if ('missing' in HDFS) process.stderr.write(`SKIPPED: HDFS: ${HDFS.missing}\n`);
-if (LOGHUB === '') process.stderr.write('SKIPPED: real logs: LOGHUB_DIR is not set\n');
 
 describe.skipIf('missing' in HDFS)('the HDFS sink', () => {
   const stage = connectStage();
@@ -28,56 +27,53 @@ describe.skipIf('missing' in HDFS)('the HDFS sink', () => {
     expect(await check(stage, { ...sink, user: 'guest' })).toMatch(/^FatalError.*-chown -R guest/);
   });
 
-  test.skipIf(LOGHUB === '')(
-    'real logs go from rotating files to HDFS, byte for byte',
-    async () => {
-      const logs = realInput().map((log) => ({ ...log, path: join(stage.directory, log.name) }));
-      const source = {
-        kind: 'files',
-        paths: '*.log',
-        keepCarriageReturn: true,
-        lineEndTimeout: '1s',
-      };
-      let worker;
-      let count = 0;
-      for (let part = 0; part < 8; part++) {
-        for (const { path, bytes, lines } of logs) {
-          const [from, to] = [part, part + 1].map((n) => Math.floor((lines.length * n) / 8));
-          const byteOf = (line) => lines[line] && lines[line].byteOffset - bytes.byteOffset;
-          for (let n = part; n > 0; n--)
-            renameSync(n > 1 ? `${path}.${n - 1}` : path, `${path}.${n}`);
-          appendFileSync(path, bytes.subarray(byteOf(from), byteOf(to)));
-          count += to - from;
-        }
-        // Three rotations happen without a worker.
-        if (part === 3 || part === 4) continue;
-        if (part === 0 || part === 5)
-          worker = await stage.start({ name: 'loghub', partitions: 3, source });
-        await stage.read('loghub', count);
-        if (part === 2) await worker.stop();
+  test('logs go from rotating files to HDFS, byte for byte', async () => {
+    const logs = realInput().map((log) => ({ ...log, path: join(stage.directory, log.name) }));
+    const source = {
+      kind: 'files',
+      paths: '*.log',
+      keepCarriageReturn: true,
+      lineEndTimeout: '1s',
+    };
+    let worker;
+    let count = 0;
+    for (let part = 0; part < 8; part++) {
+      for (const { path, bytes, lines } of logs) {
+        const [from, to] = [part, part + 1].map((n) => Math.floor((lines.length * n) / 8));
+        const byteOf = (line) => lines[line] && lines[line].byteOffset - bytes.byteOffset;
+        for (let n = part; n > 0; n--)
+          renameSync(n > 1 ? `${path}.${n - 1}` : path, `${path}.${n}`);
+        appendFileSync(path, bytes.subarray(byteOf(from), byteOf(to)));
+        count += to - from;
       }
-      const pipeline = {
-        name: 'kept',
-        topics: 'loghub',
-        sink: { ...hdfs.sink('kept'), maxSize: '500KiB' },
-      };
-      await deliver(stage, pipeline, count);
-      const db = await DuckDb.open();
-      onTestFinished(() => db.close());
-      const rows = await db.query(
-        `SELECT key, value FROM '${await hdfs.download('kept')}/**/*.jsonl' ORDER BY "offset"`,
+      // Three rotations happen without a worker.
+      if (part === 3 || part === 4) continue;
+      if (part === 0 || part === 5)
+        worker = await stage.start({ name: 'loghub', partitions: 3, source });
+      await stage.read('loghub', count);
+      if (part === 2) await worker.stop();
+    }
+    const pipeline = {
+      name: 'kept',
+      topics: 'loghub',
+      sink: { ...hdfs.sink('kept'), maxSize: '500KiB' },
+    };
+    await deliver(stage, pipeline, count);
+    const db = await DuckDb.open();
+    onTestFinished(() => db.close());
+    const rows = await db.query(
+      `SELECT key, value FROM '${await hdfs.download('kept')}/**/*.jsonl' ORDER BY "offset"`,
+    );
+    expect(rows).toHaveLength(count);
+    for (const { path, lines } of logs) {
+      const own = rows.filter(({ key }) => key === `${hostname()}:${path}`);
+      expect(own.map(({ value }) => Buffer.from(value).toString('latin1'))).toEqual(
+        lines.map((line) => line.toString('latin1')),
       );
-      expect(rows).toHaveLength(count);
-      for (const { path, lines } of logs) {
-        const own = rows.filter(({ key }) => key === `${hostname()}:${path}`);
-        expect(own.map(({ value }) => Buffer.from(value).toString('latin1'))).toEqual(
-          lines.map((line) => line.toString('latin1')),
-        );
-      }
-      expect(await verify(stage, pipeline)).toMatchObject({
-        counts: { equal: count },
-        differences: [],
-      });
-    },
-  );
+    }
+    expect(await verify(stage, pipeline)).toMatchObject({
+      counts: { equal: count },
+      differences: [],
+    });
+  });
 });

@@ -1,0 +1,25 @@
+/** This version opens the data directories of earlier ones, and goes on from there. */
+import { appendFileSync, readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { TestCluster } from '../../lib/cluster.ts';
+import { MAIN_RECORDINGS, openRecording } from '../../upgrade/open-recording.ts';
+
+test.each(MAIN_RECORDINGS)('%s', openRecording);
+
+test('a node that does not support what the cluster uses exits with one line', async () => {
+  const cluster = await TestCluster.start();
+  try {
+    const broker = cluster.broker(3);
+    await broker.stop();
+    const before = readFileSync(broker.logFile, 'utf8').length;
+    appendFileSync(broker.configFile, '\nmetadata.version.max: 0\n');
+    broker.start();
+    expect(await broker.exited()).toBe(78);
+    const said = readFileSync(broker.logFile, 'utf8').slice(before).split('\n');
+    const problems = said.filter((line) => line !== '' && !line.includes('"level":"info"'));
+    expect(problems).toHaveLength(1);
+    expect(problems[0]).toMatch(/the cluster uses metadata\.version \d+, and this node/);
+  } finally {
+    await cluster.destroy();
+  }
+});
