@@ -2,16 +2,16 @@ import { defineConfig } from 'vitest/config';
 import { BriefReporter } from './test/lib/brief-reporter.ts';
 import { SlowFirst } from './test/lib/slow-first.ts';
 
-/** Minutes rather than seconds: real failovers and random faults at length. `npm run test:long`. */
+/** Minutes rather than seconds: real failovers and random faults at length. `npm run suite -- long`. */
 const LONG = '**/*.long.test.ts';
 
-/** Whole simulated clusters, and models with many random histories. `npm run test:simulations`. */
+/** Whole simulated clusters, and models with many random histories. `npm run suite -- simulations`. */
 const SIMULATIONS = [
   'packages/simulation/test/**/*.test.ts',
   'packages/*/test/**/*-{chaos,model,property}.test.ts',
 ];
 
-/** The packages whose tests take longest, and the rules of the repository. `npm run test:integration`. */
+/** The packages whose tests take longest, and the rules of the repository. `npm run suite -- integration`. */
 const INTEGRATION = [
   'packages/{cli,kafka-protocol,log,mirrors,quorum,rpc,runtime}/test/**/*.test.ts',
   'packages/{node,services,groups,transactions,queues,mqtt,kafka-server,http-server,server}/test/**/*.test.ts',

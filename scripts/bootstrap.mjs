@@ -3,6 +3,7 @@
  *
  *   node scripts/bootstrap.mjs start [options of `relevo start`]
  *   node scripts/bootstrap.mjs test  [options of `vitest run`]
+ *   node scripts/bootstrap.mjs suite NAME [arguments]     (the names are in suites.json)
  *   node scripts/bootstrap.mjs run FILE [arguments]
  *   node scripts/bootstrap.mjs simulate [options of the simulator]
  *   node scripts/bootstrap.mjs build
@@ -350,6 +351,16 @@ async function main([command, ...args]) {
       prepareAll();
       replaceProcess([join(ROOT, 'node_modules', 'vitest', 'vitest.mjs'), 'run', ...args]);
       return;
+    case 'suite': {
+      const suites = JSON.parse(readFileSync(join(ROOT, 'scripts', 'suites.json'), 'utf8'));
+      const [name = '', ...rest] = args;
+      if (!Object.hasOwn(suites, name))
+        fail(
+          `usage: npm run suite -- NAME [arguments], with one of: ${Object.keys(suites).join(', ')}`,
+        );
+      await main([...suites[name], ...rest]);
+      return;
+    }
     case 'simulate': {
       checkNode();
       install('all');
@@ -369,7 +380,7 @@ async function main([command, ...args]) {
     }
     default:
       fail(
-        'usage: node scripts/bootstrap.mjs start|test|build|package|simulate|run FILE [arguments]',
+        'usage: node scripts/bootstrap.mjs start|test|build|package|simulate|suite NAME|run FILE [arguments]',
       );
   }
 }

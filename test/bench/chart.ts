@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- chart FILE` draws docs/figures.svg from what `npm run bench:kafka -- --json FILE` has written.
+ * `npm run bench -- chart FILE` draws docs/figures.svg from what `npm run bench -- peers --headline --json FILE` has written.
  * `--quick` in place of FILE draws made-up figures, and writes nothing.
  */
 import { readFileSync, writeFileSync } from 'node:fs';

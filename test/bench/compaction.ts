@@ -1,5 +1,5 @@
 /**
- * `npm run bench:compaction -- [--mib 1024] [--keys 1000000] [--codec none|zstd|gzip|lz4|snappy] [--quick] [--json FILE]`
+ * `npm run bench -- compaction [--mib 1024] [--keys 1000000] [--codec none|zstd|gzip|lz4|snappy] [--quick] [--json FILE]`
  *
  * Compacts one log with this much data and this many keys, as a broker does, while another log in
  * the same process is appended to, synced and read. Without `--codec`, it measures `none` and `zstd`.

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:delays -- [--jobs N] [--seconds N] [--brokers N] [--lead-seconds N] [--strict] [--quick]`
+ * `npm run bench -- delays [--jobs N] [--seconds N] [--brokers N] [--lead-seconds N] [--strict] [--quick]`
  *
  * Writes a million delayed jobs to one partition. One is due in each millisecond, and their order in the log is random. When
  * the queue has seen them all, the brokers are killed and started again. Then a worker takes the jobs of the first 30 seconds

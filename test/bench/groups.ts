@@ -1,5 +1,5 @@
 /**
- * `npm run bench:groups -- [--quick] [--only heartbeats,commits,failover,load] [--json FILE] [--profile DIR]
+ * `npm run bench -- groups [--quick] [--only heartbeats,commits,failover,load] [--json FILE] [--profile DIR]
  * [--offsets-per-s N] [--offsets-partitions N]`
  *
  * What groups cost on three brokers on this machine. `--profile DIR` keeps their logs and CPU profiles.

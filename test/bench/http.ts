@@ -1,5 +1,5 @@
 /**
- * `npm run bench:http -- [--only post,search] [--rounds 3] [--mib 1024] [--quick]`
+ * `npm run bench -- http [--only post,search] [--rounds 3] [--mib 1024] [--quick]`
  *
  * post: 8 calls at a time with 500 records of about 200 B, over HTTP and with gRPC's `Produce.Send`.
  * search: finds 100 planted records in a topic of that size. A producer runs at full speed, in turns with and without the search.

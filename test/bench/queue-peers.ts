@@ -1,5 +1,5 @@
 /**
- * `npm run bench:queue-peers -- [--rounds N] [--jobs N] [--quick]`
+ * `npm run bench -- queue-peers [--rounds N] [--jobs N] [--quick]`
  *
  * Compares queues with BullMQ on Redis and with work queues of NATS, each with its own Node.js client. One process adds jobs
  * of 100 bytes, 200 at a time, and then works them off. Only what the server has confirmed counts. At the end, all servers

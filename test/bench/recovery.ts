@@ -1,5 +1,5 @@
 /**
- * `npm run bench:recovery -- [--gib 20] [--partitions 200] [--quick] [--json FILE]`
+ * `npm run bench -- recovery [--gib 20] [--partitions 200] [--quick] [--json FILE]`
  *
  * Measures recovery after a crash of all brokers. Three brokers on this machine are filled with
  * this many GiB (all replicas together) and killed with SIGKILL while producers write to every

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:scale -- [--partitions 1000,5000,10000] [--quick] [--json FILE]`
+ * `npm run bench -- scale [--partitions 1000,5000,10000] [--quick] [--json FILE]`
  *
  * Measures the cost of many partitions. Three broker processes run on this machine, and one call
  * creates a topic with replication factor 3. The figures: the time from that call to an

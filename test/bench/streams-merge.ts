@@ -1,5 +1,5 @@
 /**
- * `npm run bench:streams-merge -- [--records N] [--rounds N] [--before DIR] [--quick] [--strict] [--json FILE]`
+ * `npm run bench -- streams-merge [--records N] [--rounds N] [--before DIR] [--quick] [--strict] [--json FILE]`
  *
  * Orders in three partitions get a new key, and are joined with a table.
  *

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:streams-state -- [--keys N] [--kills N] [--quick] [--strict] [--json FILE]`
+ * `npm run bench -- streams-state [--keys N] [--kills N] [--quick] [--strict] [--json FILE]`
  *
  * One instance of a stream application, with a heap of 256 MiB, keeps a sum for each of ten million keys, which come in no
  * order. At a tenth of the keys and at all of them, it is killed five times while it changes old keys. A restart lasts from

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:streams -- [--only q2,q3,q5,q11] [--state disk|memory] [--heap MIB] [--rounds N] [--warm-ups N] [--seed N]
+ * `npm run bench -- streams [--only q2,q3,q5,q11] [--state disk|memory] [--heap MIB] [--rounds N] [--warm-ups N] [--seed N]
  * [--quick] [--strict] [--json FILE] [--before DIR]`
  *
  * Nexmark queries with `@relevo/streams` on Relevo and with Kafka Streams on Kafka, both exactly once. Each query has one

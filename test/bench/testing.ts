@@ -1,5 +1,5 @@
 /**
- * `npm run bench:testing -- [--rounds N] [--brokers N] [--quick] [--json FILE]`
+ * `npm run bench -- testing [--rounds N] [--brokers N] [--quick] [--json FILE]`
  *
  * Measures how long `startCluster` of `@relevo/testing` takes until all brokers serve, until a new
  * topic has its first record, and how long `stop` takes. The first cluster of a process is slower,

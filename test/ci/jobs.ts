@@ -91,7 +91,7 @@ const program = (
   job(name, cost, command, { ...extras, covers: [...BROKERS, folder, ...(extras.covers ?? [])] });
 
 const containers = (name: string, cost: Cost, options: string, needs: string[] = []): Job =>
-  job(`containers-${name}`, cost, `npm run chaos:containers -- ${options}`, {
+  job(`containers-${name}`, cost, `npm run suite -- container-chaos ${options}`, {
     ...IN_CONTAINERS,
     needs: [...IN_CONTAINERS.needs, ...needs],
     covers: [...IMAGE, 'test/faults/containers/main.ts'],
@@ -99,7 +99,7 @@ const containers = (name: string, cost: Cost, options: string, needs: string[] =
 
 /** Kubernetes and its pods fill two cores, and a broker that gets no CPU time is fenced. */
 const kubernetes = (name: string, seconds: number, scenarios: string, needs: string[] = []): Job =>
-  job(`kubernetes-${name}`, [seconds, 'all'], `npm run kubernetes -- --only ${scenarios}`, {
+  job(`kubernetes-${name}`, [seconds, 'all'], `npm run suite -- kubernetes --only ${scenarios}`, {
     ...IN_CONTAINERS,
     needs: ['namespaces', 'micromamba', 'python', 'engine', 'containerd', ...needs],
     covers: [...IMAGE, 'deploy/kubernetes/relevo', 'test/kubernetes'],
@@ -244,13 +244,13 @@ const FULL: readonly Job[] = [
   chaos('zones', [165, 1], '--zones', ['java']),
   { ...chaos('mirror', [475, 1.3], '--mirror', ['java']), whyLong: 'It is one move between two clusters of three brokers, with three applications, and each step builds on the last.' },
   chaos('failover', [75, 1.5], '--failover'),
-  program('injuries', [115, 0.6], 'npm run injuries -- --count 8 --restarts 4 --seed $FRESH_SEED', 'test/faults/injuries', { needs: ['python'] }),
-  program('disks', [345, 0.4], 'python3 -B test/faults/disks/fuse/test_disk.py && npm run disks -- --only ignored-syncs,power-cuts,failing,full --cuts 4 --faults 1', 'test/faults/disks', { needs: ['python', 'fuse'], whyLong: 'Most of the time it waits for brokers to notice a disk and to recover, which holds up no other job.' }),
-  program('disks-degraded', [90, 0.6], 'npm run disks -- --only degraded-power-cuts --cuts 4', 'test/faults/disks', { needs: ['python', 'fuse'] }),
-  program('disks-tiered', [810, 0.6], 'npm run disks -- --only tiered', 'test/faults/disks', { needs: ['python', 'fuse', 'java', 'kcat'], whyLong: 'The topic must outgrow the disks tenfold: 5 GiB, which three clients read.' }),
-  program('stress-idle', [25, 'all'], 'npm run stress -- --quick --only idle,followers', 'test/faults/stress'),
-  program('stress-fuzz', [120, 'all'], 'npm run stress -- --quick --only idle-kafka,fuzz,fuzz-open', 'test/faults/stress'),
-  program('slow-readers', [445, 1], 'npm run stress -- --slow-readers --quick --shapes ordinary --routes leader', 'test/faults/stress', { whyLong: 'Each of ten kinds of reader gets a new cluster, so that peaks of memory are its own.' }),
+  program('injuries', [115, 0.6], 'npm run suite -- injuries --count 8 --restarts 4 --seed $FRESH_SEED', 'test/faults/injuries', { needs: ['python'] }),
+  program('disks', [345, 0.4], 'python3 -B test/faults/disks/fuse/test_disk.py && npm run suite -- disks --only ignored-syncs,power-cuts,failing,full --cuts 4 --faults 1', 'test/faults/disks', { needs: ['python', 'fuse'], whyLong: 'Most of the time it waits for brokers to notice a disk and to recover, which holds up no other job.' }),
+  program('disks-degraded', [90, 0.6], 'npm run suite -- disks --only degraded-power-cuts --cuts 4', 'test/faults/disks', { needs: ['python', 'fuse'] }),
+  program('disks-tiered', [810, 0.6], 'npm run suite -- disks --only tiered', 'test/faults/disks', { needs: ['python', 'fuse', 'java', 'kcat'], whyLong: 'The topic must outgrow the disks tenfold: 5 GiB, which three clients read.' }),
+  program('stress-idle', [25, 'all'], 'npm run suite -- stress --quick --only idle,followers', 'test/faults/stress'),
+  program('stress-fuzz', [120, 'all'], 'npm run suite -- stress --quick --only idle-kafka,fuzz,fuzz-open', 'test/faults/stress'),
+  program('slow-readers', [445, 1], 'npm run suite -- stress --slow-readers --quick --shapes ordinary --routes leader', 'test/faults/stress', { whyLong: 'Each of ten kinds of reader gets a new cluster, so that peaks of memory are its own.' }),
   job('history-checker', [5, 'spare'], 'python3 -B test/faults/history/test_check.py', { needs: ['python'], covers: ['test/faults/history'] }),
 
   // A broker must start and be healthy within 15 s, and on a busy machine its container gets little CPU time.
@@ -260,7 +260,7 @@ const FULL: readonly Job[] = [
   containers('upgrade', [120, 1.2], '--only rolling-upgrade --previous $PREVIOUS_IMAGE', ['history', 'previous-image']),
   containers('five', [100, 'all'], '--brokers 5 --only kill-both,freeze-leader,cut-off-controller,kill-all'),
   // No running broker may be fenced, but one that stalls for lack of CPU time must be.
-  job('containers-addresses', [150, 'all'], 'npm run chaos:addresses', { ...IN_CONTAINERS, covers: [...IMAGE, 'docker-compose.yml', 'test/faults/containers/addresses'] }),
+  job('containers-addresses', [150, 'all'], 'npm run suite -- addresses', { ...IN_CONTAINERS, covers: [...IMAGE, 'docker-compose.yml', 'test/faults/containers/addresses'] }),
   tests('containers-compose', [690, 1.2], 'containers', { whyLong: "It builds the manual's images, and its clusters share fixed ports.", ...IN_CONTAINERS, needs: [...IN_CONTAINERS.needs, 'micromamba'], covers: [...IMAGE, 'deploy', 'docker-compose.yml'] }),
 
   kubernetes('restarts', 230, 'install,changed-setting,deleted-pod'),
@@ -277,13 +277,13 @@ const FULL: readonly Job[] = [
   benchmarks('overload', [220, 'all'], 'overload', ['python']),
   benchmarks('kafka', [90, 1], 'peers mirror', ['java', 'python']),
 
-  program('tour', [300, 0.5], 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
-  program('observability', [230, 0.6], 'npm run observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
+  program('tour', [300, 0.5], 'npm run suite -- tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
+  program('observability', [230, 0.6], 'npm run suite -- observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
   tests('release', [240, 1.2], 'long test/cluster/deploy/release', { needs: ['engine', 'micromamba'], covers: ALL, occupies: IN_CONTAINERS.occupies }),
-  job('packages', [245, 0.9], 'npm run test:packages -- --no-git', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
-  job('bundlers', [200, 1.2], 'npm run test:bundlers', { covers: ALL, occupies: 'the tarballs' }),
-  job('bundlers-git', [290, 1.2], 'npm run test:bundlers -- --git', { needs: ['node-24'], covers: ALL }),
-  job('packages-node-24', [540, 0.9], 'npm run test:packages', { needs: ['micromamba', 'node-24'], covers: ALL, occupies: 'the tarballs', whyLong: 'To install from git, npm installs all tools and builds the workspace.' }),
+  job('packages', [245, 0.9], 'npm run suite -- packages --no-git', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
+  job('bundlers', [200, 1.2], 'npm run suite -- bundlers', { covers: ALL, occupies: 'the tarballs' }),
+  job('bundlers-git', [290, 1.2], 'npm run suite -- bundlers --git', { needs: ['node-24'], covers: ALL }),
+  job('packages-node-24', [540, 0.9], 'npm run suite -- packages', { needs: ['micromamba', 'node-24'], covers: ALL, occupies: 'the tarballs', whyLong: 'To install from git, npm installs all tools and builds the workspace.' }),
 ];
 
 export const JOBS: readonly Job[] = [...GATE.map((row) => ({ ...row, inGate: true })), ...FULL];

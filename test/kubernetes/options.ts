@@ -1,4 +1,4 @@
-/** The options of `npm run kubernetes`, which README.md explains. */
+/** The options of `npm run suite -- kubernetes`, which README.md explains. */
 import { parseArgs } from 'node:util';
 
 export const SCENARIO_NAMES = [

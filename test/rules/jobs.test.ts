@@ -31,6 +31,7 @@ const scripts: Record<string, string> = JSON.parse(read('package.json')).scripts
 const testFiles = listTestFiles(ROOT);
 const sources = new Sources(ROOT, testFiles);
 const files = sources.files().filter((path) => existsSync(join(ROOT, path)));
+const suites = JSON.parse(read('scripts/suites.json'));
 const mutations = allMutations();
 
 const ALL_CHECKS = [
@@ -64,12 +65,13 @@ function checksOf(job: Job): string[] {
     ...calls.flatMap(([, script, rest = '']) => {
       const args = rest.trim().replace('$FRESH_SEED', '1').split(' ');
       if (script === 'simulate') return ['test/simulate/main.ts', ...simulated(args)];
-      const program = scripts[script].split(' ');
+      const suite = script === 'suite' ? args[0] : undefined;
+      const program = suite === undefined ? scripts[script].split(' ') : suites[suite];
       if (script === 'chaos') return [...program, ...chaosChecks(args)];
       if (script === 'bench') return [...program, `benchmark ${args[0]}`];
-      if (script === 'kubernetes')
+      if (suite === 'kubernetes')
         return [...program, ...listAfter('--only', args).map((name) => `on Kubernetes: ${name}`)];
-      if (script !== 'chaos:containers') return program;
+      if (suite !== 'container-chaos') return program;
       return [...program, ...listAfter('--only', args).map((name) => `container fault ${name}`)];
     }),
   ];

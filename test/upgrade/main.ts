@@ -1,5 +1,5 @@
 /**
- * `npm run record` writes `test/upgrade/recordings/level-N-COMMIT.json.gz`: the data directories of three brokers as this commit leaves
+ * `npm run suite -- record` writes `test/upgrade/recordings/level-N-COMMIT.json.gz`: the data directories of three brokers as this commit leaves
  * them. Run it when a change of the formats on disk is complete; `test/cluster/upgrades/upgrade.test.ts` and the swarm's
  * profile `upgrades` open all of them.
  */

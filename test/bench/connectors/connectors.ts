@@ -1,5 +1,5 @@
 /**
- * `npm run bench:connectors -- [--only files-in,files-out,postgres-in] [--rounds N] [--scale N] [--alone] [--before DIR] [--quick] [--strict] [--json FILE]`
+ * `npm run bench -- connectors [--only files-in,files-out,postgres-in] [--rounds N] [--scale N] [--alone] [--before DIR] [--quick] [--strict] [--json FILE]`
  *
  * The file source and sink beside Kafka Connect's, and PostgreSQL changes beside Debezium. All use one Relevo broker and one
  * partition. Each run is a new process that works off a backlog. Rates leave out the first third, so that a JVM is warm.

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:mqtt -- [--only ROW,…] [--systems relevo,mosquitto,nats] [--rounds 3] [--seconds 4] [--quick]
+ * `npm run bench -- mqtt [--only ROW,…] [--systems relevo,mosquitto,nats] [--rounds 3] [--seconds 4] [--quick]
  * [--profile DIR] [--json FILE]`
  *
  * Compares MQTT with Mosquitto and NATS. Each row has new servers. `--quick`

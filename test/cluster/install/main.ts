@@ -1,5 +1,5 @@
 /**
- * `npm run test:packages -- [--keep] [--no-git]`
+ * `npm run suite -- packages [--keep] [--no-git]`
  *
  * Packs the packages for npm and uses them like a new user: installs the tarballs into an empty
  * project outside the repository, starts a cluster with `npx relevo start`, writes and reads

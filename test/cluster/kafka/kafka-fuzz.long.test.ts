@@ -1,4 +1,4 @@
-/** Nonsense on the Kafka listener harms nobody but its sender. `npm run stress -- --only fuzz-kafka` sends more. */
+/** Nonsense on the Kafka listener harms nobody but its sender. `npm run suite -- stress --only fuzz-kafka` sends more. */
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';

@@ -1,4 +1,4 @@
-/** `npm run stress -- --slow-readers` does this at full size, and measures the resident memory. */
+/** `npm run suite -- stress --slow-readers` does this at full size, and measures the resident memory. */
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { consumeAll, create, fetchAll, fill } from '../../faults/stress/slow-readers.ts';

@@ -1,5 +1,5 @@
 /**
- * `npm run observability -- [--required] [--keep]`
+ * `npm run suite -- observability [--required] [--keep]`
  *
  * Runs a real Prometheus with the rules of deploy/observability against three real brokers under
  * load. Every dashboard query and every rule expression must return data. Then the active

@@ -1,5 +1,5 @@
 /**
- * `npm run tour`
+ * `npm run suite -- tour`
  *
  * Runs every block of the README and then of the tour, in order and on one cluster, and checks what their text promises.
  * Uses the ports of `npm start`. The commands with grpcurl need it on the PATH, or Go to install it, and those with kcat need
@@ -123,7 +123,7 @@ const shell = (block: string): string =>
   run('bash', ['-s'], `set -e -o pipefail\n${INTERRUPTED}\n${ANSWERED}\n${typed(block)}`);
 
 function runProgram(block: string): string {
-  // `npm run test:packages` covers the installation. Here the packages have their names in the workspace.
+  // `npm run suite -- packages` covers the installation. Here the packages have their names in the workspace.
   const code = block
     .replaceAll("from 'relevo/", "from '@relevo/")
     .replace('await processor.run();', UNTIL_INVOICE);

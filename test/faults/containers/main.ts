@@ -1,5 +1,5 @@
 /**
- * `npm run chaos:containers -- [--minutes M] [--seed S] [--brokers N] [--only a,b] [--previous
+ * `npm run suite -- container-chaos [--minutes M] [--seed S] [--brokers N] [--only a,b] [--previous
  * IMAGE] [--logs] [--json FILE]`
  *
  * Runs brokers in containers, each like a separate host, under a recorded load of several producers

@@ -1,5 +1,5 @@
 /**
- * `npm run disks -- [--only NAME,…] [--cuts N] [--faults N] [--seed S] [--keep]`
+ * `npm run suite -- disks [--only NAME,…] [--cuts N] [--faults N] [--seed S] [--keep]`
  *
  * Runs real brokers on disks that lose power, fail or become full. See README.md. Each scenario runs
  * in a process with a private mount namespace, so its mounts vanish however it ends.

@@ -1,5 +1,5 @@
 /**
- * `npm run injuries -- [--count N] [--restarts N] [--seed S] [--rate R] [--json FILE] [--keep]`
+ * `npm run suite -- injuries [--count N] [--restarts N] [--seed S] [--rate R] [--json FILE] [--keep]`
  *
  * Runs three broker processes under a recorded load and damages random files, one after the other:
  * `--count` times while the broker runs (`running.ts`), then `--restarts` times between a kill or

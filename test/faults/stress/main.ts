@@ -1,12 +1,12 @@
 /**
- * `npm run stress -- [--only idle,idle-kafka,followers,fuzz,fuzz-open,fuzz-kafka] [--streams N]
+ * `npm run suite -- stress [--only idle,idle-kafka,followers,fuzz,fuzz-open,fuzz-kafka] [--streams N]
  * [--followers N] [--connections N] [--messages N] [--brokers N] [--seed S] [--quick] [--json FILE]`
  *
  * Runs broker processes (default: three) and a client that holds thousands of idle streams and
  * connections, follows one topic hundreds of times, or sends invalid messages. No broker may be
  * fenced, brokers must stay ready, and memory must go down again.
  *
- * `npm run stress -- --slow-readers [--only PROTOCOLS] [--shapes ordinary,tiny,compressed,large]
+ * `npm run suite -- stress --slow-readers [--only PROTOCOLS] [--shapes ordinary,tiny,compressed,large]
  * [--routes leader,relayed] [--readers N] [--quick] [--cli FILE]` runs `slow-readers.ts` instead.
  */
 import { parseArgs } from 'node:util';

@@ -48,7 +48,7 @@ load() {
 
 inside() {
   local pid
-  pid=$(first_process cluster) || fail "it does not run: start it with npm run kubernetes -- --keep"
+  pid=$(first_process cluster) || fail "it does not run: start it with npm run suite -- kubernetes --keep"
   NODE_EXTRA_CA_CERTS=$state/api.crt exec nsenter --target "$pid" --net --mount --pid --wdns="$PWD" "$@"
 }
 

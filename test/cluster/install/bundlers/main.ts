@@ -1,5 +1,5 @@
 /**
- * `npm run test:bundlers -- [--git] [--tarballs FOLDER] [--only PATTERN]`
+ * `npm run suite -- bundlers [--git] [--tarballs FOLDER] [--only PATTERN]`
  *
  * Deploys `service.mjs` as users do: bundled by esbuild, webpack and Next.js, on Bun and Deno, and
  * installed by pnpm or without native code. Each deployment runs against a real broker. Relevo comes

@@ -1,5 +1,5 @@
 /**
- * `npm run chaos:addresses -- [--restarts N]`
+ * `npm run suite -- addresses [--restarts N]`
  *
  * Restarts the brokers of docker-compose.yml at other IP addresses, under a light load. The clients
  * must resolve names as a container does. So this program creates a network with an idle container,

@@ -166,7 +166,7 @@ def main(directory, count, seed):
     path = os.fsencode(directory)
     if libc.mount(b"relevo-disks", path, b"fuse", ctypes.c_ulong(0), options.encode()) != 0:
         reason = os.strerror(ctypes.get_errno())
-        sys.exit(f"cannot mount {directory}: {reason}; run this with `npm run disks`")
+        sys.exit(f"cannot mount {directory}: {reason}; run this with `npm run suite -- disks`")
     try:
         Server(fd, int(count), seed).run()
     finally:
