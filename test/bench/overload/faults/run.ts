@@ -105,11 +105,12 @@ function figuresOf(client: string, records: readonly Sent[], beganMs: number) {
     records.filter(({ sentMs }) => sentMs >= beganMs + fromMs && sentMs < beganMs + toMs);
   const waitOf = ({ sentMs, ackedMs = Infinity }: Sent): number => ackedMs - sentMs;
   const measured = between(-BASELINE_MS);
-  let [disturbances, disturbedToMs] = [0, 0];
+  const disturbedAtS: number[] = [];
+  let disturbedToMs = 0;
   for (const { sentMs, ackedMs = Infinity } of measured.filter(
     (one) => waitOf(one) > DISTURBED_MS,
   )) {
-    if (sentMs > disturbedToMs) disturbances++;
+    if (sentMs > disturbedToMs) disturbedAtS.push(Math.round((sentMs - beganMs) / 100) / 10);
     disturbedToMs = Math.max(disturbedToMs, ackedMs);
   }
   const acked = records.filter(({ ackedMs }) => ackedMs !== undefined);
@@ -119,7 +120,8 @@ function figuresOf(client: string, records: readonly Sent[], beganMs: number) {
     medianMs: median(between(RECOVERY_MS).map(waitOf)),
     longestMs: Math.max(...measured.map(waitOf)),
     longestReadMs: Math.max(...measured.map(({ sentMs, readMs = Infinity }) => readMs - sentMs)),
-    disturbances,
+    disturbances: disturbedAtS.length,
+    disturbedAtS,
     lost: acked.filter(({ offsets }) => offsets.size === 0).length,
     doubled: records.filter(({ offsets }) => offsets.size > 1).length,
     unanswered: records.length - acked.length,
@@ -152,6 +154,7 @@ function report(
       row.pauses && one.disturbances > DISTURBANCES_MAX && 'the number of disturbances',
     ].filter(Boolean);
     for (const name of faults) console.error(`  FAILED: ${name} is ${one[name]}`);
+    if (row.pauses) console.error(`  disturbed at ${one.disturbedAtS.join(', ')} s`);
     if (misses.length > 0) console.error(`  missed: ${misses.join(', ')}`);
     passes &&= faults.length === 0 && !(isStrict && misses.length > 0);
   }
