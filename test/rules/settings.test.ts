@@ -1,12 +1,10 @@
-/**
- * docs/settings.md lists all settings of brokers and topics. It is made from their declarations, and so are the texts
- * that clients of the Kafka protocol get: `RELEVO_REWRITE=1` writes both.
- */
-import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+/** docs/settings.md is made from the rows that declare the settings: `RELEVO_REWRITE=1` writes it. */
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { ApiError } from '@relevo/base/errors';
 import {
   SHARE_DEFAULTS,
+  SHARE_ROWS,
   checkGroupSetting,
   describeGroupSettings,
 } from '@relevo/controller/group-config';
@@ -15,53 +13,36 @@ import {
   TOPIC_SETTING_NAMES,
   checkTopicSetting,
   describeTopicSettings,
+  topicSettingText,
 } from '@relevo/controller/topic-config';
-import { CHANGEABLE } from '@relevo/node/config/changeable';
-import { CONFIG_KEYS, ConfigError, resolveConfig } from '@relevo/node/config/node-config';
+import { ConfigError, SETTING_ROWS, resolveConfig } from '@relevo/node/config/node-config';
+import { textOf } from '@relevo/node/config/setting-descriptions';
 import { format } from 'oxfmt';
 import { expect, test } from 'vitest';
 
 const root = resolve(import.meta.dirname, '..', '..');
 const PAGE = join(root, 'docs/settings.md');
-const MEANINGS = join(root, 'packages/node/src/config/setting-meanings.ts');
 const source = (path: string): string => readFileSync(join(root, 'packages', path), 'utf8');
 
-interface Documented {
-  readonly meaning: string;
-  /** As written in the comment. */
-  readonly byDefault: string;
-}
+/** The unit, its size, the least count that is shown in it, and the settings that it applies to. */
+const UNITS = [
+  ['days', 86_400_000, 2, /\.ms$/],
+  ['h', 3_600_000, 1, /\.ms$/],
+  ['GiB', 2 ** 30, 1, /bytes/],
+  ['MiB', 2 ** 20, 1, /bytes|buffer/],
+  ['KiB', 2 ** 10, 1, /bytes/],
+] as const;
+const WITHOUT_UNIT = /^index\.|\.id\.expiration\.ms$|idempotency\.retention/;
 
-/** The comments of the fields of an interface. */
-function commentsIn(text: string): ReadonlyMap<string, Documented> {
-  const found = new Map<string, Documented>();
-  const fields = /\/\*\*((?:(?!\*\/)[^])*)\*\/\s+readonly '?([\w.]+)'?\??:/g;
-  for (const [, comment = '', name = ''] of text.matchAll(fields)) {
-    const flat = comment
-      .replace(/\n\s+\*/g, ' ')
-      .replace(/\s+/g, ' ')
-      .trim();
-    const [, meaning = '', byDefault = ''] =
-      /^(.*?) ?(?:Default: (.*)|No default)\.$/.exec(flat) ?? [];
-    found.set(name, { meaning, byDefault });
+/** A default as the page shows it, for example `3600000` (1 h). */
+function shown(name: string, value: string): string {
+  if (!/^-?\d+$/.test(value)) return value || 'none';
+  for (const [unit, size, least, names] of WITHOUT_UNIT.test(name) ? [] : UNITS) {
+    const count = Number(value) / size;
+    if (names.test(name) && Number.isInteger(count) && count >= least)
+      return `\`${value}\` (${count} ${unit})`;
   }
-  return found;
-}
-
-const UNITS: Readonly<Record<string, number>> = {
-  days: 86_400_000,
-  h: 3_600_000,
-  KiB: 2 ** 10,
-  MiB: 2 ** 20,
-  GiB: 2 ** 30,
-};
-
-/** `value` with its text in the comment, which must be equal: 3600000 (1 h). */
-function numberText(name: string, value: number, stated: string): string {
-  const [, digits = '', unit] = /^(-?[\d,]+)(?: (\w+))?$/.exec(stated) ?? [];
-  const meant = Number(digits.replaceAll(',', '')) * (UNITS[unit ?? ''] ?? 1);
-  expect([name, meant]).toEqual([name, value]);
-  return unit === undefined ? `\`${value}\`` : `\`${value}\` (${stated})`;
+  return `\`${value}\``;
 }
 
 const MINIMAL = {
@@ -78,9 +59,6 @@ const JOINING = {
   'log.dir': 'data',
   'controller.quorum.bootstrap.servers': '127.0.0.1:9093',
 };
-
-/** Their defaults depend on other settings, or are described in words. */
-const IN_WORDS = new Set(['inter.broker.listener.name', 'cluster.auth.required']);
 
 /** What the error for a wrong value says is valid. */
 function validFor(key: string): string {
@@ -122,47 +100,27 @@ const asMarkdown = (text: string): string => text.replace(/\S*[*_$<\\](?:\S*[^\s
 const row = (...cells: readonly string[]): string =>
   `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
 
-const brokerComments = (): ReadonlyMap<string, Documented> =>
-  commentsIn(
-    readdirSync(join(root, 'packages/node/src/config'))
-      .filter((name) => name.endsWith('-config.ts'))
-      .map((name) => source(`node/src/config/${name}`))
-      .join('\n'),
-  );
-const topicComments = (): ReadonlyMap<string, Documented> =>
-  commentsIn(source('controller/src/topic-config.ts'));
-
 /** The field of a topic setting. */
 const fieldOf = (name: string): string =>
   name.replace(/\.(\w)/g, (_, letter: string) => letter.toUpperCase());
 
 function brokerRows(): string[] {
-  const comments = brokerComments();
-  const config: Readonly<Record<string, unknown>> = { ...resolveConfig({ file: MINIMAL }) };
-  return CONFIG_KEYS.map((key) => {
-    const { meaning = '', byDefault = '' } = comments.get(key) ?? {};
-    expect([key, meaning.length > 10]).toEqual([key, true]);
-    const value = config[key];
-    const isRequired = key in MINIMAL && key in JOINING;
-    const isPlain = typeof value === 'boolean' || (typeof value === 'string' && value !== '');
-    if (isPlain && !isRequired && !IN_WORDS.has(key)) {
-      expect([key, byDefault]).toEqual([key, String(value)]);
-    }
-    const stated =
-      typeof value === 'number' && !isRequired ? numberText(key, value, byDefault) : byDefault;
-    expect([key, stated !== '']).toEqual([key, !isRequired]);
-    return row(
-      `\`${key}\``,
-      meaning,
-      isRequired ? '**required**' : stated,
-      shortened(validFor(key)),
-      CHANGEABLE.get(key) ?? '',
-    );
+  const [founder, joiner] = [MINIMAL, JOINING].map(
+    (file) => new Map(Object.entries(resolveConfig({ file }))),
+  );
+  return Object.entries(SETTING_ROWS).map(([key, { text, defaultText, scope = '' }]) => {
+    const value = (key in MINIMAL ? joiner : founder)?.get(key);
+    expect(text.length, key).toBeGreaterThan(10);
+    expect(defaultText ?? value, `${key} needs a default or a defaultText`).toBeDefined();
+    const byDefault =
+      key in MINIMAL && key in JOINING
+        ? '**required**'
+        : (defaultText ?? shown(key, textOf(value)));
+    return row(`\`${key}\``, text, byDefault, shortened(validFor(key)), scope);
   });
 }
 
 function topicRows(): string[] {
-  const comments = topicComments();
   const ofBrokers = new Map(
     [...source('node/src/config/defaults.ts').matchAll(/(\w+): config\['([^']+)'\]/g)].map(
       ([, field = '', key = '']) => [field, key],
@@ -170,14 +128,10 @@ function topicRows(): string[] {
   );
   const values = new Map(describeTopicSettings(new Map()).map(({ name, value }) => [name, value]));
   return TOPIC_SETTING_NAMES.map((name) => {
-    const field = fieldOf(name);
-    const { meaning = '', byDefault = '' } = comments.get(field) ?? {};
-    expect([name, meaning.length > 10]).toEqual([name, true]);
-    const value = values.get(name) || 'none';
-    const isNumber = /^-?\d+$/.test(value);
-    if (!isNumber) expect([name, byDefault]).toEqual([name, value]);
-    const stated = isNumber ? numberText(name, Number(value), byDefault) : value;
-    const key = ofBrokers.get(field);
+    const meaning = topicSettingText(name) ?? '';
+    expect(meaning.length, name).toBeGreaterThan(10);
+    const stated = shown(name, values.get(name) ?? '');
+    const key = ofBrokers.get(fieldOf(name));
     const ofBroker = key === undefined ? '' : `\`${key}\``;
     return row(
       `\`${name}\``,
@@ -189,18 +143,13 @@ function topicRows(): string[] {
   });
 }
 
-/** The comment of each setting starts with its name. */
 function groupRows(): string[] {
-  const comments = [...commentsIn(source('controller/src/group-config.ts')).values()];
   const settings = describeGroupSettings({ groupSettings: new Map() }, '', SHARE_DEFAULTS);
   return settings.map(({ name, value }) => {
-    const start = `\`${name}\`: `;
-    const { meaning = '', byDefault = '' } =
-      comments.find((one) => one.meaning.startsWith(start)) ?? {};
-    expect([name, meaning.length > 10]).toEqual([name, true]);
-    const sentence = meaning.slice(start.length).replace(/^./, (letter) => letter.toUpperCase());
-    const stated = /^\d+$/.test(value) ? numberText(name, Number(value), byDefault) : byDefault;
-    return row(`\`${name}\``, sentence, stated, shortened(validBy(checkGroupSetting, name)));
+    const text = Object.values(SHARE_ROWS).find((one) => one.name === name)?.text ?? '';
+    expect(text.length, name).toBeGreaterThan(10);
+    const stated = shown(name, value || 'empty, for none');
+    return row(`\`${name}\``, text, stated, shortened(validBy(checkGroupSetting, name)));
   });
 }
 
@@ -282,28 +231,10 @@ A share group (a queue) can have these settings before it exists. Changes apply 
 ${[row('setting', 'meaning', 'default', 'valid'), row('---', '---', '---', '---'), ...groupRows()].join('\n')}
 `;
 
-function meaningsText(): string {
-  const record = (entries: readonly (readonly [string, string | undefined])[]): string =>
-    JSON.stringify(Object.fromEntries(entries));
-  const ofBrokers = brokerComments();
-  const ofTopics = topicComments();
-  return `/** Generated by test/rules/settings.test.ts from the comments of the settings, for clients that ask what a setting means. */
-export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = ${record(
-    CONFIG_KEYS.map((key) => [key, ofBrokers.get(key)?.meaning]),
-  )};
-export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = ${record(
-    TOPIC_SETTING_NAMES.map((name) => [name, ofTopics.get(fieldOf(name))?.meaning]),
-  )};
-`;
-}
-
-test.each([
-  ['docs/settings.md lists all settings', PAGE, pageText],
-  ['clients of the Kafka protocol get the same meanings', MEANINGS, meaningsText],
-] as const)('%s', async (_, path, made) => {
-  const { code: text } = await format(path, made(), { singleQuote: true });
-  if (process.env['RELEVO_REWRITE'] === '1') writeFileSync(path, text);
-  expect(readFileSync(path, 'utf8'), 'RELEVO_REWRITE=1 writes it').toBe(text);
+test('docs/settings.md lists all settings', async () => {
+  const { code: text } = await format(PAGE, pageText(), { singleQuote: true });
+  if (process.env['RELEVO_REWRITE'] === '1') writeFileSync(PAGE, text);
+  expect(readFileSync(PAGE, 'utf8'), 'RELEVO_REWRITE=1 writes it').toBe(text);
 });
 
 test('a node that joins a cluster needs only the required settings and an address', () => {

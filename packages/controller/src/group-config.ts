@@ -7,7 +7,8 @@ import { nearest } from '@relevo/base/nearest';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from './image.ts';
 import { invalidValue, meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
-import type { SettingKind } from './setting-kinds.ts';
+import { boolean, byName, defaultsOf, integer, ofKind, oneOf } from './setting-rows.ts';
+import type { Setting, SettingRow, ValuesOf } from './setting-rows.ts';
 import type { DescribedSetting } from './topic-config.ts';
 
 /** Where a group starts in a partition that it has not read before. */
@@ -16,80 +17,14 @@ export type ShareOffsetReset =
   | { readonly kind: 'byDuration'; readonly durationMs: number };
 
 /** The parsed settings of a share group. */
-export interface ShareSettings {
-  /**
-   * `share.auto.offset.reset`: where the group starts in a partition that it has not read before. Durations are
-   * in ISO 8601. Default: latest.
-   */
-  readonly autoOffsetReset: ShareOffsetReset;
-  /** `share.isolation.level`: with `read_committed`, aborted and open transactions are not delivered. Default: read_uncommitted. */
-  readonly isolationLevel: 'read_uncommitted' | 'read_committed';
-  /** `share.record.lock.duration.ms`: how long a member holds a record without renewing it. Default: 30,000. */
-  readonly recordLockDurationMs: number;
-  /** `share.delivery.count.limit`: a record is given up after this many attempts. Default: 5. */
-  readonly deliveryCountLimit: number;
-  /** `share.partition.max.record.locks`: the most records in flight per partition. Default: 2,000. */
-  readonly partitionMaxRecordLocks: number;
-  /** `share.session.timeout.ms`: a member that is silent for this long is removed. Default: 45,000. */
-  readonly sessionTimeoutMs: number;
-  /** `share.heartbeat.interval.ms`: the time between heartbeats; at most a third of the session timeout is used. Default: 1,000. */
-  readonly heartbeatIntervalMs: number;
-  /** `errors.deadletterqueue.topic.name`: gets the records that are rejected or given up. Default: empty, for none. */
-  readonly deadLetterTopic: string;
-  /** `share.retry.backoff.ms`: the delay after the first failed attempt. It doubles with each further one. Default: 0. */
-  readonly retryBackoffMs: number;
-  /** `share.retry.backoff.max.ms`: the longest delay after a failed attempt. Default: 1 h. */
-  readonly retryBackoffMaxMs: number;
-  /** `share.ordering`: with `key`, records with the same key are delivered one at a time, in order. Default: none. */
-  readonly ordering: 'none' | 'key';
-  /** `share.paused`: members get no records, but can acknowledge those they hold. Default: false. */
-  readonly paused: boolean;
-  /** `share.result.retention.ms`: how long the result of a job can be read. Default: 24 h. */
-  readonly resultRetentionMs: number;
-}
+export type ShareSettings = ValuesOf<typeof SHARE_ROWS>;
 
 export const DEAD_LETTER_SETTING = 'errors.deadletterqueue.topic.name';
 
 const HOUR_MS = 3600 * 1000;
 const DAY_MS = 24 * HOUR_MS;
 
-export const SHARE_DEFAULTS: ShareSettings = {
-  autoOffsetReset: { kind: 'latest' },
-  isolationLevel: 'read_uncommitted',
-  recordLockDurationMs: 30_000,
-  deliveryCountLimit: 5,
-  partitionMaxRecordLocks: 2000,
-  sessionTimeoutMs: 45_000,
-  heartbeatIntervalMs: 1000,
-  deadLetterTopic: '',
-  retryBackoffMs: 0,
-  retryBackoffMaxMs: HOUR_MS,
-  ordering: 'none',
-  paused: false,
-  resultRetentionMs: DAY_MS,
-};
-
-export type ShareNumber = {
-  [Field in keyof ShareSettings]: ShareSettings[Field] extends number ? Field : never;
-}[keyof ShareSettings];
-
-/** The allowed range of each numeric setting, for groups and for the defaults of brokers. */
-export const SHARE_RANGES: Readonly<Record<ShareNumber, readonly [min: number, max: number]>> = {
-  recordLockDurationMs: [100, 12 * HOUR_MS],
-  deliveryCountLimit: [1, 1000],
-  // At this maximum, the state of all locked records still fits into one write of the share
-  // coordinator.
-  partitionMaxRecordLocks: [1, 10_000],
-  sessionTimeoutMs: [1000, HOUR_MS],
-  heartbeatIntervalMs: [100, 60_000],
-  retryBackoffMs: [0, 30 * DAY_MS],
-  retryBackoffMaxMs: [0, 30 * DAY_MS],
-  resultRetentionMs: [0, 30 * DAY_MS],
-};
-
-interface Setting {
-  readonly field: keyof ShareSettings;
-  readonly kind: SettingKind;
+interface ShareRow extends SettingRow {
   /**
    * The syntax of a text setting. `parse` returns undefined for invalid text, and `valid` describes
    * the allowed values for the error message.
@@ -97,50 +32,88 @@ interface Setting {
   readonly syntax?: { readonly parse: (value: string) => unknown; readonly valid: string };
 }
 
-function integer(field: ShareNumber): Setting {
-  const [min, max] = SHARE_RANGES[field];
-  return { field, kind: { type: 'integer', min, max } };
-}
-
-const oneOf = (field: keyof ShareSettings, ...values: string[]): Setting => ({
-  field,
-  kind: { type: 'oneOf', values },
-});
-
-const OFFSET_RESET: Setting = {
-  field: 'autoOffsetReset',
-  kind: { type: 'text' },
-  syntax: {
-    parse: parseOffsetReset,
-    valid: 'latest, earliest, or a duration such as by_duration:PT1H',
+export const SHARE_ROWS = {
+  deadLetterTopic: {
+    name: DEAD_LETTER_SETTING,
+    schema: ofKind({ type: 'text' }).default(''),
+    syntax: {
+      parse: (name: string): string | undefined =>
+        name === '' || (isTopicName(name) && !name.startsWith('__')) ? name : undefined,
+      valid: 'a topic name that does not start with "__"',
+    },
+    text: 'Gets the records that are rejected or given up.',
   },
-};
-
-const DEAD_LETTER_TOPIC: Setting = {
-  field: 'deadLetterTopic',
-  kind: { type: 'text' },
-  syntax: {
-    parse: (name) =>
-      name === '' || (isTopicName(name) && !name.startsWith('__')) ? name : undefined,
-    valid: 'a topic name that does not start with "__"',
+  autoOffsetReset: {
+    name: 'share.auto.offset.reset',
+    schema: ofKind<ShareOffsetReset>({ type: 'text' }).default({ kind: 'latest' }),
+    syntax: {
+      parse: parseOffsetReset,
+      valid: 'latest, earliest, or a duration such as by_duration:PT1H',
+    },
+    text: 'Where the group starts in a partition that it has not read before. Durations are in ISO 8601.',
   },
-};
+  deliveryCountLimit: {
+    name: 'share.delivery.count.limit',
+    schema: integer(1, 1000).default(5),
+    text: 'A record is given up after this many attempts.',
+  },
+  heartbeatIntervalMs: {
+    name: 'share.heartbeat.interval.ms',
+    schema: integer(100, 60_000).default(1000),
+    text: 'The time between heartbeats; at most a third of the session timeout is used.',
+  },
+  isolationLevel: {
+    name: 'share.isolation.level',
+    schema: oneOf('read_uncommitted', 'read_committed').default('read_uncommitted'),
+    text: 'With `read_committed`, aborted and open transactions are not delivered.',
+  },
+  ordering: {
+    name: 'share.ordering',
+    schema: oneOf('none', 'key').default('none'),
+    text: 'With `key`, records with the same key are delivered one at a time, in order.',
+  },
+  partitionMaxRecordLocks: {
+    name: 'share.partition.max.record.locks',
+    // At this maximum, the state of all locked records still fits into one write of the share
+    // coordinator.
+    schema: integer(1, 10_000).default(2000),
+    text: 'The most records in flight per partition.',
+  },
+  paused: {
+    name: 'share.paused',
+    schema: boolean.default(false),
+    text: 'Members get no records, but can acknowledge those they hold.',
+  },
+  recordLockDurationMs: {
+    name: 'share.record.lock.duration.ms',
+    schema: integer(100, 12 * HOUR_MS).default(30_000),
+    text: 'How long a member holds a record without renewing it.',
+  },
+  resultRetentionMs: {
+    name: 'share.result.retention.ms',
+    schema: integer(0, 30 * DAY_MS).default(DAY_MS),
+    text: 'How long the result of a job can be read.',
+  },
+  retryBackoffMaxMs: {
+    name: 'share.retry.backoff.max.ms',
+    schema: integer(0, 30 * DAY_MS).default(HOUR_MS),
+    text: 'The longest delay after a failed attempt.',
+  },
+  retryBackoffMs: {
+    name: 'share.retry.backoff.ms',
+    schema: integer(0, 30 * DAY_MS).default(0),
+    text: 'The delay after the first failed attempt. It doubles with each further one.',
+  },
+  sessionTimeoutMs: {
+    name: 'share.session.timeout.ms',
+    schema: integer(1000, HOUR_MS).default(45_000),
+    text: 'A member that is silent for this long is removed.',
+  },
+} satisfies Record<string, ShareRow>;
 
-const SETTINGS: ReadonlyMap<string, Setting> = new Map([
-  [DEAD_LETTER_SETTING, DEAD_LETTER_TOPIC],
-  ['share.auto.offset.reset', OFFSET_RESET],
-  ['share.delivery.count.limit', integer('deliveryCountLimit')],
-  ['share.heartbeat.interval.ms', integer('heartbeatIntervalMs')],
-  ['share.isolation.level', oneOf('isolationLevel', 'read_uncommitted', 'read_committed')],
-  ['share.ordering', oneOf('ordering', 'none', 'key')],
-  ['share.partition.max.record.locks', integer('partitionMaxRecordLocks')],
-  ['share.paused', oneOf('paused', 'true', 'false')],
-  ['share.record.lock.duration.ms', integer('recordLockDurationMs')],
-  ['share.result.retention.ms', integer('resultRetentionMs')],
-  ['share.retry.backoff.max.ms', integer('retryBackoffMaxMs')],
-  ['share.retry.backoff.ms', integer('retryBackoffMs')],
-  ['share.session.timeout.ms', integer('sessionTimeoutMs')],
-]);
+export const SHARE_DEFAULTS: ShareSettings = defaultsOf(SHARE_ROWS);
+
+const SETTINGS = byName<keyof ShareSettings, ShareRow>(SHARE_ROWS);
 
 type WithGroups = Pick<ClusterImage, 'groupSettings'>;
 
@@ -186,7 +159,7 @@ export function checkGroupSetting(name: string, given: string): string {
 /** Throws INVALID_CONFIG for an unknown setting. */
 export const checkGroupSettingName = (name: string): void => void settingNamed(name);
 
-function settingNamed(name: string): Setting {
+function settingNamed(name: string): Setting<keyof ShareSettings, ShareRow> {
   const setting = SETTINGS.get(name);
   if (setting !== undefined) return setting;
   const shown = name.slice(0, 100);

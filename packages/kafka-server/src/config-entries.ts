@@ -3,12 +3,12 @@ import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import type { DescribedSetting, SettingSource } from '@relevo/controller/topic-config';
 import { describeConfigsSynonym } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
-import type { Scope } from '@relevo/node/config/changeable';
+import type { Scope } from '@relevo/node/config/setting-types';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { KAFKA_NO_LIMIT } from '@relevo/node/config/setting-checks';
 import type { SourcedValue } from '@relevo/node/config/setting-descriptions';
-import { TOPIC_SETTING_MEANINGS } from '@relevo/node/config/setting-meanings';
-import { shareGroupFields } from '@relevo/node/config/share-group-config';
+import { topicSettingText } from '@relevo/controller/topic-config';
+import { shareGroupRows } from '@relevo/node/config/share-group-config';
 
 export type ConfigEntry = DescribeConfigsResourceResult;
 
@@ -81,14 +81,14 @@ function fractionText(value: string): string {
 export function topicEntry(setting: DescribedSetting, ofBroker: NodeSettings): ConfigEntry {
   const { name, note } = setting;
   const documentation =
-    note === '' ? (TOPIC_SETTING_MEANINGS[name] ?? null) : `It has no effect. ${note}`;
+    note === '' ? (topicSettingText(name) ?? null) : `It has no effect. ${note}`;
   const brokerName = brokerNameOf(name);
   return { ...entryOf(setting, brokerName, ofBroker.sourceOf(brokerName)), documentation };
 }
 
 export function groupEntry(setting: DescribedGroupSetting): ConfigEntry {
   const brokerName = `group.${setting.name}`;
-  return entryOf(setting, brokerName in shareGroupFields ? brokerName : setting.name);
+  return entryOf(setting, brokerName in shareGroupRows ? brokerName : setting.name);
 }
 
 function entryOf(

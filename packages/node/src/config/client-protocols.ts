@@ -3,17 +3,16 @@
  * `listener.any`, the addresses that a broker registers, and `relevo start` all use this table.
  */
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { kafkaFields, kafkaMistakes, registeredKafkaAddresses } from './kafka-config.ts';
+import { kafkaRows, kafkaMistakes, registeredKafkaAddresses } from './kafka-config.ts';
 import type { KafkaConfig } from './kafka-config.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
-import { mqttFields, mqttMistakes } from './mqtt-config.ts';
+import { mqttRows, mqttMistakes } from './mqtt-config.ts';
 import type { MqttConfig } from './mqtt-config.ts';
-import type { Fields } from './setting-types.ts';
 
 /** The settings of all client protocols besides gRPC. Add those of a new protocol with `&`. */
 export type ProtocolsConfig = KafkaConfig & MqttConfig;
 
-export const protocolFields: Fields<ProtocolsConfig> = { ...kafkaFields, ...mqttFields };
+export const protocolRows = { ...kafkaRows, ...mqttRows };
 
 export const KAFKA: ClientProtocol = {
   name: 'Kafka',

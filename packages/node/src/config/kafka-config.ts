@@ -4,48 +4,51 @@ import { z } from 'zod';
 import { isWildcard, namedAddresses } from './listener-addresses.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
 import { MIB, boolean, integer, milliseconds } from './setting-types.ts';
-import type { Fields } from './setting-types.ts';
+import type { SettingRows, ValuesOf } from './setting-types.ts';
 
 const none = z.literal('none').transform((): ListenerAddress[] => []);
 const ADDRESSES = 'must be host:port, for example 127.0.0.1:9092, a list of name://host:port';
 
-export const kafkaFields: Fields<KafkaConfig> = {
-  'listener.kafka': z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
-  'advertised.kafka': z
-    .union([z.literal('auto'), namedAddresses], { error: `${ADDRESSES}, or auto` })
-    .default('auto'),
-  'kafka.proxy': z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
-  'auto.create.topics.enable': boolean.default(true),
-  'connections.max.idle.ms': milliseconds(1000).default(600_000),
-  'socket.request.max.bytes': integer(64 * 1024, 2 ** 31 - 1).default(100 * MIB),
-};
+export const kafkaRows = {
+  'listener.kafka': {
+    schema: z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
+    text:
+      'Where clients of the Kafka protocol connect: one address, or a named one for each network ' +
+      'that they come from, or `none`.',
+  },
+  'advertised.kafka': {
+    schema: z
+      .union([z.literal('auto'), namedAddresses], { error: `${ADDRESSES}, or auto` })
+      .default('auto'),
+    text:
+      'The address that clients of each Kafka listener are told to connect to. `auto`: the address ' +
+      'in `listener.kafka`, with the host of `advertised.grpc` if it is a wildcard. If that is not ' +
+      'set either, clients are told the host at which they have reached the broker.',
+  },
+  'kafka.proxy': {
+    schema: z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
+    text:
+      'For brokers that clients cannot reach one by one, behind NAT or a port-forward: the address ' +
+      'at which they reach this one. They see a cluster of one broker, which forwards their ' +
+      'requests.',
+  },
+  'auto.create.topics.enable': {
+    schema: boolean.default(true),
+    text: 'Whether a topic is created when a client of the Kafka protocol writes to it or asks for it by name.',
+    scope: 'cluster',
+  },
+  'connections.max.idle.ms': {
+    schema: milliseconds(1000).default(600_000),
+    text: 'Connections of the Kafka protocol without a request for this long are closed.',
+    scope: 'broker',
+  },
+  'socket.request.max.bytes': {
+    schema: integer(64 * 1024, 2 ** 31 - 1).default(100 * MIB),
+    text: 'The largest request of a producer with the Kafka protocol. Other requests have up to 16 MiB.',
+  },
+} satisfies SettingRows;
 
-export interface KafkaConfig {
-  /**
-   * Where clients of the Kafka protocol connect: one address, or a named one for each network that they come from, or
-   * `none`. Default: none.
-   */
-  readonly 'listener.kafka': readonly ListenerAddress[];
-  /**
-   * The address that clients of each Kafka listener are told to connect to. `auto`: the address in `listener.kafka`, with
-   * the host of `advertised.grpc` if it is a wildcard. If that is not set either, clients are told the host at
-   * which they have reached the broker. Default: auto.
-   */
-  readonly 'advertised.kafka': 'auto' | readonly ListenerAddress[];
-  /**
-   * For brokers that clients cannot reach one by one, behind NAT or a port-forward: the address at which they reach this
-   * one. They see a cluster of one broker, which forwards their requests. Default: none.
-   */
-  readonly 'kafka.proxy': readonly ListenerAddress[];
-  /**
-   * Whether a topic is created when a client of the Kafka protocol writes to it or asks for it by name. Default: true.
-   */
-  readonly 'auto.create.topics.enable': boolean;
-  /** Connections of the Kafka protocol without a request for this long are closed. Default: 600,000. */
-  readonly 'connections.max.idle.ms': number;
-  /** The largest request of a producer with the Kafka protocol. Other requests have up to 16 MiB. Default: 100 MiB. */
-  readonly 'socket.request.max.bytes': number;
-}
+export type KafkaConfig = ValuesOf<typeof kafkaRows>;
 
 /**
  * Returns the name under which a broker registers a Kafka listener. Kafka and gRPC addresses are

@@ -5,7 +5,7 @@ import { MQTT_LEVELS_MAX, covers, isMqttFilter } from '@relevo/domain/mqtt-names
 import { z } from 'zod';
 import { namedAddresses } from './listener-addresses.ts';
 import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
-import type { Fields } from './setting-types.ts';
+import type { SettingRows, ValuesOf } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
 /**
@@ -14,43 +14,47 @@ const DAY_MS = 86_400_000;
  */
 export const IN_FLIGHT_MAX = 1_000;
 
-export const mqttFields: Fields<MqttConfig> = {
-  'listener.mqtt': z
-    .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddresses], {
-      error: 'must be host:port, for example 127.0.0.1:1883, a list of name://host:port, or none',
-    })
-    .default([]),
-  'mqtt.topics': list(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
-  'mqtt.retained.max.bytes': integer(0, 2 * GIB).default(256 * MIB),
-  'mqtt.session.expiry.max.ms': integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
-  'mqtt.packet.max.bytes': integer(KIB, 16 * MIB).default(MIB),
-  'mqtt.inflight.max': integer(1, IN_FLIGHT_MAX).default(100),
-};
+export const mqttRows = {
+  'listener.mqtt': {
+    schema: z
+      .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddresses], {
+        error: 'must be host:port, for example 127.0.0.1:1883, a list of name://host:port, or none',
+      })
+      .default([]),
+    text:
+      'Where MQTT clients connect, with or without WebSocket: one address, several named ones, or ' +
+      '`none`. With `listener.any`, an address here turns MQTT on at that port instead.',
+  },
+  'mqtt.topics': {
+    schema: list(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
+    text:
+      'The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first ' +
+      'matching filter wins, and the rest goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only ' +
+      'these levels of a name choose its partition. It must be the same on all brokers.',
+  },
+  'mqtt.retained.max.bytes': {
+    schema: integer(0, 2 * GIB).default(256 * MIB),
+    text: 'The maximum size of all retained MQTT messages together.',
+  },
+  'mqtt.session.expiry.max.ms': {
+    schema: integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
+    text:
+      'The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT ' +
+      '3.1.1 get this time.',
+  },
+  'mqtt.packet.max.bytes': {
+    schema: integer(KIB, 16 * MIB).default(MIB),
+    text: 'The largest packet that an MQTT client may send.',
+  },
+  'mqtt.inflight.max': {
+    schema: integer(1, IN_FLIGHT_MAX).default(100),
+    text:
+      'The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to ' +
+      'each member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum.',
+  },
+} satisfies SettingRows;
 
-export interface MqttConfig {
-  /**
-   * Where MQTT clients connect, with or without WebSocket: one address, several named ones, or `none`. With
-   * `listener.any`, an address here turns MQTT on at that port instead. Default: none.
-   */
-  readonly 'listener.mqtt': readonly ListenerAddress[];
-  /**
-   * The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest
-   * goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only these levels of a name choose its partition.
-   * It must be the same on all brokers. Default: none.
-   */
-  readonly 'mqtt.topics': readonly string[];
-  /** The maximum size of all retained MQTT messages together. Default: 256 MiB. */
-  readonly 'mqtt.retained.max.bytes': number;
-  /** The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time. Default: 30 days. */
-  readonly 'mqtt.session.expiry.max.ms': number;
-  /** The largest packet that an MQTT client may send. Default: 1 MiB. */
-  readonly 'mqtt.packet.max.bytes': number;
-  /**
-   * The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to each
-   * member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum. Default: 100.
-   */
-  readonly 'mqtt.inflight.max': number;
-}
+export type MqttConfig = ValuesOf<typeof mqttRows>;
 
 export interface MqttRule {
   readonly filter: string;

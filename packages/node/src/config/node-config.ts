@@ -5,29 +5,14 @@
  */
 import { overDistance } from '@relevo/base/distance';
 import { parseHostPort } from '@relevo/base/host-port';
-import {
-  METADATA_VERSION,
-  SUPPORTED_FEATURES,
-  highestLevels,
-  levelOf,
-} from '@relevo/controller/features';
 import { nearest } from '@relevo/base/nearest';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
 import { z } from 'zod';
-import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
-import type { ProtocolsConfig } from './client-protocols.ts';
+import { CLIENT_PROTOCOLS } from './client-protocols.ts';
 import { erasureMistakes } from './erasure-limits.ts';
-import { groupFields, groupMistakes } from './group-config.ts';
-import type { GroupConfig } from './group-config.ts';
-import { httpFields } from './http-config.ts';
-import type { HttpConfig } from './http-config.ts';
+import { groupMistakes } from './group-config.ts';
 import { securityMistakes } from './listener-security.ts';
-import { HIDDEN, SECRET_SETTINGS, securityFields } from './security-config.ts';
-import type { SecurityConfig } from './security-config.ts';
-import { shareCoordinatorFields } from './share-coordinator-config.ts';
-import type { ShareCoordinatorConfig } from './share-coordinator-config.ts';
-import { DEFAULT_LISTENER, namedAddresses } from './listener-addresses.ts';
+import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
+import { namedAddresses } from './listener-addresses.ts';
 import {
   advertised,
   clusterListeners,
@@ -35,22 +20,9 @@ import {
   listenerMistakes,
 } from './listener-rules.ts';
 import { isServiceLink } from './service-links.ts';
-import {
-  GIB,
-  KIB,
-  MIB,
-  boolean,
-  integer,
-  list,
-  milliseconds,
-  oneOf,
-  text,
-  withUnits,
-} from './setting-types.ts';
-import { transactionFields } from './transaction-config.ts';
-import { archiveFields } from './archive-config.ts';
-import type { ArchiveConfig } from './archive-config.ts';
-import type { TransactionConfig } from './transaction-config.ts';
+import { SETTINGS } from './setting-table.ts';
+import { schemasOf } from './setting-types.ts';
+import type { SettingRows, ValuesOf } from './setting-types.ts';
 
 /**
  * The configuration cannot be used. The message lists one mistake per line, each with the key and
@@ -60,140 +32,12 @@ export class ConfigError extends Error {
   override readonly name = 'ConfigError';
 }
 
-const HTTP_ERROR = 'must be host:port, for example 127.0.0.1:9094, or none';
-const httpAddress = z
-  .string({ error: HTTP_ERROR })
-  .refine((address) => address === 'none' || parseHostPort(address) !== undefined, {
-    error: HTTP_ERROR,
-  });
-
-export type Role = 'broker' | 'controller';
-const ROLES: readonly Role[] = ['broker', 'controller'];
-const ROLES_ERROR = 'must be broker, controller, or both with a comma between them';
-const roles = list(z.enum(ROLES, { error: ROLES_ERROR }), ROLES_ERROR);
-
-const NAMES_ERROR = 'must be names of listeners in listener.grpc, separated by commas';
-const names = list(z.string().min(1, { error: NAMES_ERROR }), NAMES_ERROR);
-
-const VOTER = /^(\d+)@(.+)$/;
-const VOTER_ERROR = 'each voter must be ID@host:port, for example 1@127.0.0.1:9093';
-const voters = list(
-  z.string().refine((voter) => parseHostPort(VOTER.exec(voter)?.[2] ?? '') !== undefined, {
-    error: VOTER_ERROR,
-  }),
-  VOTER_ERROR,
-).transform((all) =>
-  all.map((voter) => {
-    const [, id, address] = VOTER.exec(voter) ?? [];
-    return { id: Number(id), address: String(address) };
-  }),
-);
-
-const throttle = integer(0, Number.MAX_SAFE_INTEGER).optional();
-const SERVER_ERROR = 'each server must be host:port, for example 127.0.0.1:9093';
-const servers = list(
-  z.string().refine((server) => !server.includes('@') && parseHostPort(server) !== undefined, {
-    error: SERVER_ERROR,
-  }),
-  SERVER_ERROR,
-);
-
-const KAFKA_RACK_SELECTOR = 'org.apache.kafka.common.replica.RackAwareReplicaSelector';
-const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
-
-/** The schemas of all node settings, with their ranges and defaults. */
-const fields = {
-  'cluster.id': text().regex(
-    /^[A-Za-z0-9_-]{1,64}$/,
-    'must be 1 to 64 characters of A-Z a-z 0-9 _ -',
-  ),
-  'node.id': integer(0, 2 ** 31 - 1),
-  'process.roles': roles.default(['broker', 'controller']),
-  'broker.rack': text().default(''),
-  'replica.selector.class': oneOf('none', 'rack-aware', KAFKA_RACK_SELECTOR).default('none'),
-  'log.dir': z.string({ error: 'must be the path of a directory' }).min(1, 'must not be empty'),
-  'listener.grpc': namedAddresses.default([
-    { listener: DEFAULT_LISTENER, address: '127.0.0.1:9093' },
-  ]),
-  'listener.http': httpAddress.default('127.0.0.1:9094'),
-  'listener.any': httpAddress.default('none'),
-  'advertised.grpc': namedAddresses.optional(),
-  'inter.broker.listener.name': text().optional(),
-  'cluster.listener.names': names.optional(),
-  'cluster.secret.file': z.string({ error: 'must be the path of a file' }).default(''),
-  'cluster.auth.required': z
-    .union([boolean, z.literal('auto')], { error: 'must be true, false or auto' })
-    .optional(),
-  'cluster.round.trip.ms': integer(0, 400).default(0),
-  'controller.quorum.voters': voters,
-  'controller.quorum.bootstrap.servers': servers.default([]),
-  'controller.quorum.election.timeout.ms': milliseconds(50).default(500),
-  'controller.quorum.heartbeat.interval.ms': milliseconds(10).default(100),
-  'controller.quorum.resolve.timeout.ms': milliseconds(1000).default(60_000),
-  'metadata.version.max': integer(0, METADATA_VERSION_MAX).optional(),
-  'broker.heartbeat.interval.ms': milliseconds(10).default(250),
-  'broker.session.timeout.ms': milliseconds(100).default(1500),
-  'replica.lag.time.max.ms': milliseconds(100).default(5000),
-  'leader.handback.delay.ms': milliseconds(0).default(2000),
-  'broker.auto.degrade.enable': boolean.default(true),
-  'dns.cache.ms': milliseconds(0).optional(),
-  'controlled.shutdown.timeout.ms': milliseconds(0).default(10_000),
-  'balancer.mode': oneOf('auto', 'suggest', 'off').optional(),
-  'balancer.lost.broker.delay.ms': milliseconds(1000).default(900_000),
-  'balancer.moves.per.broker': integer(1, 1000).default(10),
-  'leader.replication.throttled.rate': throttle,
-  'follower.replication.throttled.rate': throttle,
-  'replica.alter.log.dirs.io.max.bytes.per.second': throttle,
-  'num.partitions': integer(1, 100_000).default(1),
-  'max.broker.partitions': integer(1, 2 ** 31 - 1).optional(),
-  'default.replication.factor': integer(1, 32_767).default(3),
-  'min.insync.replicas': integer(1, 32_767).default(2),
-  'min.insync.racks': integer(1, 32_767).default(1),
-  'leader.preferred.racks': text().default(''),
-  'unclean.leader.election.enable': boolean.default(false),
-  'flush.mode': oneOf('sync', 'os').default('sync'),
-  'fetch.memory.max.bytes': integer(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
-  'max.connections': integer(1, 1_000_000).default(10_000),
-  'max.calls': integer(1, 1_000_000).default(10_000),
-  'max.calls.per.connection': integer(1, 1000).default(500),
-  'message.max.bytes': integer(0, 2 * GIB - 1).default(MIB + 12),
-  'log.segment.bytes': integer(64 * KIB, 2 * GIB - 1).default(GIB),
-  'log.roll.ms': integer(1000, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
-  'log.index.interval.bytes': integer(0, 2 ** 31 - 1).default(4 * KIB),
-  'log.retention.ms': integer(-1, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
-  'log.retention.bytes': integer(-1, Number.MAX_SAFE_INTEGER).default(-1),
-  'log.retention.check.interval.ms': milliseconds(100).default(30_000),
-  'replica.quiet.ms': milliseconds(500).default(10_000),
-  'log.scrub.interval.ms': integer(0, Number.MAX_SAFE_INTEGER).default(24 * 3600 * 1000),
-  'log.scrub.io.max.bytes.per.second': integer(64 * KIB, Number.MAX_SAFE_INTEGER).default(8 * MIB),
-  'log.cleaner.backoff.ms': milliseconds(10).default(15_000),
-  'log.cleaner.dedupe.buffer.size': integer(64 * KIB, 2 * GIB - 1).default(32 * MIB),
-  'log.cleaner.io.max.bytes.per.second': integer(64 * KIB, Number.MAX_SAFE_INTEGER).default(
-    64 * MIB,
-  ),
-  'delete.topic.enable': boolean.default(true),
-  'deleted.topic.retention.ms': integer(0, 3650 * 24 * 3600 * 1000).optional(),
-  'deleted.topic.partitions.max': integer(1, 1_000_000).default(5000),
-  'deleted.topic.directory.retention.ms': milliseconds(0).default(3_600_000),
-  'log.message.timestamp.type': oneOf('CreateTime', 'LogAppendTime').default('CreateTime'),
-  'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
-  'log.young.bytes.max': integer(0, 1024 * MIB).default(JOURNAL_BYTES),
-  ...archiveFields,
-  ...groupFields,
-  ...shareCoordinatorFields,
-  ...transactionFields,
-  ...protocolFields,
-  ...securityFields,
-  ...httpFields,
-  'metrics.topics.max': integer(0, 100_000).default(200),
-  'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
-  'log.pretty': boolean.default(false),
-} satisfies Record<keyof NodeConfig, z.ZodType>;
-const shape = withUnits(fields);
+const shape = schemasOf(SETTINGS);
 const schema: z.ZodType<Settings> = z.object(shape);
-const joinerSchema: z.ZodType<Settings> = z.object(
-  withUnits({ ...fields, 'controller.quorum.voters': voters.default([]) }),
-);
+const joinerSchema: z.ZodType<Settings> = z.object({
+  ...shape,
+  'controller.quorum.voters': shape['controller.quorum.voters'].default([]),
+});
 
 export interface Voter {
   readonly id: number;
@@ -204,254 +48,11 @@ export interface Voter {
  * A node's settings, under their keys in the configuration file. Durations are in ms, sizes in
  * bytes.
  */
-export interface NodeConfig
-  extends
-    GroupConfig,
-    ShareCoordinatorConfig,
-    TransactionConfig,
-    ArchiveConfig,
-    ProtocolsConfig,
-    SecurityConfig,
-    HttpConfig {
-  /** The name of the cluster; nodes of different clusters refuse each other. No default. */
-  readonly 'cluster.id': string;
-  /** The id of the node, unique in the cluster. No default. */
-  readonly 'node.id': number;
-  /** What the node does: store records, vote on the cluster metadata, or both. Default: both. */
-  readonly 'process.roles': readonly Role[];
-  /** The rack of this node. The replicas of a partition are spread over racks. Default: no rack. */
-  readonly 'broker.rack': string;
-  /** With `rack-aware`, or Kafka's class name for it, consumers read from a replica in their rack. Default: none. */
-  readonly 'replica.selector.class': 'none' | 'rack-aware' | typeof KAFKA_RACK_SELECTOR;
-  /**
-   * The data directory, used by this node only. In a file it is relative to the file, elsewhere to
-   * the working directory. No default.
-   */
-  readonly 'log.dir': string;
-  /**
-   * Where gRPC listens, for clients and other nodes: one address, or a named one for each network
-   * that callers come from. Default: 127.0.0.1:9093.
-   */
-  readonly 'listener.grpc': readonly ListenerAddress[];
-  /** Where HTTP listens, for /metrics, /healthz, /readyz and `http.api`, or `none`. Default: 127.0.0.1:9094. */
-  readonly 'listener.http': string;
-  /**
-   * One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP, Kafka or MQTT. Then
-   * `listener.grpc`, `listener.http` and `listener.kafka` are not used, and `listener.mqtt` only turns MQTT on. Default: none.
-   */
-  readonly 'listener.any': string;
-  /**
-   * The address that callers of each listener are told to connect to. Default: the listen address.
-   */
-  readonly 'advertised.grpc': readonly ListenerAddress[];
-  /** The listener that other nodes connect to. Default: the first. */
-  readonly 'inter.broker.listener.name': string;
-  /**
-   * The listeners that serve the internal services (controllers and replication); all others serve
-   * clients only. Default: `inter.broker.listener.name`, and the listener of this
-   * node's address in `controller.quorum.voters`.
-   */
-  readonly 'cluster.listener.names': readonly string[];
-  /**
-   * A file with the secret that the nodes of the cluster use to authenticate each other: one or two
-   * secrets, one per line. The node authenticates itself with the first, and accepts both from
-   * others. Only its owner may write it, and only its group may also read it. Default: none.
-   */
-  readonly 'cluster.secret.file': string;
-  /**
-   * Whether callers of the internal services must authenticate. `auto` is for the rolling
-   * restart that introduces a secret: authentication becomes mandatory as soon as all nodes support
-   * it. Default: true with a secret, false without.
-   */
-  readonly 'cluster.auth.required': boolean | 'auto';
-  /**
-   * The round trip between the two nodes that are farthest apart, the same on every node. The timeouts between nodes grow
-   * with it, except those that are set explicitly. Default: 0.
-   */
-  readonly 'cluster.round.trip.ms': number;
-  /**
-   * `ID@host:port` of the controllers that found the cluster, the same on each of them. Other nodes use it to find the
-   * cluster. It need not change when the voters do. A node needs this or `controller.quorum.bootstrap.servers`. Default: none.
-   */
-  readonly 'controller.quorum.voters': readonly Voter[];
-  /**
-   * The gRPC `host:port` of some nodes of an existing cluster, for a node that joins it. A node with this setting never
-   * founds a cluster. Default: none.
-   */
-  readonly 'controller.quorum.bootstrap.servers': readonly string[];
-  /**
-   * A follower waits between this and twice this for its leader before it starts an election.
-   * Default: 500.
-   */
-  readonly 'controller.quorum.election.timeout.ms': number;
-  /** How often the leader of the controllers sends a heartbeat to the others. Default: 100. */
-  readonly 'controller.quorum.heartbeat.interval.ms': number;
-  /**
-   * How long a starting node waits until it can resolve the host names of a majority of the voters.
-   * After that it exits. Default: 60,000.
-   */
-  readonly 'controller.quorum.resolve.timeout.ms': number;
-  /**
-   * The cluster does not use a higher metadata.version while a node has this setting. Without it, the cluster uses new
-   * features as soon as all nodes support them, and then there is no way back to the earlier version of Relevo. So set it
-   * on one node before an upgrade, to the level that `relevo cluster status --json` shows, and remove it later. Default:
-   * no limit.
-   */
-  readonly 'metadata.version.max'?: number | undefined;
-  /** How often a broker sends a heartbeat to the active controller. Default: 250. */
-  readonly 'broker.heartbeat.interval.ms': number;
-  /** A broker that sends no heartbeat for this long is fenced. Default: 1,500. */
-  readonly 'broker.session.timeout.ms': number;
-  /** A follower that lags for this long leaves the in-sync set. Default: 5,000. */
-  readonly 'replica.lag.time.max.ms': number;
-  /**
-   * How long the preferred leader must be in sync before it becomes leader again. Default: 2,000.
-   */
-  readonly 'leader.handback.delay.ms': number;
-  /** Whether the controller degrades a broker that is slow, or is fenced repeatedly. Default: true. */
-  readonly 'broker.auto.degrade.enable': boolean;
-  /**
-   * How long DNS may give a node's old IP address. Default: 30,000 for a pod's name in Kubernetes,
-   * otherwise 0.
-   */
-  readonly 'dns.cache.ms'?: number | undefined;
-  /** How long a shutdown waits for leadership to move to other brokers. Default: 10,000. */
-  readonly 'controlled.shutdown.timeout.ms': number;
-  /**
-   * With `auto`, the controller evens out the brokers and replaces lost ones. With `suggest`, it logs that it would. Default:
-   * `auto`; `suggest` in a cluster that was created below metadata.version 8.
-   */
-  readonly 'balancer.mode'?: 'auto' | 'suggest' | 'off' | undefined;
-  /** A broker that is away for this long is lost: the balancer rebuilds its replicas on others. Default: 900,000. */
-  readonly 'balancer.lost.broker.delay.ms': number;
-  /** How many of the balancer's moves a broker sends or receives at a time. Default: 10. */
-  readonly 'balancer.moves.per.broker': number;
-  /**
-   * The bytes per second that this broker sends to replicas that are being moved, in topics with
-   * `leader.replication.throttled.replicas`. Default: no limit.
-   */
-  readonly 'leader.replication.throttled.rate'?: number | undefined;
-  /**
-   * The bytes per second that this broker receives for replicas that are being moved, in topics with
-   * `follower.replication.throttled.replicas`. Default: no limit.
-   */
-  readonly 'follower.replication.throttled.rate'?: number | undefined;
-  /** Kafka's tools set it. It has no effect, because a broker has only one data directory. Default: no limit. */
-  readonly 'replica.alter.log.dirs.io.max.bytes.per.second'?: number | undefined;
-  /**
-   * Partitions of a topic that is created without a partition count. A topic can have at most 10,000: with a higher
-   * value, each new topic needs a count of its own. Default: 1.
-   */
-  readonly 'num.partitions': number;
-  /**
-   * The most replicas on one broker. New topics, partitions and reassignments that would exceed it
-   * are refused. Default: no limit.
-   */
-  readonly 'max.broker.partitions'?: number | undefined;
-  /** Replicas of a topic that is created without a replication factor. Default: 3. */
-  readonly 'default.replication.factor': number;
-  /** acks=all needs this many replicas in sync; a topic may set its own value. Default: 2. */
-  readonly 'min.insync.replicas': number;
-  /** acks=all needs in-sync replicas in this many racks; a topic may set its own value. Default: 1. */
-  readonly 'min.insync.racks': number;
-  /** The racks that should lead, the best first, with commas between them; a topic may set its own. Default: none. */
-  readonly 'leader.preferred.racks': string;
-  /** Elect a replica that is not in sync if no other is left; loses records. Default: false. */
-  readonly 'unclean.leader.election.enable': boolean;
-  /**
-   * `sync`: fsync before every acknowledgement; `os`: leave flushing to the operating system, as
-   * Kafka does. Default: sync.
-   */
-  readonly 'flush.mode': 'sync' | 'os';
-  /**
-   * The maximum number of open connections. Above it, the connection that has been idle the longest
-   * is closed. Default: 10,000.
-   */
-  readonly 'max.connections': number;
-  /** The maximum number of open calls and streams of clients. Default: 10,000. */
-  readonly 'max.calls': number;
-  /** The maximum number of open calls and streams per connection. Default: 500. */
-  readonly 'max.calls.per.connection': number;
-  /**
-   * The memory for records on their way to consumers, of all protocols. As it fills, responses shrink. When it is full,
-   * reads wait, and consumers that leave a response unread for 3 s may be disconnected. Default: 384 MiB.
-   */
-  readonly 'fetch.memory.max.bytes': number;
-  /** The largest batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1,048,588. */
-  readonly 'message.max.bytes': number;
-  /** A new segment file starts when the current one has this size. Default: 1 GiB. */
-  readonly 'log.segment.bytes': number;
-  /** A new segment file starts when the current one has this age. Default: 7 days. */
-  readonly 'log.roll.ms': number;
-  /** Log bytes between two entries of the offset index. Default: 4 KiB. */
-  readonly 'log.index.interval.bytes': number;
-  /** Records older than this are deleted. -1: keep them forever. Default: 7 days. */
-  readonly 'log.retention.ms': number;
-  /** The oldest records of a partition are deleted above this size. -1: no limit. Default: -1. */
-  readonly 'log.retention.bytes': number;
-  /** How often the broker looks for segments to delete. Default: 30,000. */
-  readonly 'log.retention.check.interval.ms': number;
-  /** How long a replica must be without work before it falls quiet. It then costs no CPU, and soon no open file. Default: 10,000. */
-  readonly 'replica.quiet.ms': number;
-  /**
-   * How often each log is read from start to end, to find damage while other replicas still have
-   * intact copies. 0: never. Default: 24 h.
-   */
-  readonly 'log.scrub.interval.ms': number;
-  /**
-   * The read rate of the checks of `log.scrub.interval.ms`, for all logs of the node together. If
-   * the logs are too large for the interval, a check takes longer. Default: 8 MiB.
-   */
-  readonly 'log.scrub.io.max.bytes.per.second': number;
-  /** How often the broker looks for logs of compacted topics to compact. Default: 15,000. */
-  readonly 'log.cleaner.backoff.ms': number;
-  /**
-   * The most memory that compaction uses to find the latest record of each key: 30 bytes per key. A
-   * log with more new keys needs several passes. Default: 32 MiB.
-   */
-  readonly 'log.cleaner.dedupe.buffer.size': number;
-  /** How much compaction reads and writes, for all logs of the node together. Default: 64 MiB. */
-  readonly 'log.cleaner.io.max.bytes.per.second': number;
-  /** Whether clients may delete and purge topics. Default: true. */
-  readonly 'delete.topic.enable': boolean;
-  /**
-   * How long a deleted topic can be restored. 0: it is erased at once. Default: 24 h; 0 in a cluster that was created below
-   * metadata.version 13.
-   */
-  readonly 'deleted.topic.retention.ms'?: number | undefined;
-  /** If the deleted topics have more partitions together, the oldest are purged, but never the latest. Default: 5,000. */
-  readonly 'deleted.topic.partitions.max': number;
-  /**
-   * How long the leftover directory of a deleted topic is kept. A directory is left over if the
-   * broker was down when the topic was deleted, or if its log was set aside. The time starts when
-   * the restarted broker learns of the deletion. Default: 1 h.
-   */
-  readonly 'deleted.topic.directory.retention.ms': number;
-  /**
-   * `CreateTime`: records keep the timestamps of their producers. `LogAppendTime`: they get the time
-   * of the broker. Default: CreateTime.
-   */
-  readonly 'log.message.timestamp.type': 'CreateTime' | 'LogAppendTime';
-  /** Appends are refused if less than this is free on the disk. Default: 64 MiB. */
-  readonly 'log.disk.reserve.bytes': number;
-  /**
-   * How much new partitions together may keep in the journal before they get files of their own.
-   * Also the size of a journal file, up to 32 MiB, and the memory for appends that are not written
-   * to their segments yet, up to 24 MiB. 0: no journal; each partition syncs its own files.
-   * Default: 32 MiB.
-   */
-  readonly 'log.young.bytes.max': number;
-  /**
-   * The maximum number of topics with metrics of their own. If the cluster has more, the first ones
-   * by name have them, and the others are counted together as topic "(other)". Default: 200.
-   */
-  readonly 'metrics.topics.max': number;
-  /** The least severe log lines that are written. Default: info. */
-  readonly 'log.level': 'debug' | 'info' | 'warn' | 'error' | 'silent';
-  /** Human-readable log lines instead of JSON. Default: false. */
-  readonly 'log.pretty': boolean;
-}
+export type NodeConfig = Omit<Settings, Derived> & {
+  readonly [Key in Derived]: NonNullable<Settings[Key]>;
+};
 
+/** The settings whose defaults `withDerived` computes from other settings. */
 type Derived =
   | 'offsets.topic.replication.factor'
   | 'transaction.state.log.replication.factor'
@@ -459,20 +60,11 @@ type Derived =
   | 'inter.broker.listener.name'
   | 'cluster.listener.names'
   | 'cluster.auth.required';
-type Settings = Omit<NodeConfig, Derived> & {
-  readonly [Key in Derived]?: NodeConfig[Key] | undefined;
-};
+type Settings = ValuesOf<typeof SETTINGS>;
 
-/** The settings without a default, each with the advice to show if it is missing. */
-const REQUIRED: Readonly<Record<string, string>> = {
-  'cluster.id': 'the name of the cluster, the same on every node, for example my-cluster',
-  'node.id': 'a number that is unique in the cluster, for example 1',
-  'log.dir': 'a data directory used by this node only, for example data/broker-1',
-  'controller.quorum.voters':
-    'ID@host:port of each controller (or join a cluster with controller.quorum.bootstrap.servers), for example 1@127.0.0.1:9093',
-};
-
-export const CONFIG_KEYS: readonly string[] = Object.keys(fields);
+/** The rows of all settings, for looking up a name that is only known at run time. */
+export const SETTING_ROWS: SettingRows = SETTINGS;
+export const CONFIG_KEYS: readonly string[] = Object.keys(SETTINGS);
 
 export const variableOf = (key: string): string =>
   `RELEVO_${key.toUpperCase().replaceAll('.', '_')}`;
@@ -606,7 +198,7 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
   const roundTripMs = shape['cluster.round.trip.ms'].safeParse(given['cluster.round.trip.ms']).data;
   const extraMs = overDistance({ roundTripMs: roundTripMs ?? 0 }, 0);
   const longer = (key: keyof NodeConfig, byMs: number): Partial<NodeConfig> => ({
-    [key]: Number(fields[key].parse(undefined)) + byMs,
+    [key]: Number(SETTINGS[key].schema.parse(undefined)) + byMs,
   });
   return {
     ...longer('controller.quorum.election.timeout.ms', extraMs),
@@ -660,7 +252,7 @@ function wrongValues(
       typeof value === 'string' && /^\s*(s3|azure|https?):\/\/.*@|\b(sig|AccountKey)=/i.test(value);
     found.add(
       value === undefined
-        ? `${key} is not set: set it to ${REQUIRED[key]}`
+        ? `${key} is not set: set it to ${SETTING_ROWS[key]?.ifMissing}`
         : `${key} (${SECRET_SETTINGS.has(key) || hasLogin ? HIDDEN : JSON.stringify(value)}): ${message}`,
     );
   }

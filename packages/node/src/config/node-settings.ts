@@ -8,7 +8,7 @@ import type { Logger } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { CHANGEABLE, isChangeable } from './changeable.ts';
-import type { Scope } from './changeable.ts';
+import type { Scope } from './setting-types.ts';
 import { withErasureLimits } from './erasure-limits.ts';
 import { contradictions, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';

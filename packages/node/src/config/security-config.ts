@@ -3,7 +3,7 @@ import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { z } from 'zod';
 import { principalRules } from './principal-rules.ts';
 import { boolean, integer, list, milliseconds, oneOf, text } from './setting-types.ts';
-import type { Fields } from './setting-types.ts';
+import type { SettingRows, ValuesOf } from './setting-types.ts';
 
 export type Mechanism = (typeof SCRAM_MECHANISMS)[number] | 'PLAIN' | 'OAUTHBEARER';
 export type AclMode = 'off' | 'learn' | 'enforce';
@@ -44,66 +44,197 @@ export const namesIn = (setting: string): string[] =>
     .map((name) => name.trim())
     .filter((name) => name !== '');
 
-export const securityFields: Fields<SecurityConfig> = {
-  'listener.security.protocol.map': list(mapped, MAP_ERROR).default([]),
-  'security.transition': oneOf('none', 'accept', 'prefer').default('none'),
-  'security.stale.metadata.max.ms': milliseconds(1000).default(30_000),
-  'ssl.certificate.location': file,
-  'ssl.key.location': file,
-  'ssl.key.password': text().default(''),
-  'ssl.key.password.file': file,
-  'ssl.ca.location': file,
-  'ssl.enabled.protocols': list(
-    z.enum(['TLSv1.2', 'TLSv1.3'], VERSION_ERROR),
-    VERSION_ERROR,
-  ).default([]),
-  'ssl.cipher.suites': list(z.string().min(1, SUITE_ERROR), SUITE_ERROR)
-    // OpenSSL and librdkafka separate cipher suites by colons, so accept that too.
-    .transform((names) => names.flatMap((name) => name.split(':')))
-    .default([]),
-  'ssl.client.auth': oneOf('none', 'requested', 'required').default('none'),
-  'ssl.principal.mapping.rules': text()
-    .refine(
-      (rules) => principalRules(rules) !== undefined,
-      'must be rules such as RULE:^CN=([^,]*).*$/$1/L or DEFAULT, separated by commas',
-    )
-    .default('DEFAULT'),
-  'cluster.node.subjects': withSemicolons.default(''),
-  'sasl.enabled.mechanisms': list(mechanism, MECHANISM_ERROR).optional(),
-  'sasl.admin.password.file': file,
-  'sasl.plaintext.secrets.allowed': boolean.default(false),
-  'sasl.oauthbearer.jwks.endpoint.url': text()
-    .refine(
-      (url) => /^(https?|file):/.test(url) && URL.canParse(url) && new URL(url).username === '',
-      'must be an https, http or file URL without a user',
-    )
-    .default(''),
-  'sasl.oauthbearer.jwks.endpoint.ca.location': file,
-  'sasl.oauthbearer.jwks.endpoint.refresh.ms': milliseconds(1000).default(300_000),
-  'sasl.oauthbearer.expected.issuer': text().default(''),
-  'sasl.oauthbearer.expected.audience': list(
-    z.string().min(1, 'must not be empty'),
-    'must be names, separated by commas',
-  ).default([]),
-  'sasl.oauthbearer.audience.claim.name': text().default('aud'),
-  'sasl.oauthbearer.sub.claim.name': text().default('sub'),
-  'sasl.oauthbearer.roles.claim.name': text().default(''),
-  'connections.max.reauth.ms': milliseconds(0).default(0),
-  'connection.failed.authentication.delay.ms': integer(0, 10_000).default(100),
-  'acl.mode': oneOf('off', 'learn', 'enforce').optional(),
-  'super.users': withSemicolons
-    .refine(
-      (users) =>
-        namesIn(users).every(
-          (user) => /^(User|Role):./.test(user) && !/, *(User|Role):/.test(user),
-        ),
-      'must be User:NAME or Role:NAME, separated by semicolons',
-    )
-    .default(''),
-  'allow.everyone.if.no.acl.found': boolean.default(false),
-  'proxy.trusted.addresses': list(range, RANGE_ERROR).default([]),
-  'mirror.aws.identity.hosts': list(host, HOST_ERROR).default([]),
-};
+export const securityRows = {
+  'listener.security.protocol.map': {
+    schema: list(mapped, MAP_ERROR).default([]),
+    text:
+      '`NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, ' +
+      'SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is ' +
+      '`http`. One that is named after a protocol needs no entry.',
+  },
+  'security.transition': {
+    schema: oneOf('none', 'accept', 'prefer').default('none'),
+    text:
+      'For the rolling restarts that secure a running cluster. With `accept` and `prefer`, ' +
+      'listeners also serve clients without TLS or a login. With `accept`, this node still ' +
+      'connects to other nodes without TLS.',
+  },
+  'security.stale.metadata.max.ms': {
+    schema: milliseconds(1000).default(30_000),
+    text:
+      'A node that cannot confirm its metadata with the controllers for this long may have missed ' +
+      'a revocation. It then serves only the admin of `sasl.admin.password.file`.',
+  },
+  'ssl.certificate.location': {
+    schema: file,
+    text:
+      "A PEM file with the node's certificate, followed by those of intermediate CAs. It is read " +
+      'again when it changes.',
+  },
+  'ssl.key.location': {
+    schema: file,
+    text: "A PEM file with the node's private key.",
+    defaultText: 'the file of the certificate',
+  },
+  'ssl.key.password': {
+    schema: text().default(''),
+    text: "The password of the node's private key, if the key is encrypted. It is never shown.",
+  },
+  'ssl.key.password.file': {
+    schema: file,
+    text:
+      "A file with the password of the node's private key, in place of `ssl.key.password`. It is " +
+      'read at the start.',
+  },
+  'ssl.ca.location': {
+    schema: file,
+    text: 'A PEM file with the CAs that sign the certificates of nodes and clients.',
+    defaultText: 'the public CAs that Node.js trusts',
+  },
+  'ssl.enabled.protocols': {
+    schema: list(z.enum(['TLSv1.2', 'TLSv1.3'], VERSION_ERROR), VERSION_ERROR).default([]),
+    text: 'The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both.',
+    defaultText: 'both',
+  },
+  'ssl.cipher.suites': {
+    schema: list(z.string().min(1, SUITE_ERROR), SUITE_ERROR)
+      // OpenSSL and librdkafka separate cipher suites by colons, so accept that too.
+      .transform((names) => names.flatMap((name) => name.split(':')))
+      .default([]),
+    text:
+      "The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if the list has " +
+      'no suite for it.',
+    defaultText: 'those of Node.js',
+  },
+  'ssl.client.auth': {
+    schema: oneOf('none', 'requested', 'required').default('none'),
+    text:
+      'Whether clients of SSL listeners log in with a certificate. With `requested`, those without ' +
+      'one are anonymous.',
+  },
+  'ssl.principal.mapping.rules': {
+    schema: text()
+      .refine(
+        (rules) => principalRules(rules) !== undefined,
+        'must be rules such as RULE:^CN=([^,]*).*$/$1/L or DEFAULT, separated by commas',
+      )
+      .default('DEFAULT'),
+    text:
+      "Kafka's rules that make the name of a user from the subject of its certificate. DEFAULT is " +
+      'the whole subject.',
+  },
+  'cluster.node.subjects': {
+    schema: withSemicolons.default(''),
+    text:
+      "The subjects of the nodes' certificates, separated by semicolons. Only callers with one of " +
+      'them may use the internal services.',
+  },
+  'sasl.enabled.mechanisms': {
+    schema: list(mechanism, MECHANISM_ERROR).optional(),
+    text: 'How clients of SASL listeners may log in.',
+    defaultText: 'SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, and OAUTHBEARER if it is configured',
+  },
+  'sasl.admin.password.file': {
+    schema: file,
+    text:
+      'A file with the password of the user `admin`, who may do everything. Only its owner may ' +
+      'write it, and only its group may also read it.',
+  },
+  'sasl.plaintext.secrets.allowed': {
+    schema: boolean.default(false),
+    text: 'Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither.',
+  },
+  'sasl.oauthbearer.jwks.endpoint.url': {
+    schema: text()
+      .refine(
+        (url) => /^(https?|file):/.test(url) && URL.canParse(url) && new URL(url).username === '',
+        'must be an https, http or file URL without a user',
+      )
+      .default(''),
+    text: 'Where the identity provider publishes the keys that sign its tokens.',
+  },
+  'sasl.oauthbearer.jwks.endpoint.ca.location': {
+    schema: file,
+    text: 'A PEM file with the CAs that are trusted for `sasl.oauthbearer.jwks.endpoint.url`, and for nothing else.',
+    defaultText: 'the public CAs that Node.js trusts',
+  },
+  'sasl.oauthbearer.jwks.endpoint.refresh.ms': {
+    schema: milliseconds(1000).default(300_000),
+    text:
+      "How often the identity provider's signing keys are loaded again. A token with an unknown " +
+      'key loads them at once.',
+  },
+  'sasl.oauthbearer.expected.issuer': {
+    schema: text().default(''),
+    text: 'The claim `iss` that tokens must have. Required for OAUTHBEARER.',
+  },
+  'sasl.oauthbearer.expected.audience': {
+    schema: list(
+      z.string().min(1, 'must not be empty'),
+      'must be names, separated by commas',
+    ).default([]),
+    text: 'The audience of a token must have one of these. Required for OAUTHBEARER.',
+  },
+  'sasl.oauthbearer.audience.claim.name': {
+    schema: text().default('aud'),
+    text: "The claim with the audience. Amazon Cognito's access tokens need `client_id`.",
+  },
+  'sasl.oauthbearer.sub.claim.name': {
+    schema: text().default('sub'),
+    text: 'The claim with the name of the user.',
+  },
+  'sasl.oauthbearer.roles.claim.name': {
+    schema: text().default(''),
+    text: 'The claim with the roles of the user, for example `groups` or `realm_access.roles`.',
+  },
+  'connections.max.reauth.ms': {
+    schema: milliseconds(0).default(0),
+    text: "Kafka's clients must log in again after this time. 0: only when their token expires.",
+  },
+  'connection.failed.authentication.delay.ms': {
+    schema: integer(0, 10_000).default(100),
+    text: 'A failed login is answered after this time, and so is the next one of that user from that address.',
+  },
+  'acl.mode': {
+    schema: oneOf('off', 'learn', 'enforce').optional(),
+    text:
+      '`enforce`: clients need rights. `learn`: everything is allowed, and the audit log records ' +
+      'what would be denied.',
+    defaultText:
+      '`off` without logins, `learn` during a `security.transition`, otherwise `enforce`',
+    scope: 'cluster',
+  },
+  'super.users': {
+    schema: withSemicolons
+      .refine(
+        (users) =>
+          namesIn(users).every(
+            (user) => /^(User|Role):./.test(user) && !/, *(User|Role):/.test(user),
+          ),
+        'must be User:NAME or Role:NAME, separated by semicolons',
+      )
+      .default(''),
+    text: 'Who may do everything: `User:NAME` or `Role:NAME`, separated by semicolons.',
+  },
+  'allow.everyone.if.no.acl.found': {
+    schema: boolean.default(false),
+    text: 'Whether everybody may use a resource that no rule names. That includes the cluster itself.',
+  },
+  'proxy.trusted.addresses': {
+    schema: list(range, RANGE_ERROR).default([]),
+    text:
+      'The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only ' +
+      'their headers of the PROXY protocol.',
+  },
+  'mirror.aws.identity.hosts': {
+    schema: list(host, HOST_ERROR).default([]),
+    text:
+      'The hosts of Amazon MSK at which mirrors may log in with the AWS identity of this machine. ' +
+      '`*.` stands for any subdomain.',
+  },
+} satisfies SettingRows;
+
+export type SecurityConfig = ValuesOf<typeof securityRows>;
 
 /** The settings that are paths of files. */
 export const SECURITY_FILES = [
@@ -118,101 +249,3 @@ export const SECURITY_FILES = [
 /** Descriptions and messages show `HIDDEN` in place of the values of these settings. */
 export const SECRET_SETTINGS: ReadonlySet<string> = new Set(['ssl.key.password']);
 export const HIDDEN = '[hidden]';
-
-export interface SecurityConfig {
-  /**
-   * `NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a
-   * name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry. Default: none.
-   */
-  readonly 'listener.security.protocol.map': readonly string[];
-  /**
-   * For the rolling restarts that secure a running cluster. With `accept` and `prefer`, listeners also serve clients without
-   * TLS or a login. With `accept`, this node still connects to other nodes without TLS. Default: none.
-   */
-  readonly 'security.transition': 'none' | 'accept' | 'prefer';
-  /**
-   * A node that cannot confirm its metadata with the controllers for this long may have missed a revocation. It then serves only the admin of
-   * `sasl.admin.password.file`. Default: 30,000.
-   */
-  readonly 'security.stale.metadata.max.ms': number;
-  /** A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes. Default: none. */
-  readonly 'ssl.certificate.location': string;
-  /** A PEM file with the node's private key. Default: the file of the certificate. */
-  readonly 'ssl.key.location': string;
-  /**
-   * The password of the node's private key, if the key is encrypted. It is never shown. Default:
-   * none.
-   */
-  readonly 'ssl.key.password': string;
-  /**
-   * A file with the password of the node's private key, in place of `ssl.key.password`. It is read
-   * at the start. Default: none.
-   */
-  readonly 'ssl.key.password.file': string;
-  /** The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both. Default: both. */
-  readonly 'ssl.enabled.protocols': readonly ('TLSv1.2' | 'TLSv1.3')[];
-  /**
-   * The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if the list has no
-   * suite for it. Default: those of Node.js.
-   */
-  readonly 'ssl.cipher.suites': readonly string[];
-  /** A PEM file with the CAs that sign the certificates of nodes and clients. Default: the public CAs that Node.js trusts. */
-  readonly 'ssl.ca.location': string;
-  /** Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous. Default: none. */
-  readonly 'ssl.client.auth': 'none' | 'requested' | 'required';
-  /** Kafka's rules that make the name of a user from the subject of its certificate. DEFAULT is the whole subject. Default: DEFAULT. */
-  readonly 'ssl.principal.mapping.rules': string;
-  /**
-   * The subjects of the nodes' certificates, separated by semicolons. Only callers with one of them may use the internal
-   * services. Default: none.
-   */
-  readonly 'cluster.node.subjects': string;
-  /** How clients of SASL listeners may log in. Default: SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, and OAUTHBEARER if it is configured. */
-  readonly 'sasl.enabled.mechanisms'?: readonly Mechanism[] | undefined;
-  /** A file with the password of the user `admin`, who may do everything. Only its owner may write it, and only its group may also read it. Default: none. */
-  readonly 'sasl.admin.password.file': string;
-  /** Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither. Default: false. */
-  readonly 'sasl.plaintext.secrets.allowed': boolean;
-  /** Where the identity provider publishes the keys that sign its tokens. Default: none. */
-  readonly 'sasl.oauthbearer.jwks.endpoint.url': string;
-  /**
-   * A PEM file with the CAs that are trusted for `sasl.oauthbearer.jwks.endpoint.url`, and for
-   * nothing else. Default: the public CAs that Node.js trusts.
-   */
-  readonly 'sasl.oauthbearer.jwks.endpoint.ca.location': string;
-  /**
-   * How often the identity provider's signing keys are loaded again. A token with an unknown key
-   * loads them at once. Default: 300,000.
-   */
-  readonly 'sasl.oauthbearer.jwks.endpoint.refresh.ms': number;
-  /** The claim `iss` that tokens must have. Required for OAUTHBEARER. Default: none. */
-  readonly 'sasl.oauthbearer.expected.issuer': string;
-  /** The audience of a token must have one of these. Required for OAUTHBEARER. Default: none. */
-  readonly 'sasl.oauthbearer.expected.audience': readonly string[];
-  /** The claim with the audience. Amazon Cognito's access tokens need `client_id`. Default: aud. */
-  readonly 'sasl.oauthbearer.audience.claim.name': string;
-  /** The claim with the name of the user. Default: sub. */
-  readonly 'sasl.oauthbearer.sub.claim.name': string;
-  /** The claim with the roles of the user, for example `groups` or `realm_access.roles`. Default: none. */
-  readonly 'sasl.oauthbearer.roles.claim.name': string;
-  /** Kafka's clients must log in again after this time. 0: only when their token expires. Default: 0. */
-  readonly 'connections.max.reauth.ms': number;
-  /** A failed login is answered after this time, and so is the next one of that user from that address. Default: 100. */
-  readonly 'connection.failed.authentication.delay.ms': number;
-  /**
-   * `enforce`: clients need rights. `learn`: everything is allowed, and the audit log records what would be denied. Default:
-   * `off` without logins, `learn` during a `security.transition`, otherwise `enforce`.
-   */
-  readonly 'acl.mode'?: AclMode | undefined;
-  /** Who may do everything: `User:NAME` or `Role:NAME`, separated by semicolons. Default: none. */
-  readonly 'super.users': string;
-  /** Whether everybody may use a resource that no rule names. That includes the cluster itself. Default: false. */
-  readonly 'allow.everyone.if.no.acl.found': boolean;
-  /**
-   * The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only their headers of the PROXY
-   * protocol. Default: none.
-   */
-  readonly 'proxy.trusted.addresses': readonly string[];
-  /** The hosts of Amazon MSK at which mirrors may log in with the AWS identity of this machine. `*.` stands for any subdomain. Default: none. */
-  readonly 'mirror.aws.identity.hosts': readonly string[];
-}

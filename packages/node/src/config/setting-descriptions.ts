@@ -9,14 +9,13 @@ import { sortedByKey } from '@relevo/controller/parts/part';
 import type { ClusterState } from '@relevo/controller/parts/cluster';
 import { undoPeriodMs } from '@relevo/controller/purge-policy';
 import { CHANGEABLE } from './changeable.ts';
-import type { Scope } from './changeable.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';
-import { CONFIG_KEYS, resolveConfig } from './node-config.ts';
+import { CONFIG_KEYS, SETTING_ROWS, resolveConfig } from './node-config.ts';
 import type { NodeConfig, Voter } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
 import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
-import { BROKER_SETTING_MEANINGS } from './setting-meanings.ts';
+import type { Scope } from './setting-types.ts';
 
 export interface SourcedValue {
   /**
@@ -86,7 +85,7 @@ export function describeSettings(
       name,
       ...(sources[0] ?? file),
       scope: CHANGEABLE.get(name) ?? 'restart',
-      meaning: BROKER_SETTING_MEANINGS[name] ?? '',
+      meaning: SETTING_ROWS[name]?.text ?? '',
       sources,
       brokers: (id === ALL_BROKERS ? others : []).flatMap(([broker, values]) => {
         const value = values.get(name);

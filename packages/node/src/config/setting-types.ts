@@ -1,4 +1,4 @@
-/** The types of values that settings can have. An error says what is valid. */
+/** The row that declares a setting, and the types of its values. An error says what is valid. */
 import { listText } from '@relevo/base/list-text';
 import {
   AmbiguityError,
@@ -8,6 +8,34 @@ import {
   unitOfSetting,
 } from '@relevo/base/quantities';
 import { z } from 'zod';
+
+/** Settings by name. Their types, their descriptions and docs/settings.md all come from these rows. */
+export type SettingRows = Readonly<Record<string, SettingRow>>;
+
+interface SettingRow {
+  /** The setting's type, check and default. */
+  readonly schema: z.ZodType;
+  /** What the setting means, in Markdown, for the manual and for clients that ask. */
+  readonly text: string;
+  /** The default in words, if the value alone would mislead or depends on other settings. */
+  readonly defaultText?: string;
+  /** For a setting without a default: what the error advises to set it to. */
+  readonly ifMissing?: string;
+  /** Where the setting can be changed while brokers run. Without a scope, it needs a restart. */
+  readonly scope?: Scope;
+}
+
+/**
+ * The level at which a dynamic setting can be set. `broker`: for one node or for the cluster.
+ * `cluster`: only for the cluster, because the controller uses the setting, or because all nodes
+ * must agree, as on the limits of a group whose coordinator may move.
+ */
+export type Scope = 'broker' | 'cluster';
+
+/** The parsed values of the settings in `Rows`, by name. */
+export type ValuesOf<Rows extends SettingRows> = Frozen<z.output<z.ZodObject<Schemas<Rows>>>>;
+type Schemas<Rows extends SettingRows> = { [Name in keyof Rows]: Rows[Name]['schema'] };
+type Frozen<Values> = { readonly [Name in keyof Values]: Readonly<Values[Name]> };
 
 export const KIB = 1024;
 export const MIB: number = 1024 * KIB;
@@ -56,15 +84,15 @@ export const boolean: z.ZodType<boolean> = z.preprocess(
   z.boolean({ error: 'must be true or false' }),
 );
 
-/** Lets the settings whose names have a unit take durations (`7d`) or sizes (`1GiB`). */
-export function withUnits<Shape extends Readonly<Record<string, z.ZodType>>>(fields: Shape): Shape {
-  const entries = Object.entries(fields).map(([name, field]) => {
+/** Returns each row's schema. Settings whose names have a unit also take `7d` or `1GiB`. */
+export function schemasOf<Rows extends SettingRows>(rows: Rows): Schemas<Rows> {
+  const entries = Object.entries(rows).map(([name, { schema }]) => {
     const unit = unitOfSetting(name);
-    if (unit === undefined) return [name, field];
+    if (unit === undefined) return [name, schema];
     const error = `must be a whole number, or ${examplesOf(unit)}`;
-    return [name, numeric((given) => parseQuantity(given, unit), field, error)];
+    return [name, numeric((given) => parseQuantity(given, unit), schema, error)];
   });
-  return Object.fromEntries(entries) as Shape;
+  return Object.fromEntries(entries) as Schemas<Rows>;
 }
 
 /**
@@ -88,6 +116,3 @@ const numeric = <Value>(
       return given;
     }
   }, schema);
-
-/** The schema of each setting. */
-export type Fields<Config> = { readonly [Key in keyof Config]-?: z.ZodType<Config[Key]> };

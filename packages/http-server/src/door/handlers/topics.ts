@@ -3,7 +3,7 @@ import { addingOf, removingOf, replicationFactorOf } from '@relevo/controller/mo
 import { factorOfTopic } from '@relevo/controller/topic-commands';
 import type { Output } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
-import { TOPIC_SETTING_MEANINGS } from '@relevo/node/config/setting-meanings';
+import { topicSettingText } from '@relevo/controller/topic-config';
 import { SharedAnswers } from '@relevo/services/core/shared-answers';
 import type { Metadata, Topic, TopicPartition } from '@relevo/services/core/topics';
 import type { Logs } from '../../inspection/overview.ts';
@@ -49,7 +49,7 @@ export function topicHandlers({
       // A setting that has no effect (it has a `note`) is listed only if the user has set it.
       const settings = config
         .filter(({ note, isDefault }) => note === '' || !isDefault)
-        .map((setting) => ({ ...setting, meaning: TOPIC_SETTING_MEANINGS[setting.name] }));
+        .map((setting) => ({ ...setting, meaning: topicSettingText(setting.name) }));
       return {
         name,
         topicId: topic.id,

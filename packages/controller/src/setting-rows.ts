@@ -1,0 +1,62 @@
+/** The row that declares a setting of topics or share groups, and what is derived from such rows. */
+import type { SettingKind } from './setting-kinds.ts';
+
+/** Settings by the name of their field in the parsed settings. */
+export type SettingRows = Readonly<Record<string, SettingRow>>;
+
+export interface SettingRow {
+  /** The name under which users set it. */
+  readonly name: string;
+  /** The setting's type, check and default. */
+  readonly schema: { readonly kind: SettingKind; readonly byDefault: unknown };
+  /** What the setting means, in Markdown, for the manual and for clients that ask. */
+  readonly text: string;
+}
+
+/** The parsed values of the settings in `Rows`, by field. */
+export type ValuesOf<Rows extends SettingRows> = {
+  readonly [Field in keyof Rows]: Rows[Field]['schema']['byDefault'];
+};
+
+export const defaultsOf = <Rows extends SettingRows>(rows: Rows): ValuesOf<Rows> =>
+  Object.fromEntries(
+    Object.entries(rows).map(([field, { schema }]) => [field, schema.byDefault]),
+  ) as ValuesOf<Rows>;
+
+/** A setting's row, with its field in the parsed settings. */
+export type Setting<Field, Row = SettingRow> = Row & {
+  readonly field: Field;
+  readonly kind: SettingKind;
+};
+
+export const byName = <Field extends string, Row extends SettingRow>(
+  rows: Readonly<Record<Field, Row>>,
+): ReadonlyMap<string, Setting<Field, Row>> =>
+  new Map(
+    Object.entries<Row>(rows).map(([field, row]) => [
+      row.name,
+      { ...row, field: field as Field, kind: row.schema.kind },
+    ]),
+  );
+
+interface Schema<Value, Kind = SettingKind> {
+  default(value: Value): { readonly kind: Kind; readonly byDefault: Value };
+}
+
+/** Begins the schema of a setting whose stored text parses to a `Value`. */
+export const ofKind = <Value = string, Kind = SettingKind>(
+  kind: NoInfer<Kind>,
+): Schema<Value, Kind> => ({ default: (byDefault) => ({ kind, byDefault }) });
+
+type IntegerKind = Extract<SettingKind, { type: 'integer' }>;
+
+export const integer = (
+  min: number,
+  max: number,
+  effective: Pick<IntegerKind, 'least' | 'most'> = {},
+): Schema<number, IntegerKind> => ofKind({ type: 'integer', min, max, ...effective });
+
+export const oneOf = <const Value extends string>(...values: Value[]): Schema<Value> =>
+  ofKind({ type: 'oneOf', values });
+
+export const boolean: Schema<boolean> = ofKind({ type: 'oneOf', values: ['true', 'false'] });
