@@ -33,32 +33,32 @@ interface Watched {
 
 export interface ModelPartition extends PartitionBackup {
   readonly topic: string;
-  /** All that was committed below the end offset. */
+  /** All batches that the partition committed below the backup's end offset. */
   readonly batches: readonly Uint8Array[];
 }
 
 export interface ModelPoint {
   readonly id: string;
-  /** It names partitions that are not of its moment. */
+  /** True if the restore point lists stale partitions, whose backups are older than the point itself. */
   readonly isPartial: boolean;
   readonly partitions: readonly ModelPartition[];
   /** The producers whose commit was decided, but not complete. */
   readonly decided: ReadonlySet<number>;
-  /** The point has all that was committed before this time. */
+  /** The restore point has every batch that was committed before this time. */
   readonly completeUntilMs: number;
 }
 
-/** By the name of a root: the keys that it reaches. */
+/** The object keys that each root references, by its name. A root is a pointer, a restore point or a pin. */
 type Roots = Map<string, ReadonlySet<string>>;
 
 export class ArchiveChecker {
-  /** All points that were ever listed. */
+  /** All restore points that the metadata has ever listed, by id. */
   readonly points: Map<string, ModelPoint> = new Map();
   readonly store: SimulatedStore;
   readonly #world: World;
   readonly #clusters = new Map<Watched, Roots>();
   readonly #pins: Roots = new Map();
-  /** The generations and ids of the topics that points no longer hold. */
+  /** The archive generation and id of each topic that was erased from the restore points. */
   readonly #erased = new Set<string>();
 
   constructor(world: World, store: SimulatedStore) {
@@ -67,7 +67,7 @@ export class ArchiveChecker {
     store.listeners.add((request) => this.#requested(request));
   }
 
-  /** Clusters are restored only from the first one that is watched. */
+  /** Starts checking a cluster. Restored clusters must descend from the first cluster that was watched. */
   watch(cluster: Watched): void {
     let checked = cluster.image;
     this.#clusters.set(cluster, new Map());
@@ -82,7 +82,7 @@ export class ArchiveChecker {
     });
   }
 
-  /** The objects in the cluster's folder that no root reaches. The marks of erased topics stay, and so does one heartbeat. */
+  /** Lists the cluster's objects that nothing references, except erasure marks and the newest heartbeat. */
   garbage({ image }: Watched): string[] {
     const roundOf = (key: string): number => Number(key.split('-').at(-2));
     const heartbeat = this.store
@@ -100,7 +100,7 @@ export class ArchiveChecker {
       );
   }
 
-  /** The pins that failed attempts to restore other points have left. */
+  /** Lists the pins that failed restores left behind: those of any point but the one the cluster came from. */
   strayPins({ image: { archive } }: Watched): string[] {
     const walk = new BucketWalk(this.store);
     return this.store
@@ -143,7 +143,7 @@ export class ArchiveChecker {
     }
   }
 
-  /** A pin that arrives after the deletion of its point protects nothing, and the restore must fail. */
+  /** Records what a new pin protects: nothing if its restore point is already deleted, so the restore must fail. */
   #pinned(key: string): void {
     const walk = new BucketWalk(this.store);
     const head = walk.pin(key);
@@ -203,7 +203,7 @@ export class ArchiveChecker {
     const seed = walk.seed(pointer);
     if (seed !== undefined) {
       const [first = cluster] = this.#clusters.keys();
-      // The records that fence old clients follow those of the point, in the object of the seed.
+      // The seed's own object holds records that fence old clients. They follow the restored ones.
       const fences = walk.blocks(seed).find(({ extent }) => extent?.key === pointer.seed?.key);
       partitions.restored(
         at,
@@ -247,7 +247,7 @@ export class ArchiveChecker {
     });
     const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
-      // It may have been hidden at the point, unless its last restore was that of the cluster.
+      // Skip a topic that was restored on its own: it may have been hidden at the restore point.
       const [epoch] = topic.restoredAfterEpochs ?? [];
       const cameWithCluster = origin?.partitions.some(
         (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,

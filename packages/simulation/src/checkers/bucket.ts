@@ -18,7 +18,7 @@ import type {
 import type { SimulatedStore } from '../world/simulated-store.ts';
 import { batchesIn } from './replica-checker.ts';
 
-/** The format number and the CRC. */
+/** The bytes before an encoded `PointHead`: its format number and its CRC. */
 const HEAD_PREFIX_BYTES = 5;
 
 type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
@@ -35,9 +35,9 @@ export const originalOf = (key: string): string =>
     .replace(/-spare-\d+\/.*/, '')
     .replace(/\/redacted\/(.+)\/\d+$/, '/tails/$1');
 
-/** One walk through the objects. It throws if it meets one that is missing or damaged. */
+/** Follows the references between archive objects. It throws if an object is missing or damaged. */
 export class BucketWalk {
-  /** The keys of all objects that it has reached. */
+  /** The keys of all objects that this walk has visited. */
   readonly keys: Set<string> = new Set();
   readonly #store: SimulatedStore;
 

@@ -7,9 +7,9 @@ import { decodeRecords } from '@relevo/record/records';
 
 export interface Commit {
   readonly batch: Uint8Array;
-  /** When the high watermark passed it. */
+  /** When the high watermark passed this batch. */
   readonly atMs: number;
-  /** A rewind has shortened this empty batch, which each replica rewrites in its own time. */
+  /** True if a rewind has shortened this empty batch. The replicas rewrite it at different times. */
   readonly isShortened?: boolean;
 }
 
@@ -25,7 +25,7 @@ const COMPRESSION_AT = 22;
 const COMPRESSION_MASK = 7;
 const decoded = new WeakMap<Uint8Array, readonly PlainRecord[]>();
 
-/** Internal topics have binary keys, which UTF-8 would not keep apart. */
+/** Decodes bytes as Latin-1, because UTF-8 would map different binary keys of internal topics to one string. */
 export const textOf = (bytes: Uint8Array | null): string | null =>
   bytes && Buffer.from(bytes).toString('latin1');
 
@@ -83,7 +83,7 @@ const show = (record: PlainRecord | undefined): string =>
     ? 'nothing'
     : `${JSON.stringify(record.value?.slice(0, 20))} at offset ${record.offset}`;
 
-/** The product decompresses asynchronously, but a checker must finish within its event. */
+/** Decompresses a gzip batch synchronously, unlike the product, because a checker must finish within its event. */
 function uncompressed(batch: Uint8Array): Uint8Array {
   if (readBatchHeader(batch).compression === 'none') return batch;
   const plain = Buffer.concat([

@@ -34,7 +34,7 @@ export class Damage {
     this.olderCopies.delete(id);
   }
 
-  /** A wiped broker is checked again once it is registered with its new directory. */
+  /** Whether damage exempts a replica from checks. A wiped broker is exempt until it registers its new directory. */
   excuses({ broker, disk, dataDir }: ReplicaOnDisk, registeredDirectory: string): boolean {
     if (!this.has(broker)) return false;
     const file = disk.lookup(`${dataDir}/meta.properties`);

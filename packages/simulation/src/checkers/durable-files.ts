@@ -47,7 +47,7 @@ export function numberedFiles(
   return found.sort(([one], [other]) => one - other);
 }
 
-/** For `numberedFiles`: the offset with which a name begins. */
+/** Returns a parser for `numberedFiles` that reads the offset from file names with this suffix. */
 export const offsetBefore =
   (suffix: string) =>
   (name: string): number | undefined =>

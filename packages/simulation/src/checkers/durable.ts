@@ -48,9 +48,9 @@ interface CheckedLog {
   readonly deletedEnd?: number;
 }
 
-/** A segment with the first `applied` entries of its log. */
+/** The cached result of replaying the first `applied` journal entries of a log onto one segment. */
 interface Replay {
-  /** Everything else that it depends on. */
+  /** The other values that the cached replay depends on. If one changes, the replay starts over. */
   readonly inputs: readonly unknown[];
   readonly batches: Uint8Array[];
   applied: number;
@@ -112,7 +112,7 @@ function durablePartition(
   if (root === undefined) return undefined;
   const { topic, partition } = defined(parsePartitionName(name), 'the name of a partition');
   const journaled = durableJournal(root).logs.get(name);
-  // A name that differs from another only in case has its other directory.
+  // A topic whose name differs from another only in case has a directory named by a digest.
   const digest = digestDirectories.get(name) ?? digestDirectory(topic, partition);
   digestDirectories.set(name, digest);
   const directory =
@@ -167,7 +167,7 @@ function joined(
   return { start, end, compactedBelow, batches };
 }
 
-/** The valid batches of a segment, after its entries have filled zeros and a missing end. It goes on from the last call if it can. */
+/** Returns a segment's valid batches after journal entries have filled in zeroed or missing bytes. It caches them. */
 function replayed(
   base: number,
   file: GrowingBytes,
@@ -187,7 +187,7 @@ function replayed(
   }
   const isOwn = ({ segment }: Entry): boolean => (segment ?? 0) === base;
   for (const entry of entries.slice(replay.applied)) {
-    // A valid CRC does not show that the entry has nothing to fill in: it leaves out the offset of the batch.
+    // Compare the bytes: a batch with a valid CRC may still lack its offset, which no CRC covers.
     if (isOwn(entry) && !bytesEqual(file.view(entry.position, endOf(entry)), entry.records)) {
       if (entry.position !== replay.position || position < file.size)
         return filledIn(file, entries.filter(isOwn));
@@ -202,7 +202,7 @@ function replayed(
   return replay.batches;
 }
 
-/** The same on a copy, for the rare segment to which its entries do not simply append. */
+/** Replays journal entries onto a copy of a segment, for the rare case that they do not simply append to it. */
 function filledIn(file: GrowingBytes, entries: readonly Entry[]): Uint8Array[] {
   const copy = new GrowingBytes();
   copy.copyFrom(file);

@@ -13,15 +13,15 @@ export interface NumberedRecord {
 
 export interface Owner {
   readonly member: string;
-  /** Member epoch in which it got the partition. */
+  /** The member epoch in which the member got the partition. */
   readonly epoch: number;
 }
 
 interface PartitionLedger {
   owner: Owner | undefined;
-  /** All records below it were processed. */
+  /** All records below this offset were processed. */
   doneBelow: number;
-  /** Processed records above that. */
+  /** The offsets above `doneBelow` that were already processed. */
   readonly done: Set<number>;
   /** The highest offset that a member was told is committed. */
   confirmed: number;

@@ -8,15 +8,15 @@ export type SendOutcome = 'pending' | 'acknowledged' | 'unknown' | 'failed';
 export interface Sent {
   readonly producer: string;
   readonly partition: number;
-  /** Position among this producer's sends to this partition. */
+  /** The position of this send among its producer's sends to the partition. */
   readonly sequence: number;
   readonly value: string;
   outcome: SendOutcome;
   /** The acknowledged offset. -1 before the acknowledgement, or if it has no offset. */
   offset: number;
-  /** -1: unknown. */
+  /** The leader epoch in the acknowledgement, or -1 if it is unknown. */
   leaderEpoch: number;
-  /** Why it failed, or why the outcome is unknown. */
+  /** Why the send failed, or why its outcome is unknown. */
   reason: string;
 }
 

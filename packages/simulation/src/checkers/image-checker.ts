@@ -11,7 +11,7 @@ export class ImageChecker {
   /** The image with the highest index so far. */
   newest: ClusterImage = EMPTY_IMAGE;
   readonly #hashes = new Map<number, string>();
-  /** By node: the index of its image. */
+  /** The index of the newest image that each node has applied. */
   readonly #indexes = new Map<number, number>();
 
   isCurrent(node: number): boolean {

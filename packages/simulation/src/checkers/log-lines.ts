@@ -47,7 +47,7 @@ export class LogLineChecker {
       if (known.has(name)) yield `L4: ${process} reported twice that ${name} is offline`;
       known.add(name);
     } else if (event === 'replica roles changed') {
-      // A log that had no directory yet is begun anew without one that is set aside. Of many no names are told.
+      // A role change can recreate a log that had no directory. Large changes list no names.
       if (Array.isArray(partitions)) for (const each of partitions) known.delete(String(each));
       else known.clear();
     } else if (event === 'a partition directory was set aside') {

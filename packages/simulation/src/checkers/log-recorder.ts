@@ -43,15 +43,15 @@ const DEAD = {
 };
 
 interface DecodedState extends CoordinatorState {
-  /** `transaction.version` */
+  /** The `transaction.version` that this transaction state was written with. */
   readonly version: number;
-  /** On the coordinator's wall clock. */
+  /** When the state was last updated, by the coordinator's wall clock. */
   readonly updatedMs: number;
 }
 
 interface DecodedBatch extends Batch {
   readonly states: readonly DecodedState[];
-  /** Of a marker; otherwise -1. */
+  /** The coordinator epoch of a transaction marker, or -1 for other batches. */
   readonly coordinatorEpoch: number;
 }
 
@@ -65,7 +65,7 @@ export class LogRecorder {
   /** Called when a leader has written a batch. */
   readonly listeners: Set<(batch: Appended) => void> = new Set();
   readonly #world: World;
-  /** By partition, and then by leader epoch and offset. */
+  /** The recorded batches, by partition and then by leader epoch and offset. */
   readonly #batches = new Map<string, Map<string, Appended>>();
 
   constructor(
@@ -95,7 +95,7 @@ export class LogRecorder {
     return [...(this.#batches.get(partition)?.values() ?? [])];
   }
 
-  /** The log of a replica without compaction. That keeps the last batch of each leader epoch, so their ends are known. */
+  /** Rebuilds a replica's log as it was before compaction, which keeps the last batch of each leader epoch. */
   logOf(replica: ReplicaOnDisk, partition: string): Appended[] {
     const headers = logBatches(replica, partition).map(({ bytes }) => readBatchHeader(bytes, 0));
     const ends = new Map<number, number>(
@@ -162,9 +162,9 @@ export function watchAppends(
   });
 }
 
-/** Calls `listener` at the sync with which the journal gives up entries: by a release, or by the deletion of a file. */
+/** Calls `listener` at the sync that makes the journal drop entries, by a release entry or a file's deletion. */
 export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
-  /** By the path whose sync is awaited: whether the change is durable. */
+  /** For each path that awaits a sync, a function that tells whether its change is durable. */
   const awaited = new Map<string, () => boolean>();
   disk.writeListeners.add((path, bytes) => {
     const file = JOURNAL.test(path) ? disk.lookup(path) : undefined;
@@ -187,7 +187,7 @@ export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void)
   });
 }
 
-/** What a replica has now. Markers that compaction has emptied are left out. */
+/** Decodes the batches that a replica stores now, without the markers that compaction has emptied. */
 export function storedLog(replica: ReplicaOnDisk, partition: string): Batch[] {
   const stored = logBatches(replica, partition);
   const files = [...new Set(stored.map(({ file }) => file))];

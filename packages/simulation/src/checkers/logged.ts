@@ -12,22 +12,22 @@ export interface Batch {
   readonly offset: number;
   readonly nextOffset: number;
   readonly leaderEpoch: number;
-  /** -1: none. `spansOf` treats all batches with a producer as transactional. */
+  /** The producer id, or -1 for none. `spansOf` treats all batches with a producer as transactional. */
   readonly producerId: number;
   readonly producerEpoch: number;
-  /** -1: none. */
+  /** The sequence number of the batch's first record, or -1 if it has none. */
   readonly sequence: number;
   readonly marker: Result | undefined;
-  /** Without key and value in internal topics. */
+  /** The batch's records. In internal topics, their keys and values are left empty. */
   readonly records: readonly LoggedRecord[];
-  /** Only in `__transaction_state`. */
+  /** The transaction states in this batch. Only batches of `__transaction_state` have any. */
   readonly states: readonly CoordinatorState[];
 }
 
 export interface Times {
-  /** When the leader wrote it. */
+  /** When the leader wrote the batch to its disk. */
   readonly writtenMs: number;
-  /** When a second broker wrote it. */
+  /** When a second broker wrote the batch to its disk. */
   replicatedMs: number;
 }
 
@@ -52,7 +52,7 @@ export interface Span<Of extends Batch = LoggedBatch> {
   end: Of | undefined;
 }
 
-/** In the order of their first offsets. */
+/** Groups a log's batches by transaction, in the order of the transactions' first offsets. */
 export function spansOf<Of extends Batch>(log: readonly Of[]): Span<Of>[] {
   const spans: Span<Of>[] = [];
   const open = new Map<number, Span<Of>>();
@@ -80,7 +80,7 @@ export const committedRecords = (log: readonly Batch[]): LoggedRecord[] =>
     .flatMap(recordsOf)
     .sort((one, other) => one.offset - other.offset);
 
-/** What compaction must keep. */
+/** Returns the last record of each key, which is what compaction must keep. */
 export const latestByKey = (records: readonly LoggedRecord[]): LoggedRecord[] => [
   ...new Map(records.map((record) => [record.key, record])).values(),
 ];

@@ -18,9 +18,9 @@ export interface LossySend {
 }
 
 export interface LossEvidence {
-  /** In the order of sending. */
+  /** All sends of the workload, in the order in which they were made. */
   readonly sends: readonly LossySend[];
-  /** At the end, by offset. */
+  /** The partition's records at the end of the run, indexed by offset. */
   readonly log: readonly { readonly value: string; readonly leaderEpoch: number }[];
   readonly leaderEpoch: number;
   readonly uncleanElections: readonly UncleanElection[];
@@ -42,7 +42,7 @@ export function* checkLosses(evidence: LossEvidence): Generator<string> {
     if (send === undefined) yield `phantom: "${value}" at offset ${offset}`;
     else if (send.outcome === 'failed') yield `failed-yet-read: "${value}" at offset ${offset}`;
     if (send?.acks !== 'all') continue;
-    // A second election can bring back a log with records that the producer has numbered anew meanwhile.
+    // A second unclean election can bring back records that the producer has since sent again.
     if (seen.has(value) && uncleanElections.length > 1) continue;
     if (seen.has(value)) yield `duplicate: "${value}" at offset ${offset}`;
     else if (number < latest) yield `nonmonotonic-send: "${value}" at offset ${offset}`;

@@ -88,7 +88,7 @@ export class MetadataWatcher {
 const isOlder = (a: PartitionMetadata, b: PartitionMetadata): boolean =>
   a.partitionEpoch < b.partitionEpoch || a.leaderEpoch < b.leaderEpoch;
 
-/** `leader 1 epoch 4/7 isr 0,1 of 0,1,2`. */
+/** Formats a partition's state, as in `leader 1 epoch 4/7 isr 0,1 of 0,1,2`. */
 export function show(
   state: Pick<PartitionMetadata, 'leader' | 'leaderEpoch' | 'partitionEpoch' | 'isr' | 'replicas'>,
 ): string {

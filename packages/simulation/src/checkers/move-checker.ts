@@ -19,7 +19,7 @@ export function* checkMoves(
     if (earlier === undefined || earlier === partitions) continue;
     for (const [number, state] of partitions.entries()) {
       const was = earlier[number];
-      // An image may contain several changes.
+      // Check only single changes: one image may cover several changes of a partition.
       if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
       if (was.replicas.every((replica) => state.replicas.includes(replica))) continue;
       count('checked: removals of replicas');
@@ -34,7 +34,7 @@ export function* checkMoves(
 
 const copiesOf = ({ isr, elr }: PartitionImage): number => isr.length + elr.length;
 
-/** Replicas that stay may leave the in-sync set in the same change, for their own reasons. */
+/** Whether a move has reduced the in-sync replicas, not counting those that stay but fell out of sync. */
 function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boolean {
   const old = before.move?.from ?? before.replicas;
   if (after.replicas.length < old.length) return false;

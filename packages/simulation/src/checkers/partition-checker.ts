@@ -65,7 +65,7 @@ interface Ledger extends PartitionAddress {
   commits: Commit[];
   /** By the epoch of an unclean election, or the first after a rewind: what was committed until then. */
   readonly formerCommits: Map<number, readonly Commit[]>;
-  /** The batches of its restore point, until the replicas have committed them. */
+  /** The batches that the partition was restored with. They are kept here until the replicas have committed them. */
   seed?: readonly Commit[] | undefined;
   readonly uncleanElections: UncleanElection[];
 }
@@ -77,13 +77,13 @@ export interface UncleanElection {
 }
 
 export class PartitionChecker {
-  /** They are called when a partition has committed new batches. */
+  /** Listeners that are called when a partition has committed new batches. */
   readonly commitListeners: Set<
     (at: PartitionAddress, name: string, isr: readonly number[]) => void
   > = new Set();
   readonly #deps: PartitionCheckerDeps;
   readonly #ledgers = new Map<string, Ledger>();
-  /** Those whose uncleanly elected replica has not begun to lead. Its recovery may still drop batches. */
+  /** The partitions whose uncleanly elected replica does not lead yet. Its recovery may still drop batches. */
   readonly #awaitingLeader = new Set<Ledger>();
   readonly #brokers = new Map<number, PartitionIo>();
   /** By broker, partition and offset: the batches that it has written there, newest first. */
@@ -95,7 +95,7 @@ export class PartitionChecker {
     this.#deps = deps;
   }
 
-  /** At each start of a broker. */
+  /** Follows the commits of a broker. Call it at each start of the broker. */
   watch(broker: number, io: PartitionIo): void {
     this.#brokers.set(broker, io);
     io.watch({
@@ -133,7 +133,7 @@ export class PartitionChecker {
     );
   }
 
-  /** Everything that was written so far is from an earlier version. */
+  /** Marks all batches so far as written by an earlier release, which had other rules for producer ids. */
   inherit(): void {
     this.#inherited = new Set([...this.#written.keys()].map((key) => key.split(' ')[1]));
   }
@@ -176,7 +176,7 @@ export class PartitionChecker {
     return this.#ledgers.get(`${topicId}/${partition}`)?.uncleanElections ?? [];
   }
 
-  /** For each image of each node. */
+  /** Records the lowest replication factor of each leader epoch. Call it with each image of each node. */
   noteFactors({ storedTopics }: ClusterImage): void {
     for (const { id: topicId, storageName: topic, partitions } of storedTopics.values()) {
       for (const [number, state] of partitions.entries()) {
@@ -187,12 +187,12 @@ export class PartitionChecker {
     }
   }
 
-  /** For each new image. */
+  /** Applies the rewinds and unclean elections of the newest image to the model. Call it for each new image. */
   imageChanged(): void {
     for (const topic of this.#deps.image().storedTopics.values()) {
       for (const [number, state] of topic.partitions.entries()) {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
-        // The producers of a copy are those of another cluster, and a promotion forgets them.
+        // A mirrored topic has the producers of another cluster, and its promotion forgets them.
         if (readOnlyTopic(this.#deps.image(), topic.id))
           ledger.sequences = new Sequences({ mayStartLate: true });
         for (const rewind of rewindsOf(topic, number))
@@ -274,7 +274,7 @@ export class PartitionChecker {
     this.#deps.report(commits.flatMap((commit) => [...this.#append(ledger, commit)]));
   }
 
-  /** `rule` is the invariant that is broken if a replica lacks committed records now. */
+  /** Checks that all electable replicas have the committed records. `rule` names the invariant in the reports. */
   *checkReplicas(rule: string): Generator<string> {
     for (const ledger of this.#ledgers.values())
       if (!this.#awaitingLeader.has(ledger)) yield* this.#checkElectable(ledger, rule);
@@ -315,7 +315,7 @@ export class PartitionChecker {
       report([`P7: broker ${broker} serves ${name} above the high watermark ${ledger.end}`]);
   }
 
-  /** Reads at the end of the committed records, where the leader has neither records nor an error. */
+  /** Reads from a follower at the end of the committed records. It must return no records and no range error. */
   async #probeFollower(
     broker: number,
     io: PartitionIo,
@@ -355,7 +355,7 @@ export class PartitionChecker {
     const topic = this.#deps.image().storedTopics.get(ledger.topicId);
     const state = topic?.partitions[ledger.partition];
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
-    // Undefined: the log has failed in this same event.
+    // `led` is undefined if the log has failed in this same event.
     const led = io.ledForMarkers(ledger);
     // A leader that does not know of an unclean election or a rewind commits records that are already lost.
     if ((led?.leaderEpoch ?? -1) < uncleanEpochOf(ledger)) return;

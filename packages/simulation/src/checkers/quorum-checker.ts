@@ -18,7 +18,7 @@ interface StoredVote {
 interface Committed {
   readonly index: number;
   readonly voters: readonly number[];
-  /** Before the event that committed the entry. That event may also have begun a change of the voters. */
+  /** The voters before the event that committed the entry, which may also have begun a change of the voters. */
   readonly formerVoters: readonly number[];
   readonly bytes?: Uint8Array | undefined;
 }
@@ -26,14 +26,14 @@ interface Committed {
 export class QuorumChecker {
   /** The highest term that had a leader, and that leader. */
   latest: { readonly term: number; readonly leader: number } = { term: 0, leader: 0 };
-  /** By node. */
+  /** The disk of each node, indexed by node id. */
   readonly #disks: readonly ReplicaOnDisk[];
   readonly #damage: Damage;
-  /** By term. */
+  /** The id of the leader of each term. */
   readonly #leaders = new Map<number, number>();
-  /** By node, since its start. */
+  /** Each node's latest view of the quorum. It is forgotten when the node restarts. */
   readonly #views = new Map<number, QuorumView>();
-  /** By node, across its starts. */
+  /** The term and vote last seen on each node's disk. They are kept across its restarts. */
   readonly #votes = new Map<number, StoredVote>();
   /** By node and term: the voters that the node knew when it entered the term. A candidate needs a majority of them. */
   readonly #electorates = new Map<string, readonly number[]>();
@@ -53,7 +53,7 @@ export class QuorumChecker {
     this.#views.delete(node);
   }
 
-  /** After each event of a voter. */
+  /** Checks a voter's view of the quorum. Call it after each event of the voter. */
   *viewed(node: number, view: QuorumView): Generator<string> {
     const { term, controllerId: leader, committedIndex } = view;
     const known = this.#views.get(node);
@@ -145,7 +145,7 @@ export class QuorumChecker {
     return this.#disks.filter(({ broker }) => voters.includes(broker) && !this.#damage.has(broker));
   }
 
-  /** The damaged voters may have been part of the majority. */
+  /** Whether `intact` voters make a majority together with the damaged ones, which may have been part of it. */
   #isMajority(intact: number, voters: readonly number[]): boolean {
     return intact + voters.length - this.#intact(voters).length > voters.length / 2;
   }

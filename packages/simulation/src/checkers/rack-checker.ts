@@ -52,7 +52,7 @@ export class RackChecker {
     });
   }
 
-  /** `configured` is the preference that the nodes were started with. */
+  /** Reports leaders outside their preferred rack. `configured` is the preference that the nodes started with. */
   *misplacedLeaders(configured: string): Generator<string> {
     const { storedTopics, brokerSettings } = this.#cluster.image;
     const { rackOf } = this.#racks;
@@ -76,7 +76,7 @@ export class RackChecker {
       const name = labelOf(topic);
       for (const [number, state] of partitions.entries()) {
         const was = storedPartition(before, topicId, number);
-        // An image may contain several changes.
+        // Check only single changes: one image may cover several changes of a partition.
         if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
         const intact = [...was.isr, ...was.elr].filter(
           (id) => !damage.has(id) && !was.offline.includes(id) && !state.offline.includes(id),

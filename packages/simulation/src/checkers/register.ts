@@ -10,7 +10,7 @@ interface Change<Value> {
 }
 
 export class Register<Value> {
-  /** In order; the writer makes one change at a time. */
+  /** All changes of the register, in order. The writer makes one at a time. */
   readonly #changes: Change<Value>[];
 
   constructor(value: Value) {

@@ -26,7 +26,7 @@ interface Version {
 export class Revocations {
   readonly #boundMs: number;
   readonly #versions: Version[] = [{ facts: new Set(), committedMs: -Infinity }];
-  /** By node: the version that it must not fall behind. */
+  /** The newest version of the access rules that each node has applied. It must not fall behind that. */
   readonly #known = new Map<number, number>();
   /** Brokers that were fenced at some time during the current change. */
   readonly #excused = new Set<number>();
@@ -44,14 +44,14 @@ export class Revocations {
     return defined(this.#versions.at(-1), 'a version').facts;
   }
 
-  /** Before the operator sends a change. */
+  /** Adds a version with these facts. Call it before the operator sends the change. */
   begin(facts: Iterable<Fact>, newest: ClusterImage): void {
     this.#versions.push({ facts: new Set(facts) });
     this.#excused.clear();
     this.#excuse(newest);
   }
 
-  /** When that change has succeeded. */
+  /** Checks that all live brokers have the latest change. Call it when the operator's call has succeeded. */
   *answered({ brokers }: ClusterImage): Generator<string> {
     for (const id of brokers.keys()) {
       if (!this.#excused.has(id) && (this.#known.get(id) ?? 0) < this.latest)
@@ -59,7 +59,7 @@ export class Revocations {
     }
   }
 
-  /** For each image of each node. */
+  /** Records which version of the access rules a node has. Call it with each image of each node. */
   applied(id: number, image: ClusterImage, nowMs: number): void {
     const version = new Set(image.appliedChanges).size;
     this.#known.set(id, Math.max(version, this.#known.get(id) ?? 0));
@@ -67,7 +67,7 @@ export class Revocations {
     this.#excuse(image);
   }
 
-  /** The newest version that has taken effect on all nodes. The others must learn it before they serve again. */
+  /** The newest version in effect on all running nodes. Stopped nodes must learn it before they serve again. */
   effective(running: readonly number[], nowMs: number): number {
     const committedBy = (ms: number): number =>
       this.#versions.findLastIndex(({ committedMs = Infinity }) => committedMs <= ms);
@@ -75,7 +75,7 @@ export class Revocations {
     return Math.max(known, committedBy(nowMs - this.#boundMs));
   }
 
-  /** Whether something with this stamp may be served. */
+  /** Whether the access rules of version `stamp`, or of a later one, allow the account these tasks. */
   allows({ username: user, password }: Account, tasks: readonly Task[], stamp: number): boolean {
     return this.#versions.slice(stamp).some(({ facts }) => {
       const names = facts.has(`${user} member`) ? [user, ROLE] : [user];

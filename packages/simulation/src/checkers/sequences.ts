@@ -12,7 +12,7 @@ export class Sequences {
     this.#mayStartLate = mayStartLate;
   }
 
-  /** `at` names the batch in anomalies. */
+  /** Checks the sequence and epoch of the log's next batch. `at` names the batch in anomalies. */
   *next(at: string, batch: Numbered): Generator<string> {
     const { offset, nextOffset, producerId, producerEpoch: epoch, sequence } = batch;
     if (sequence < 0) return;

@@ -36,7 +36,7 @@ interface Leader extends LedPartition {
 }
 
 export class CheckedCluster extends SimulatedCluster {
-  /** Whoever destroys data says so here first. */
+  /** The nodes with destroyed data. A fault must register here first, so that the checkers excuse the loss. */
   readonly damage: Damage = new Damage();
   readonly monitor: Monitor;
   readonly recorder: LogRecorder;
@@ -70,7 +70,7 @@ export class CheckedCluster extends SimulatedCluster {
     return this.monitor.quorum.latest.leader;
   }
 
-  /** In the newest metadata. */
+  /** The partitions of a topic, according to the newest metadata that any node has. */
   partitions(topic: string): readonly PartitionImage[] {
     return this.image.topicsByName.get(topic)?.partitions ?? [];
   }
@@ -104,7 +104,7 @@ export class CheckedCluster extends SimulatedCluster {
       await this.world.within(`node ${id} has stopped`, WITHIN_MS, this.stop(id));
   }
 
-  /** Waits until nothing is `missing`. */
+  /** Waits until `missing` returns an empty list. At the timeout, it fails with that list. */
   async until(missing: () => readonly string[], withinMs: number = WITHIN_MS): Promise<void> {
     const deadlineMs = this.world.nowMs + withinMs;
     while (missing().length > 0) {
@@ -157,7 +157,7 @@ export class CheckedCluster extends SimulatedCluster {
     return this.replicas().filter(({ broker }) => ids.includes(broker));
   }
 
-  /** Without those on injured nodes. */
+  /** The replicas of a partition, except those on nodes whose files were damaged. */
   intactReplicas(name: string): ReplicaOnDisk[] {
     return this.replicasOf(name).filter(({ broker }) => !this.damage.injured.has(broker));
   }

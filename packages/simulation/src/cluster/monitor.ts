@@ -128,7 +128,7 @@ export class Monitor {
     });
   }
 
-  /** It does not throw, because the code under test would catch that. */
+  /** Fails the run for each anomaly. It does not throw, because the code under test would catch that. */
   #report(anomalies: Iterable<string>): void {
     for (const anomaly of anomalies) this.#world.fail(new Error(anomaly));
   }

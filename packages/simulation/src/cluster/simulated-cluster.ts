@@ -24,17 +24,17 @@ const GRPC_PORT = 9093;
 export const WITHIN_MS = 60_000;
 
 export interface ClusterOptions {
-  /** Tells further clusters of a world from the first. It is the cluster's id, and begins the names of its hosts. */
+  /** The cluster's id and the prefix of its host names. Set it if a world has several clusters. */
   readonly name?: string;
-  /** Default: none. */
+  /** The object store for the nodes' archive. Default: none. */
   readonly store?: SimulatedStore | undefined;
-  /** Default: none. */
+  /** The cipher with which the nodes encrypt their archive. Default: none. */
   readonly cipher?: Cipher;
   /** The size of each node's heap, for the budgets of clients' state. */
   readonly heapBytes?: number;
   /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
   readonly addressChanges?: AddressChanges | undefined;
-  /** Default: 3. */
+  /** The number of nodes. Default: 3. */
   readonly brokers?: number;
   /** The nodes that are controllers too. Default: all. */
   readonly voters?: readonly number[];
@@ -54,9 +54,9 @@ export interface ClusterOptions {
   readonly onEnded?: (id: number, reason: unknown) => void;
 }
 
-/** For brokers that share one secret. */
+/** The cluster secret for runs in which all brokers share one. */
 export const CLUSTER_SECRET = 'the secret of the simulated cluster';
-/** For brokers with `sasl.admin.password.file`. */
+/** The admin's password on brokers that set `sasl.admin.password.file`. */
 export const ADMIN_PASSWORD = 'the password of the simulated admin';
 
 interface Broker {
@@ -115,7 +115,7 @@ export class SimulatedCluster {
     return this.#broker(id).node;
   }
 
-  /** Of the latest start of a broker. Undefined: it has not started yet. */
+  /** The internal components of a broker's latest start, or undefined if it has not started yet. */
   parts(id: number): BrokerParts | undefined {
     return this.#broker(id).parts;
   }
@@ -230,7 +230,7 @@ export class SimulatedCluster {
     return !this.process(id).paused && this.unready([id]).length === 0;
   }
 
-  /** SIGTERM. Resolves when the node has stopped. */
+  /** Shuts a node down cleanly, as SIGTERM does. Resolves when it has stopped. */
   async stop(id: number): Promise<void> {
     const broker = this.#broker(id);
     assert(broker.node !== undefined, 'only a running broker can be stopped', { id });

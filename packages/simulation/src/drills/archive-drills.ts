@@ -32,7 +32,7 @@ export const ARCHIVE_DRILLS: Readonly<Record<string, DrillScript>> = {
 };
 
 const TIERED = { 'remote.storage.enable': true };
-/** It fills a range. */
+/** A record value that is large enough to fill one archive object (`archive.range.bytes`). */
 const LARGE = 'x'.repeat(1024);
 /** The last byte of a batch's leader epoch, which the CRC of the batch does not cover. */
 const EPOCH_AT = 15;
@@ -58,7 +58,7 @@ async function createCompacted({
   };
 }
 
-/** Three leaders commit all the time, and each hears of a point at another moment. */
+/** Creates restore points while three leaders keep committing. Each leader hears of a point at another time. */
 async function busyPoints({ world, client, prng }: Drill): Promise<void> {
   await client.admin.createTopic({ topic: TOPIC, assignment: [[0], [1], [2]] });
   const stops = Array.from({ length: 12 }, (_, at) => {
@@ -96,7 +96,7 @@ async function damagedRange(drill: Drill): Promise<void> {
   });
 }
 
-/** A key gets new values while a point waits for the store. The point must have the old value. */
+/** A key gets new values while a restore point waits for the store. The point must have the old value. */
 async function slowPoint(drill: Drill): Promise<void> {
   const { world } = drill;
   const write = await createCompacted(drill);
@@ -109,7 +109,7 @@ async function slowPoint(drill: Drill): Promise<void> {
   await drill.within('the point is made', point);
 }
 
-/** A tombstone comes and goes between two points. The second must not have the value. */
+/** A tombstone is written and compacted away between two restore points. The second must lack the deleted value. */
 async function removedTombstone(drill: Drill): Promise<void> {
   const { world, cluster, client } = drill;
   const write = await createCompacted(drill);

@@ -61,7 +61,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   const kafka = (await KafkaClients.start(drill.world)).connect('reader');
   await kafka.refresh([TOPIC]);
   drill.cluster.process(old).disk.hang(/quorum/);
-  // Otherwise the `MetadataBypass` would bring the news.
+  // Stall these calls too, or the old leader would get the new metadata through `MetadataBypass`.
   drill.world.network.stalledCalls = /FollowMetadata/;
   const repair = drill.cut(old, controller);
   await drill.untilLedBy(next);
@@ -110,7 +110,7 @@ async function lostAnswer(drill: Drill): Promise<void> {
   await Promise.all([sent, drill.within('the consumer has read all', reading)]);
 }
 
-/** The same, but the repeat reaches a new leader to which no follower has reported yet. */
+/** A leader dies before its ack arrives, and the retry reaches a new leader that has heard no follower yet. */
 async function earlyRepeat(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   drill.world.network.setBlocked('broker-1', 'client', true);

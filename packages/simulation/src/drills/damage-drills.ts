@@ -50,7 +50,7 @@ async function damagedTopicId(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** The disk has room for the first records of a log, but not for the note that it has some. The log must stay online. */
+/** The disk takes a log's first records, but is full when `durable-logs` is written. The log must stay online. */
 async function noRoomForNote(drill: Drill): Promise<void> {
   const { disk } = drill.cluster.process(1);
   disk.fail({ operation: 'write', path: /durable-logs/, code: 'FULL', times: 1 });

@@ -22,12 +22,12 @@ import type { World } from '../world/world.ts';
 export interface DrillScript {
   /** Broker 0 is the only controller, so both others can fail. Default: all three are voters. */
   readonly hasOneVoter?: boolean;
-  /** Default: false. */
+  /** Whether the cluster has an object store. Default: false. */
   readonly hasStore?: boolean;
   /** The brokers that run at the start. Default: all. */
   readonly booted?: readonly number[];
   readonly settings?: Readonly<Record<string, string>>;
-  /** Default: one that all brokers have. */
+  /** The cluster secrets of the brokers. Default: one that they all share. */
   readonly secrets?: readonly string[];
   readonly snapshotEntries?: number;
   run(drill: Drill): Promise<void>;
@@ -90,12 +90,12 @@ export class Drill {
     return defined(this.#client, 'the client');
   }
 
-  /** In the newest metadata that any node has. */
+  /** The state of the drill's partition, according to the newest metadata that any node has. */
   get partition(): PartitionState {
     return this.partitionOf(TOPIC);
   }
 
-  /** The same for the first partition of any topic. */
+  /** The state of a topic's first partition, according to the newest metadata that any node has. */
   partitionOf(topic: string): PartitionState {
     return this.cluster.partitions(topic)[0] ?? NO_PARTITION;
   }
@@ -127,7 +127,7 @@ export class Drill {
     return this.cluster.start(ids);
   }
 
-  /** Takes effect at the next start of the broker. */
+  /** Changes a broker's settings. They take effect at its next start. */
   reconfigure(id: number, settings: Readonly<Record<string, string>>): void {
     this.#changedSettings.set(id, settings);
     this.cluster.reconfigure(id);
@@ -147,7 +147,7 @@ export class Drill {
     this.cluster.process(id).disk.hang();
   }
 
-  /** The broker must be down. */
+  /** Gives a broker an empty disk. The broker must be down. */
   wipeDisk(id: number): void {
     this.cluster.wipe(id);
     this.#wiped.add(defined(this.cluster.image.brokers.get(brokerId(id)), `broker ${id}`).epoch);

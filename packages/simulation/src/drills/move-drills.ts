@@ -9,7 +9,7 @@ import { WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
-/** A broker that is cut off from the controller goes on leading. */
+/** With this long session, a broker that is cut off from the controller goes on leading. */
 const LONG_TIMEOUTS = { 'broker.session.timeout.ms': '20000' };
 const CANCEL: readonly number[] = [];
 
@@ -26,7 +26,7 @@ export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'cancel-removes-leader': { ...withMoves(cancelRemovesLeader), settings: LONG_TIMEOUTS },
 };
 
-/** By default it asks the controller's own broker, which no drill cuts off from it. */
+/** Makes a drill that can move replicas. Moves go through broker 0 by default, which is also the controller. */
 function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScript {
   return {
     hasOneVoter: true,
@@ -121,13 +121,13 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
   await drill.untilWhole();
 }
 
-/** The target of a move is in sync already. */
+/** A move removes the leader, which does not hear of it. The remaining replicas are already in sync. */
 async function removedLeader(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   await removeUnaware(drill, () => move([0, 2]));
 }
 
-/** The leader is replaced just before the move. */
+/** The leader is replaced, and then removed by a move, without hearing of either. */
 async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   const channel = (await drill.world.boot('elector')).transport.dial(addressOf(0));
@@ -139,7 +139,7 @@ async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
   });
 }
 
-/** A new replica leads already, while the move waits for another one. */
+/** A move is cancelled when one new replica already leads, and another has not caught up. */
 async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([0]);
   await drill.kill(2);

@@ -18,7 +18,7 @@ export const MQTT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'unanswered-connect': { settings, run: unansweredConnect },
 };
 
-/** Its will makes the broker create the internal topics. */
+/** Connects a device with a will message, which makes the broker create MQTT's internal topics. */
 async function connect(drill: Drill, name: string, broker: number): Promise<MqttDevice> {
   const { world, prng } = drill;
   const actor = {

@@ -1,4 +1,4 @@
-/** Drills in which a device goes on at another broker, while its first one still has work of it (D10). */
+/** Drills in which a device reconnects to another broker while the first still has packets from it (D10). */
 import { Buffer } from 'node:buffer';
 import type { Socket } from '@relevo/base/ports';
 import { generate, parser } from 'mqtt-packet';
@@ -11,7 +11,7 @@ import type { Drill, DrillScript } from './drill.ts';
 
 /** The device starts at FIRST, and goes on at NEXT. LEADER has the topic. */
 const [NEXT, FIRST, LEADER] = [0, 1, 2];
-/** Longer than a coordinator waits for a silent broker. */
+/** How long a drill waits for late effects. It is longer than a coordinator waits for a silent broker. */
 const AFTERMATH_MS = 8_000;
 const stage = { hasOneVoter: true, settings: { ...MQTT_SETTINGS, 'mqtt.topics': `#=${TOPIC}` } };
 
@@ -23,7 +23,7 @@ export const MQTT_TAKEOVER_DRILLS: Readonly<Record<string, DrillScript>> = {
 };
 
 interface Device {
-  /** The MQTT name of its state. */
+  /** The MQTT topic on which the device publishes its state. */
   readonly name: string;
   readonly hello: Omit<IConnectPacket, 'cmd'>;
   readonly qos?: QoS;

@@ -5,7 +5,7 @@ import { check } from '../cluster/run.ts';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
-/** Several election timeouts. */
+/** How long a voter stays cut off: several election timeouts. */
 const CUT_MS = 4_000;
 
 export const QUORUM_DRILLS: Readonly<Record<string, DrillScript>> = {
@@ -156,7 +156,7 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
   check(count === 3, `too-few-replicas: the topic has ${count} of 3`);
 }
 
-/** A decommission takes a vote that no other node can have, and is cancelled then. */
+/** A decommission removes a voter that has no successor, and is then cancelled. The node must vote again. */
 async function vacantVote(drill: Drill): Promise<void> {
   const [leader, leaving] = drill.roles();
   const { brokers } = drill.client.admin;

@@ -32,7 +32,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
     settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
     run: handBack,
   },
-  // With a secret, a deaf broker could not even open a new session.
+  // This drill has no secret: with one, a broker that hears nobody could not open a new session.
   'deaf-leader': { hasOneVoter: true, secrets: [], run: deafLeader },
   'hung-disk': { hasOneVoter: true, run: hungDisk },
   'last-segment': {
@@ -50,7 +50,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
 /** An in-sync follower restarts with a high watermark that is older than its records. */
 async function followerRestart(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0]);
-  // It is the controller too, so nobody removes it from the in-sync set meanwhile.
+  // The follower is also the controller, so nobody removes it from the in-sync set meanwhile.
   await drill.kill(0);
   await drill.boot(0);
   await drill.untilWhole();
@@ -144,7 +144,7 @@ async function gaveWay(drill: Drill): Promise<void> {
   await drill.untilLedBy(2);
   cluster.boot(1);
   await drill.until('the longer log leads', () => drill.leads(1));
-  // It cannot add the other replica to the in-sync set any more.
+  // Cut off from the controller, the leader cannot add the other replica to the in-sync set.
   repair = drill.cut(1, 0);
   await world.sleep(500);
   await drill.kill(1);
@@ -164,7 +164,7 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   const { acknowledged } = drill;
   for (const id of cluster.ids) await drill.kill(id);
   for (const id of [1, 2]) drill.shortenLog(id);
-  // Without a sequence number, which the short logs would refuse.
+  // The producer is not idempotent, because the shortened logs would refuse its sequence number.
   const sent = drill.client.producer({ idempotent: false }).send({ topic: TOPIC, value: 'new' });
   const outcome = sent.then(
     ({ offset }) => offset,
@@ -180,7 +180,7 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** Leader 1 has lost records, and the eligible leader 2 is away. Follower 0 is outside the sets, with or without them. */
+/** Leader 1 has lost records, and the eligible leader 2 is down. Follower 0 is neither in sync nor eligible. */
 async function withOutsider(
   drill: Drill,
   { shortened, awayMs }: { readonly shortened: readonly number[]; readonly awayMs: number },
@@ -245,7 +245,7 @@ async function lastSegment(drill: Drill): Promise<void> {
   await world.sleep(700);
   world.note('fault', 'broker-1', 'the syncs of the log hang');
   cluster.process(1).disk.hang(new RegExp(TOPIC));
-  // Its receipt cannot be checked: the record may have expired by then.
+  // Do not use `drill.send`, which checks the receipt: the record may have expired by then.
   const sent = drill.client.producer().send({ topic: TOPIC, value: 'begins a segment' });
   await world.sleep(1_200);
   await cluster.process(1).kill({ unsynced: 'lose' });

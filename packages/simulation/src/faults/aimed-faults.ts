@@ -9,7 +9,7 @@ import type { World } from '../world/world.ts';
 export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
 
 const TRIGGER_MS = 700;
-/** Long enough for a new segment, with which the index is written. */
+/** How long index writes fail. It is long enough for a segment roll, which writes the transaction index. */
 const BAD_DISK_MS = 1_300;
 
 const PROCESS_FAULTS = ['kill', 'power cut', 'freeze', 'cut off', 'cut one way'] as const;
@@ -49,7 +49,7 @@ export class Faults {
     return leader;
   }
 
-  /** Resolves when the fault is over. */
+  /** Applies a random fault to a broker, or to all of them. Resolves when the fault is over. */
   async hurtBroker(id: number): Promise<void> {
     const world = this.#world;
     const cluster = this.#cluster;
@@ -88,7 +88,7 @@ export class Faults {
     await world.sleep(this.#prng.between(0, cluster.config(preferred)['leader.handback.delay.ms']));
     const id = standIn() ?? preferred;
     const controller = cluster.node(id)?.quorum()?.controllerId ?? id;
-    // If it loses only the controller, it may still reach the coordinators.
+    // A broker that is cut off only from the controller may still reach the coordinators.
     const others =
       controller >= 0 && controller !== id && this.#prng.chance(0.7)
         ? [hostOf(controller)]
@@ -123,7 +123,7 @@ export class Faults {
     clock.wallOffsetMs = before;
   }
 
-  /** Resolves when the fault is over. */
+  /** Applies a random fault to a client's process. Resolves when the fault is over. */
   hurtClient(name: string, boot: () => void): Promise<void> {
     const fault = this.#prng.pick(PROCESS_FAULTS);
     this.#world.count(`fault of a client: ${fault}`);
@@ -150,7 +150,7 @@ export class Faults {
     undo();
   }
 
-  /** Clients may still reach a broker that is cut off from the others. */
+  /** Cuts a process off from all others, or only from the brokers, so that clients still reach it. */
   #cut(name: string, direction: 'both' | 'out' | 'in'): () => void {
     const all = this.#world.processes.map((each) => each.name);
     const directions = { out: direction !== 'in', into: direction !== 'out' };

@@ -41,7 +41,7 @@ export interface Compaction {
   readonly merged?: number;
 }
 
-/** Leaves out the last segment, which a broker would still write to. */
+/** Compacts all segments of a closed log except the last, which a broker would still write to. */
 export function compact({ disk, directory, keeps, merged = 1 }: Compaction): void {
   const pathOf = (base: number, suffix: string): string =>
     `${directory}/${offsetFileName(base, suffix)}`;
@@ -57,7 +57,7 @@ export function compact({ disk, directory, keeps, merged = 1 }: Compaction): voi
     }
     replaceFileNow(disk, pathOf(first, LOG_SUFFIX), concatBytes(compacted(batches, keeps)));
   }
-  // Their positions are not those of the batches any more.
+  // Delete the recovery files, because the positions in them no longer match the batches.
   for (const { name } of disk.list(directory)) {
     if (parseOffsetFileName(name)?.suffix === RECOVERY_SUFFIX) disk.remove(`${directory}/${name}`);
   }

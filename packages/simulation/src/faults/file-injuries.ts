@@ -101,10 +101,7 @@ function applyInjury(disk: SimulatedDisk, path: string, injury: FileInjury, prng
   }
 }
 
-/**
- * Renames the directory of a partition or of the quorum, so that the broker no longer finds it.
- * Returns its name.
- */
+/** Deletes the directory of a random partition or of the quorum, and returns its name. */
 export function loseDirectory(disk: SimulatedDisk, root: string, prng: Prng): string | undefined {
   if (disk.lookup(root) === undefined) return undefined;
   const names = disk

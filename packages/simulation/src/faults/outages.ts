@@ -8,7 +8,7 @@ export type Outage =
   | 'kill'
   /** Unsynced data is kept, lost or torn. Peers get connection resets. */
   | 'powerCut'
-  /** The same, and the host is silent until it is back. */
+  /** A power cut after which peers get no connection resets: the host is silent until it is back. */
   | 'silentPowerCut'
   /** SIGTERM. */
   | 'stop'

@@ -13,9 +13,9 @@ export type Injury =
   | 'directory'
   | 'wiped'
   | 'older'
-  /** Only the quorum's directory is older. The voter notices it itself. */
+  /** Only the quorum's directory is replaced by an older copy. The voter can detect that by itself. */
   | 'olderQuorum'
-  /** The note next to the directory is older too. Only the other voters can notice it. */
+  /** The quorum's directory and the file `quorum-voter` are both older copies. Only other voters can detect that. */
   | 'olderVoter';
 
 const INJURIES: readonly Exclude<Injury, 'olderVoter'>[] = [
@@ -82,7 +82,7 @@ function restoreQuorum(
   port.syncDirectoryNow(root);
 }
 
-/** Mostly a log: there the last committed entries are lost without a trace. */
+/** Damages one of the quorum's files. It prefers log segments, whose last entries can vanish without a trace. */
 function damageFile(
   disk: SimulatedDisk,
   directory: string,

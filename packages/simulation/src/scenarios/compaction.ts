@@ -85,7 +85,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
     await writing;
   }
 
-  /** The others compact what this broker has not seen. */
+  /** Keeps a broker down while the others write and compact records that it has not seen. */
   async function stayAway(id: number, losesCopy: boolean): Promise<void> {
     await cluster.process(id).kill({ unsynced: 'keep' });
     await write(20, 80);

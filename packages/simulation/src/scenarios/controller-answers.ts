@@ -20,9 +20,9 @@ import { outage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
 import { keepAsking, repeat, scripted } from '../workloads/rig.ts';
 
-/** One attempt of the writer. Its broker may be waiting for a controller that is gone. */
+/** The short deadline of one write attempt, because the broker may be waiting for a controller that is gone. */
 const WRITE = { deadlineMs: 40 };
-/** Long enough that a question outlives the freeze of its controller. */
+/** The deadline of a query is long enough to outlast a freeze of the controller that was asked. */
 const ASK = { deadlineMs: 20_000 };
 const FAULTS: readonly Outage[] = ['isolate', 'isolate', 'deaf', 'mute', 'pause'];
 
@@ -37,7 +37,7 @@ export const controllerAnswersRun: Scenario = scripted(
     /** The faulty broker, which the writer avoids. -1: none. */
     let victim = -1;
 
-    // Nothing is deleted: an attempt that timed out may still be carried out, and would create the topic again.
+    // The writer deletes no topics: a timed-out creation may still run, and would bring one back.
     const stopWriting = repeat(async () => {
       const name = `topic-${topics.length}`;
       const exists = new Register(false);
@@ -77,7 +77,7 @@ export const controllerAnswersRun: Scenario = scripted(
       );
     }
 
-    /** A node answers by itself or not at all. */
+    /** Queries one controller and checks its answer. These calls are never forwarded to another node. */
     async function ask(channel: Channel, id: number): Promise<void> {
       // Some controllers may not know the newest topics yet.
       const [topic] = topics.slice(-prng.integer(1, 4));
@@ -114,7 +114,7 @@ export const controllerAnswersRun: Scenario = scripted(
   },
 );
 
-/** What the outcome of a creation says about the topic. Undefined: nothing. */
+/** Whether a creation found that the topic already exists. Undefined if it failed for another reason. */
 const existsAlready = (call: Promise<unknown>): Promise<boolean | undefined> =>
   call.then(
     () => false,

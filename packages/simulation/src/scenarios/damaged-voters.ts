@@ -25,7 +25,7 @@ const DATA = '/data';
 const IDS = [1, 2, 3] as const;
 const PROPOSE_EVERY_MS = 4;
 const START_WITHIN_MS = 30_000;
-/** Replacing a lost voter takes seconds. */
+/** The time limit for the quorum's recovery. Replacing a lost voter takes seconds. */
 const WHOLE_WITHIN_MS = 30_000;
 
 type Round =
@@ -222,10 +222,10 @@ class DamagedVotersRun {
     await this.#restartDamaged(damaged, this.#damage(damaged, older));
   }
 
-  /** `has` and `damaged` commit entries that `missed` does not get. Then `has` goes down. */
+  /** Lets the voters `has` and `damaged` commit entries that the voter `missed` lacks, then takes both down. */
   async #missed(damaged: Voter, missed: Voter, has: Voter): Promise<void> {
     const older = damaged.process.disk.snapshot();
-    // Restarts it, so that the older copy can be recognised.
+    // Restart the voter: a copy is only recognized as older if there has been a later start.
     await this.#powerCycle(damaged);
     await this.#world.sleep(500);
     await this.#cut(missed);
@@ -256,7 +256,7 @@ class DamagedVotersRun {
   }
 
   async #twoWiped(first: Voter, second: Voter, has: Voter): Promise<void> {
-    // It has everything that was acknowledged. An operator would choose this voter too.
+    // The surviving voter must have all acknowledged entries. An operator would choose it too.
     if (this.#leader() !== has) await this.#untilAllIsOn(has);
     await this.#cut(has);
     for (const voter of [first, second]) {

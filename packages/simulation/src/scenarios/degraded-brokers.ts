@@ -19,9 +19,9 @@ import { DEFAULT_DISK_LATENCY } from '../world/simulated-disk.ts';
 
 const NOTICED_WITHIN_MS = 10_000;
 const FAST_WRITE_MS = 20;
-/** The controller needs this long to learn what is usual, or to judge. */
+/** How long the controller needs to learn the usual latencies, or to decide that a broker is slow. */
 const WINDOW_MS = 5_000;
-/** These topics cannot spare the victim, each for another reason. */
+/** Topics that need the degraded broker in their in-sync sets, each for a different reason. */
 const NEEDY = ['pair', 'strict', 'racks'];
 
 interface Stage extends Rig {
@@ -116,7 +116,7 @@ async function secondLoss(stage: Stage): Promise<void> {
   if (cause === 'operator') await client.admin.brokers.endDegradation(victim);
 }
 
-/** The victim has been distant from the start. */
+/** Checks that no broker is degraded for being distant, when all disks are slow, or while another is degraded. */
 async function falseAlarms(stage: Stage): Promise<void> {
   const { world, cluster, client, second } = stage;
   const staysCalm = async (what: string): Promise<void> => {

@@ -19,7 +19,7 @@ export type FaultKind =
    * damaged.
    */
   | 'damagedRestart'
-  /** As before, but all brokers except the last stop cleanly, one after the other. */
+  /** Like `damagedRestart`, but all brokers except the last stop cleanly, one after the other. */
   | 'stoppedRestart';
 
 /** What a fault waits for. These are the moments at which a cluster is most vulnerable. */
@@ -103,6 +103,6 @@ function drawFault(prng: Prng, round: number, index: number): FaultPlan {
   };
 }
 
-/** `powerCut for 812 ms, 3 ms after elected`. */
+/** Formats a fault, as in `powerCut for 812 ms, 3 ms after elected`. */
 export const describeFault = ({ kind, trigger, afterMs, lastsMs }: FaultPlan): string =>
   `${kind} for ${Math.round(lastsMs)} ms, ${Math.round(afterMs)} ms after ${trigger}`;

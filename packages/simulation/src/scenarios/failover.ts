@@ -27,7 +27,7 @@ const TRIGGER_MS = 12_000;
 /** The log lines that trigger a fault. Each function returns the leader that the line concerns. */
 const TRIGGERS: Readonly<Record<FaultTrigger, ((line: LogLine) => unknown) | undefined>> = {
   time: undefined,
-  // The leader's own line, which comes after the controller's.
+  // Match the leader's log line, which has `joined`, and not the controller's earlier one.
   isrGrown: ({ event, fields }) =>
     event === 'in-sync set grown' && 'joined' in fields ? fields['node'] : undefined,
   elected: ({ event, fields }) =>
@@ -48,7 +48,7 @@ export interface FailoverOptions extends RunOptions {
   readonly plan?: Plan;
   /** Clients of the Kafka protocol write and read beside those of the SDK. Default: false. */
   readonly speaksKafka?: boolean;
-  /** These clients see one broker instead of all (`kafka.proxy`). Default: false. */
+  /** Whether the Kafka clients see one broker instead of all (`kafka.proxy`). Default: false. */
   readonly hasProxies?: boolean;
   /** The cluster's secrets. Default: one that all brokers have. */
   readonly secrets?: readonly string[];
@@ -72,7 +72,7 @@ class FailoverRun {
   readonly #options: FailoverOptions;
   readonly #cluster: CheckedCluster;
   #acks = 0;
-  /** By partition: the failover that its next acknowledgement ends. */
+  /** The failover in progress for each partition. The first acknowledgement in a later epoch ends it. */
   readonly #awaited: Map<number, { sinceMs: number; epoch: number }> = new Map();
 
   constructor(world: World, plan: Plan, options: FailoverOptions) {

@@ -38,7 +38,7 @@ const FAULTS = ['preferred', 'preferred', 'next', 'onTheWay', 'onTheWay'] as con
 
 export const flippedBitsRun: Scenario = scripted('flipped-bits', async ({ world, prng, start }) => {
   const lines = world.recordLines();
-  // The bits to flip are in files of the logs' own, not in the shared journal.
+  // Give each log its own files from the start, because bits are not flipped in the shared journal.
   const rig = await start({ settings: () => ({ 'log.young.bytes.max': '0' }) });
   const { cluster } = rig;
   const topic = await WrittenTopic.create(rig, {
@@ -60,7 +60,7 @@ export const flippedBitsRun: Scenario = scripted('flipped-bits', async ({ world,
       await Promise.all(Array.from({ length: prng.pick([1, 1, 3]) }, one));
   }
 
-  /** Hits the log of the preferred leader, or of its successor. */
+  /** Flips a bit in the log of the preferred leader or, with `failsOver`, in that of its successor. */
   async function flipOnDisk(partition: number, failsOver: boolean): Promise<void> {
     const preferred = stateOf(partition).leader;
     if (failsOver) {

@@ -68,7 +68,7 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
           .sleep(prng.between(0, forMs))
           .then(end)
           .then(() => hurt.delete(name));
-        // Otherwise something else happens meanwhile, for example to its coordinator.
+        // Wait for the member's fault to end, or let it overlap with another, such as a broker's.
         const next = prng.pick(['wait', 'wait', 'hurt a broker', 'go on'] as const);
         if (next === 'wait') await restored;
         if (next === 'hurt a broker') await anyOutage(cluster, prng, 4_000);

@@ -71,7 +71,7 @@ class History {
   #owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   #directory: LogDirectory;
   #made = 0;
-  /** A power cut or a failed write of the journal may have left a gap, which marks logs. */
+  /** True if a power cut or a failed write may have torn the journal, so that logs may be marked as truncated. */
   #mayBeTorn = false;
 
   constructor(world: World, prng: Prng) {
@@ -84,7 +84,7 @@ class History {
     for (const model of this.#models) this.#open(model);
   }
 
-  /** These leave the disk hanging, so that files stay incomplete. */
+  /** Actions that do not wait for the disk. It may go on hanging, so that files stay incomplete. */
   readonly #quick: Readonly<Record<string, Action>> = {
     truncate: (log, model) => this.#truncate(log, model),
     beginSync: (log) => void log.sync().catch(() => undefined),
@@ -202,7 +202,7 @@ class History {
     }
     await this.#world.sleep(0);
     this.#disk.clearFaults();
-    // The shortage ends at the second check without a refusal.
+    // The directory counts as full until the second space check without a refused write.
     for (let left = 2; left > 0; left--) this.#directory.space.check();
     await this.#checkReads(this.#directory.log(model.name) ?? this.#open(model), model);
   }

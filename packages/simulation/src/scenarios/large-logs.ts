@@ -37,7 +37,7 @@ export const largeLogsRun: Scenario = scripted('large-logs', async ({ world, prn
     );
   await fill(prng.integer(1_000_000, 2_500_000));
   for (let round = prng.integer(1, 2); round > 0; round--) {
-    // With or without a checkpoint since the last record.
+    // A random wait, so that the crash comes before or after the next checkpoint.
     await world.sleep(prng.between(0, 2 * CHECKPOINT_MS));
     const one = prng.integer(0, 2);
     const ids = prng.chance(0.6) ? cluster.ids : [one];

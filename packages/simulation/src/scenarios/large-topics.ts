@@ -12,7 +12,7 @@ import { outage } from '../faults/outages.ts';
 import { scripted } from '../workloads/rig.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
-/** Brokers have not registered yet, or nobody answered in time. */
+/** The error codes after which an admin call is retried: brokers are not registered yet, or did not answer. */
 const AGAIN: ReadonlySet<string> = new Set([
   'INVALID_REPLICATION_FACTOR',
   'LEADER_NOT_AVAILABLE',

@@ -25,9 +25,9 @@ const TOPIC = '__relevo_ledger';
 const PARTITIONS = 3;
 const CALLERS = 3 * PARTITIONS;
 const COUNTERS = ['a', 'b', 'c'];
-/** The sum of the others. */
+/** The name of the counter that holds the sum of all other counters. */
 const SUM = 'sum';
-/** Longer than a coordinator waits for its replicas. */
+/** How long a caller waits for an answer. It is longer than a coordinator waits for its replicas. */
 const ANSWER_MS = 6_000;
 const CALL_BYTES = 100;
 
@@ -101,7 +101,7 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
   const { cluster, client } = rig;
   const { tally } = world;
 
-  /** Undefined: refused, or nobody knows. */
+  /** Calls a random broker. Resolves with undefined if the call is refused or its outcome is unknown. */
   function ask(number: number, asked: Asked): Promise<number | undefined> {
     const id = prng.pick(cluster.ids);
     const ledger = cluster.process(id).alive ? ledgers.get(id) : undefined;

@@ -34,7 +34,7 @@ const STEPS_MAX = 25;
 const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const NOW_MS = 1_750_000_000_000;
 
-/** A profile in which each life ends with unsynced records and a checkpoint. */
+/** A profile in which the log has unsynced records and a fresh checkpoint whenever its process ends. */
 export const UNSYNCED_TAILS = 'unsynced-tails';
 
 export async function logInjuriesRun(
@@ -65,7 +65,7 @@ class InjuriesRun {
   events = 0;
   readonly #prng: Prng;
   readonly #disk: SimulatedDisk;
-  /** In larger segments, a recovery starts to read in the middle. */
+  /** The segment size of this run. With large segments, recovery starts to read in the middle of one. */
   readonly #segmentBytes: number;
   readonly #options: RunOptions;
   /** Expected values, by offset. */
@@ -83,7 +83,7 @@ class InjuriesRun {
   #salt = 0;
   #acknowledged = 0;
   #injured: string | undefined;
-  /** Since the log was last created. */
+  /** True if any file was damaged since the log was last created. */
   #wasInjured = false;
   #writeFailed = false;
   /** Older file contents, by path. */
@@ -130,7 +130,7 @@ class InjuriesRun {
 
   // --------------------------------------------------------------------------------- a life
 
-  /** Undefined: the log was found damaged, which is allowed. */
+  /** Opens and checks the log. Returns undefined if the log reports damage that was really injected. */
   async #boot(): Promise<Life | undefined> {
     const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
     try {
@@ -185,7 +185,7 @@ class InjuriesRun {
       this.events++;
       const before = log.recoveryPoint;
       await this.#step(directory, log);
-      // A recovery's files matter most if nothing was synced after it.
+      // Often stop just after the recovery point moves, when the recovery files matter most.
       if (log.recoveryPoint > before && this.#prng.chance(0.3)) break;
     }
     await this.#stop({ owner, directory, log });
@@ -266,7 +266,7 @@ class InjuriesRun {
     const { syncedEndOffset, recoveryPoint, logEndOffset } = log;
     const isBehind = syncedEndOffset > recoveryPoint && this.#prng.chance(0.5);
     const highWatermark = isBehind ? syncedEndOffset : logEndOffset;
-    // What a power cut can still remove is not a valid older copy.
+    // Keep copies for the injury `older` only if a power cut can no longer remove their contents.
     if (!isBehind) this.#keepOlder();
     await directory.checkpoint(new Map([[NAME, highWatermark]]));
     this.#syncedTo(log.syncedEndOffset);
@@ -298,7 +298,7 @@ class InjuriesRun {
       return;
     }
     this.#note(`truncate to ${end}`);
-    // An older copy of a single file, from before a truncation, looks valid.
+    // Drop the saved copies: a single file from before a truncation would look valid.
     this.#older.clear();
     this.#cut(end);
     this.#epoch++;
@@ -310,7 +310,7 @@ class InjuriesRun {
     this.#note(`restart at ${at}`);
     this.#values.clear();
     this.#synced = at;
-    // No record was synced since. If its metadata is lost, the log is created again.
+    // No record was synced since the log was emptied. If its metadata is lost, it is created again.
     this.#checkpointed = 0;
     this.#start = at;
     this.#startAtLeast = 0;
@@ -364,7 +364,7 @@ class InjuriesRun {
   }
 
   async #end(owner: EventOwner): Promise<void> {
-    // Pending I/O on a disk without delays is finished by then.
+    // One turn of the event loop completes all pending I/O, because this disk has no delays.
     await new Promise(setImmediate);
     owner.alive = false;
     this.#disk.releaseLocks(owner);
@@ -452,7 +452,7 @@ class InjuriesRun {
     this.#checkpointed = Math.min(this.#checkpointed, end);
     this.#start = start;
     this.#epoch = Math.max(this.#epoch, log.latestEpoch) + 1;
-    // Otherwise damage found late would be attributed to the next injury.
+    // Write a checkpoint now, or damage that is found late would be blamed on the next injury.
     await this.#checkpoint(directory, log);
   }
 

@@ -28,7 +28,7 @@ const SETTINGS = {
   'replica.lag.time.max.ms': '1500',
   'leader.handback.delay.ms': '200',
 };
-/** By then, the leases of the brokers and of the SDK's members would have ended. */
+/** After this long without a controller, the leases of brokers and SDK group members would normally have ended. */
 const LEASES_END_MS = 4_500;
 const SERVED_WITHIN_MS = 3_000;
 

@@ -25,7 +25,7 @@ const PAST_CHECKPOINT_MS = 6_000;
 
 export const lostSectorsRun: Scenario = scripted('lost-sectors', async ({ world, prng, start }) => {
   const settings = prng.chance(0.5) ? {} : { 'log.young.bytes.max': '0' };
-  // With five, a partition can have a leader while both other replicas are away.
+  // With five brokers, a partition can have a leader while both its other replicas are down.
   const brokers = world.prng.split('brokers').chance(0.5) ? 3 : 5;
   const rig = await start({ brokers, settings: () => settings });
   const { cluster } = rig;
@@ -92,7 +92,7 @@ function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
     disk.overwrite(path, new Uint8Array(bytes), from);
     note(kind, `lost bytes ${from} to ${from + bytes} of ${path}`);
   };
-  /** The rest looks complete. */
+  /** Cuts a file at a batch boundary, so that what is left looks complete. */
   const loseBatches = (path: string): void => {
     const starts = [...batchesOf(disk.contents(path))].map(({ at }) => at);
     if (starts.length === 0) return;

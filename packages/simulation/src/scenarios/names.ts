@@ -119,7 +119,7 @@ function drawName(prng: Prng): string {
   return ('x'.repeat(prng.pick(LENGTHS) - 1) + end).slice(-249);
 }
 
-/** Every broker has a replica of every partition. One without records needs no directory. */
+/** Lists a broker's missing and surplus directories. It has every partition, but an empty one needs no directory. */
 export function wrongDirectories(
   { broker, disk, dataDir }: ReplicaOnDisk,
   topics: readonly WrittenTopic[],

@@ -16,7 +16,7 @@ import { WrittenTopic } from '../workloads/written-topic.ts';
 
 const FIRST = [0, 1, 2];
 const LATER = [3, 4, 5];
-/** It has no role controller. */
+/** The id of the only node without the role `controller`. */
 const BROKER = 6;
 const OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'stop', 'pause', 'isolate', 'deaf', 'mute'];
 const ATTEMPTS = 20;

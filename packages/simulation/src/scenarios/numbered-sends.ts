@@ -63,7 +63,7 @@ export const numberedSendsRun: Scenario = scripted(
       Array.from({ length: prng.integer(2, 4) }, (_, at) => bootCaller(`client-${at}`)),
     );
     const giver = prng.pick(cluster.ids);
-    // The first copies old records, the second does not, and the others may.
+    // The first caller writes records with old timestamps, the second does not, and the others may.
     const all = Promise.all(
       callers.map((caller, at) => caller.writeAll(giver, at === 0 || (at > 1 && prng.chance(0.5)))),
     );
@@ -92,7 +92,7 @@ export const numberedSendsRun: Scenario = scripted(
 async function forge(caller: Caller, topicId: string): Promise<void> {
   const { ports, channels, prng, world } = caller.deps;
   if (prng.chance(0.5)) {
-    // These ids are in blocks that the brokers have already reserved.
+    // Make the brokers reserve their id blocks first, so that the forged ids fall into them.
     for (const id of channels.keys()) await caller.newProducer(id);
     await world.sleep(100);
   }
@@ -101,7 +101,7 @@ async function forge(caller: Caller, topicId: string): Promise<void> {
       onMessage: () => undefined,
       onEnd: () => undefined,
     });
-    // As a caller would guess them who does not know the random bits.
+    // Guess the producer ids as an outsider would, with zeros for their random bits.
     for (const id of SERIALS_TO_COME.map((serial) => serial * SALTS)) {
       for (let partition = 0; partition < PARTITIONS; partition++) {
         const builder = new BatchBuilder();
@@ -243,8 +243,8 @@ class Caller {
 }
 
 /**
- * A rejected sequence number is final. A restarted broker may not know yet that an id was assigned, but it must not
- * deny the topic (P7).
+ * Whether to retry. A restarted broker may not know a producer id yet, but must know the topic
+ * (P7). Sequence errors are final.
  */
 function mayTryAgain(error: unknown): boolean {
   if (!(error instanceof RpcError) || error.code === 'UNKNOWN_TOPIC_OR_PARTITION') return false;

@@ -33,7 +33,7 @@ export const olderDiskRun: Scenario = scripted('older-disk', async ({ world, prn
     replicationFactor: 3,
   });
 
-  /** The monitor fails the run if the broker serves with that disk. */
+  /** Restarts a broker on an older copy of its disk. The monitor fails the run if the broker then serves. */
   async function comeBackOlder(id: number): Promise<void> {
     const process = cluster.process(id);
     const older = process.disk.snapshot();
@@ -54,7 +54,7 @@ export const olderDiskRun: Scenario = scripted('older-disk', async ({ world, prn
     cluster.boot(id);
   }
 
-  /** Some starts end after they were recorded and before the broker registered. */
+  /** Kills a starting broker repeatedly, sometimes after it has recorded its start but before it has registered. */
   async function interruptStarts(id: number): Promise<void> {
     for (let left = prng.integer(1, 6); left > 0; left--) {
       await cluster.process(id).kill({ unsynced: 'lose' });

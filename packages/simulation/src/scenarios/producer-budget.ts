@@ -100,7 +100,7 @@ class BudgetRun {
     this.#check();
   }
 
-  /** Producers that were old before a restart make room right after it. */
+  /** Checks that producers' ages survive a restart, so that old ones can be evicted right after it. */
   async finish(): Promise<void> {
     for (let left = 200; left > 0; left--) this.#write(0, 'follow');
     this.#wait((2 * MIN_AGE_MS) / 1000);
@@ -119,7 +119,7 @@ class BudgetRun {
 
   #boot(): Life {
     const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
-    // Each life has clocks with another origin.
+    // After each restart, the clocks have a different origin.
     const originMs = this.#prng.integer(0, 1e9);
     const now = (): number => originMs + this.nowMs;
     const deps = { clock: { monotonicMs: now, wallMs: now }, logger: SILENT_LOGGER };
@@ -156,7 +156,7 @@ class BudgetRun {
         new Map(logs.map((log, at) => [`orders-${at}`, log.logEndOffset])),
       );
     }
-    // Pending I/O on a disk without delays is finished by then.
+    // One turn of the event loop completes all pending I/O, because this disk has no delays.
     await new Promise(setImmediate);
     owner.alive = false;
     this.#disk.releaseLocks(owner);

@@ -18,7 +18,7 @@ export const staged =
       meanMs: prng.pick([0.2, 1]),
       tailChance: prng.pick([0.005, 0.05]),
       tailMs: 10,
-      // A marker can then overtake the coordinator's answer about the same transaction.
+      // Delay some coordinator calls, so that a marker can overtake the coordinator's answer.
       hiccups: {
         path: CoordinatorsService.calls.path,
         chance: prng.pick([0, 0.3, 0.3, 0.3]),
@@ -31,7 +31,7 @@ export const staged =
     return simulate({ seed, onLog, network }, run);
   };
 
-/** With short timeouts. Only a broker with a bad disk may log an error. */
+/** Boots a cluster with short timeouts. The run fails if a broker with an intact disk logs an error. */
 export function bootCluster(world: World, settingsOf?: ClusterOptions['settings']): CheckedCluster {
   const short = drawShortSettings(world);
   const cluster = new CheckedCluster(world, {

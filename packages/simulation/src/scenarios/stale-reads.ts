@@ -22,16 +22,13 @@ import { keepAsking, repeat, scripted } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
-/** Long enough that a question outlives the freeze of its broker. */
+/** The deadline of a query is long enough to outlast a freeze of the broker that was asked. */
 const ASK_WITHIN_MS = 20_000;
 const LATEST = -1;
 /** How many records before the end a plain consumer begins. */
 const LAST_RECORDS = 3;
 
-/**
- * With these, the successor of an isolated controller fences its broker long before that controller
- * notices that it is isolated.
- */
+/** Settings with which a new controller fences an isolated one's broker long before that one notices its isolation. */
 const SHORT_SESSIONS = {
   'broker.session.timeout.ms': '450',
   'broker.heartbeat.interval.ms': '100',
@@ -45,7 +42,7 @@ interface Question {
   readonly channel: Channel;
   readonly topicId: string;
   readonly partition: number;
-  /** When the question is asked. */
+  /** The offset after the last record that was acknowledged when the query was sent. */
   readonly acknowledgedEnd: number;
 }
 
@@ -98,7 +95,7 @@ export const staleReadsRun: Scenario = scripted('stale-reads', async ({ world, p
   await Promise.all(askers.map((stop) => stop()));
 });
 
-/** What is wrong with the answer. Undefined: nothing, or there was no answer. */
+/** Asks for the latest offset, and returns what is wrong with it. Undefined if it is correct or the call fails. */
 async function latest({
   channel,
   topicId,

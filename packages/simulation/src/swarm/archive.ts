@@ -22,7 +22,7 @@ import { rackOf } from './swarm-plan.ts';
 
 const TOPIC_RESTORES_MAX = 2;
 const GC_ROUNDS = 3;
-/** These names pass from one topic to another. */
+/** Matches the topic names that workloads reuse for different topics during a run. */
 const REUSED_NAMES = /^(undo-|again)/;
 const STILL_NEEDED = /^(broker-|restored|client$)/;
 
@@ -67,14 +67,14 @@ export class ArchiveWorkload {
   async finish(others: Promise<unknown>): Promise<void> {
     const { world, cluster } = this.#swarm;
     const chance = this.#prng.pick([0, 0.02]);
-    // Many of their readers start only now.
+    // Keep some reads of the store failing: many readers of the other workloads start only now.
     const endFailures = this.#checker.store.degrade(
       { ...HEALTHY_STORE, latencyMs: 1, failureChance: chance, garbleChance: chance },
       ({ host, operation, key }) =>
         operation === 'get' && key.includes('/ranges/') && cluster.hosts.includes(host),
     );
     await Promise.all([others.then(endFailures), this.#stop()]);
-    // Their idle clients would only cost time.
+    // Kill the clients of the finished workloads, which would only slow the run down.
     for (const process of world.processes)
       if (!STILL_NEEDED.test(process.name)) await process.kill({ unsynced: 'keep' });
     await this.#checkAfterDeletions();
@@ -103,7 +103,7 @@ export class ArchiveWorkload {
         .flatMap((each) => this.#checker.strayPins(each.cluster))
         .map((key) => `leaked-object: ${key} stays`),
     ]);
-    // The last point must not expire while it is verified.
+    // Stop creating restore points, so that the last one does not expire while it is verified.
     const set = { 'backup.interval.ms': 0 };
     await withRetries(world, 'regular points end', () =>
       client.admin.alterBrokerSettings({ set }).then(() => true),
@@ -125,7 +125,7 @@ export class ArchiveWorkload {
     );
   }
 
-  /** A fifth of the topics are only backed up. */
+  /** Turns on tiered storage for four fifths of the topics. The rest are only backed up. */
   async #tier(): Promise<void> {
     const { world, client } = this.#swarm;
     for (const { name: topic, config } of this.#topics()) {
@@ -199,7 +199,7 @@ export class ArchiveWorkload {
     const settings = {
       ...drawShortSettings(world),
       ...plan.settings,
-      // Its writers retry for longer than a short expiration.
+      // The restored cluster's writers may retry for longer than a short expiration would allow.
       'producer.id.expiration.ms': '86400000',
       'balancer.mode': 'off',
       'backup.interval.ms': '0',

@@ -1,4 +1,4 @@
-/** What many seeds of the profile `mixed` must reach. */
+/** The coverage counters that many seeds of the profile `mixed` should reach. Those left at zero are reported. */
 import { PROFILES } from './profiles.ts';
 import {
   BALANCER_STEPS,

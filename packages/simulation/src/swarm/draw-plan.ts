@@ -25,9 +25,9 @@ import type { Step, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-p
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const KIB = 1024;
-/** Only records below a checkpoint are compacted, and the first checkpoint comes after 5 s. */
+/** The length of a run with compaction. Only records below a checkpoint are compacted; the first comes after 5 s. */
 const COMPACTION_MS = 6_000;
-/** Segments roll after a second at the earliest, and only then can they leave the disk. */
+/** The minimum length of a run with tiering. A segment can only leave the disk once it rolls, after 1 s or more. */
 const TIERING_MS = 3_000;
 /** About what a change of the voters takes, with its rolling restart. */
 const VOTER_CHANGE_MS = 4_000;
@@ -54,14 +54,14 @@ const COMMON_TRIGGERS: readonly Trigger[] = [
   'isrGrown',
 ];
 
-/** One way. `cluster.round.trip.ms` allows no more than twice this. */
+/** The one-way delay between distant racks. `cluster.round.trip.ms` allows no more than twice this. */
 const DISTANT_MS = 200;
 
 export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
   const prng = new Prng(seed).split(`swarm/${name}`);
   const profile = PROFILES[name];
   const workloads = drawWorkloads(prng, profile);
-  // Their checkers measure locks and timeouts to a few milliseconds.
+  // The checkers of these workloads measure locks and timeouts to a few milliseconds.
   const isTimed = workloads.includes('transactions') || workloads.includes('queues');
   const kinds = profile.kinds.filter((kind) => {
     if (kind === 'slowCpu' || kind === 'rollingUpgrade') return !isTimed;
@@ -113,7 +113,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
   const damage = damagesTwo ? { damagedMax: 2 } : {};
   const isSettled = prng.split('settled').chance(profile.settled ?? 0);
-  // A smaller journal is full most of the time, and the logs then sync their own files.
+  // Use 128 KiB or more: a smaller journal is mostly full, and logs then sync their own files.
   const journal = isSettled && { 'log.young.bytes.max': String(prng.pick([128, 32_768]) * KIB) };
   const undo = {
     'deleted.topic.retention.ms': String(
@@ -157,7 +157,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       ...((hasArchive || isDistant) &&
         distance && { 'cluster.round.trip.ms': String(2 * distance.rackDistanceMs) }),
     },
-    // Timestamps far from now are refused or start new segments, and neither leaves a tail.
+    // Old timestamps are refused or roll segments, so no records would stay only in the journal.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: isQuiet ? 0 : prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, ...distance, steps }),
@@ -173,7 +173,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   return sites ? withSites(sites, plan) : plan;
 }
 
-/** Adds a restart too, because the other steps may have none. The load is light, because runs wait for DNS. */
+/** Adds IP address changes to a plan, and a restart to cause them. It lowers the load, because runs wait for DNS. */
 function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
   const restart: Step = {
     kind: prng.pick(['kill', 'silentPowerCut', 'powerCutAll', 'rollingRestart']),
@@ -183,7 +183,7 @@ function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
     seed: prng.uint32(),
   };
   const addresses = {
-    // A long TTL makes a long run.
+    // A long TTL is rare, because it makes the run long.
     ttlMs: prng.chance(0.05) ? 30_000 : prng.pick([1_000, 5_000]),
     changeChance: prng.pick([0.7, 1, 1]),
     reuseChance: prng.pick([0, 0.5, 1]),
@@ -204,7 +204,7 @@ export function drawReplicatedTopic(
   }: Pick<SwarmPlan, 'brokers' | 'steps' | 'damagedMax' | 'rackDistanceMs'>,
 ): TopicPlan {
   if (rackDistanceMs !== undefined) {
-    // The number of replicas alone would often let one rack acknowledge.
+    // Keep min.insync.replicas low, so that only the rack rule stops one rack from acknowledging.
     const topic = drawTopic(prng);
     const config = { ...topic.config, 'min.insync.replicas': prng.pick([1, 1, 2]) };
     return { partitions: topic.partitions, replicationFactor: prng.integer(MIN_RACKS, 4), config };
@@ -222,14 +222,14 @@ export function drawReplicatedTopic(
 }
 
 function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
-  // A workload with a stream of its own leaves the rest of each plan as it is.
+  // These workloads draw from their own random streams, so they do not change the rest of a plan.
   const drawn = WORKLOADS.filter((each) =>
     (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive', 'quiet'].includes(each)
       ? prng.split(each)
       : prng
     ).chance(profile.workloads[each] ?? 0),
   );
-  // These take the most time, so most runs have at most one of them.
+  // These workloads take the most time, so most runs have at most one of them.
   const large: WorkloadName[] = drawn.filter((each) =>
     ['transactions', 'queues', 'mqtt'].includes(each),
   );
@@ -271,14 +271,14 @@ function drawSteps(
   );
   const aimed = triggers.map((trigger) => ({
     ...draw(prng.pick(prng.chance(0.7) ? sudden : faults)),
-    // Most of these moments are caused by another step.
+    // Wait for the trigger from the time of another step, because steps cause most triggers.
     atMs: prng.pick(timed).atMs,
     trigger,
   }));
   return [...timed, ...aimed].sort((one, other) => one.atMs - other.atMs);
 }
 
-/** One or two changes, which take seconds. Some of the other faults are repeated later, or aimed at a change. */
+/** Draws one or two voter changes. They take seconds, so some faults are repeated later or aimed at a change. */
 function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
   const copy = (step: Step): Step => ({ ...step, seed: prng.uint32() });
   const changes = [0, VOTER_CHANGE_MS].slice(0, prng.integer(1, 2)).map((afterMs): Step => {
@@ -301,7 +301,7 @@ function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
   ];
 }
 
-/** Moves begin at any time, or with a fault and on its node. Some faults are repeated, aimed at their moments. */
+/** Draws replica moves, at any time or on the node of a fault. Some faults are repeated at the stages of a move. */
 function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Step[] {
   const faults = others.filter(({ kind }) => categoryOf(kind) === 'fault');
   const moves = Array.from({ length: prng.integer(1, 4) }, (): Step => {
@@ -375,7 +375,7 @@ const drawArchiveSettings = (prng: Prng): Record<string, string> => ({
   'log.retention.check.interval.ms': '200',
 });
 
-/** A run in mode `auto` takes several seconds longer. */
+/** Draws the balancer's settings. The mode `auto` is rare, because it makes a run several seconds longer. */
 const drawBalancer = (prng: Prng): Record<string, string> => ({
   'balancer.mode': prng.chance(0.15) ? 'auto' : prng.pick(['suggest', 'off']),
   'balancer.lost.broker.delay.ms': String(prng.pick([1_000, 1_000, 900_000])),

@@ -43,7 +43,7 @@ export type ProfileName =
 
 export interface Profile {
   readonly description: string;
-  /** Each seed enables a few of them. */
+  /** The kinds of faults and operations that this profile allows. Each seed enables a few of them. */
   readonly kinds: readonly StepKind[];
   /** The chance that a run has each workload. `http` brings `transactions` and `queues` with it. */
   readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
@@ -274,14 +274,14 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     ...ZONES,
     description: 'the same at the longest supported round trip, 400 ms',
     isDistant: true,
-    // Nothing notices a fault in less than a few round trips.
+    // The run is long, because noticing a fault takes several slow round trips.
     durationMs: 10_000,
   },
   sites: {
     description:
       'two clusters with a mirror: switches, failovers and rejoins, under faults at both',
     kinds: [
-      // The model compares the time of a moment with those of acknowledgements.
+      // No clock jumps: the model compares a mirror's failover time with acknowledgement times.
       ...OUTAGES.filter((kind) => kind !== 'clockJump' && kind !== 'permanentOneWay'),
       'slowDisk',
       'hungDisk',

@@ -68,7 +68,7 @@ interface Tokens {
   readonly replaced?: readonly string[];
 }
 
-/** Returns the first result that is not final yet, and throws if one is wrong. */
+/** Verifies receipts. Returns the first result that is not final yet, and throws if one is wrong. */
 export async function verify(
   { client, cluster, world }: Swarm,
   { kept, replaced }: Tokens,
@@ -102,7 +102,7 @@ export async function verify(
   return open[0];
 }
 
-/** The verification may find damage, which must then be repaired. */
+/** Verifies receipts until all results are final. An attempt may find damage, which must be repaired first. */
 export async function verifyAtEnd(swarm: Swarm, tokens: Tokens): Promise<void> {
   const { world } = swarm;
   const endMs = world.nowMs + WITHIN_MS;

@@ -13,6 +13,6 @@ export interface Recording {
   readonly records: readonly (Place & { readonly value: string | null })[];
   /** The offsets of the group `readers`. */
   readonly committed?: readonly Place[];
-  /** It uses transactions, so nodes of the previous feature level would refuse it. */
+  /** True if the recording uses transactions, so that nodes of the previous feature level would refuse it. */
   readonly hasDelivery?: boolean;
 }

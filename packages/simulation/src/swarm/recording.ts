@@ -49,7 +49,7 @@ export async function disturbFirstStart(world: World, cluster: SwarmCluster): Pr
   await cluster.untilReady(cluster.members);
 }
 
-/** A recording may have a move that its limit keeps running. */
+/** Lifts the rate limits until the cluster is healthy, because a recording may contain a throttled move. */
 export async function finishRecordedMoves(swarm: Swarm): Promise<void> {
   const stopLifting = liftLimits(swarm);
   await swarm.cluster.untilWhole();

@@ -58,7 +58,7 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
     );
     await plain?.stop();
     const extents = await topics.check(plain && ((topic) => plain.readAll(topic)));
-    // Reading may have found damage.
+    // The reads may have uncovered damage, so wait for its repair.
     await cluster.untilWhole();
     for (const [topic, all] of extents)
       report(all.flatMap((extent) => differences(swarm, topic, extent)));
@@ -71,7 +71,7 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
     for (const { id: topicId, deletion } of cluster.image.hiddenTopics.values()) {
       if (!topics.deletedIds.has(topicId)) continue;
       await client.admin.purgeTopic(deletion.name, { topicId }).catch((error: unknown) => {
-        // Its time may just have run out.
+        // The hidden topic may just have expired and been purged by the cluster.
         if (!cluster.image.deletedTopics.has(topicId)) throw error;
       });
     }

@@ -11,7 +11,7 @@ import { bootActor, stageOf } from '../workloads/stage.ts';
 import type { Swarm } from './steps/step-context.ts';
 
 const USERS = ['ann', 'bob'];
-/** The interval at which nodes look at their sessions, and the drift of their clocks. */
+/** The extra time that a revocation may take, for the interval of the nodes' session checks and for clock drift. */
 const SLACK_MS = 300;
 
 export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> {
@@ -33,7 +33,7 @@ export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> 
 
   const served = new Set<string>();
   let isOver = false;
-  /** Its clients go on with an old password for a while. */
+  /** Runs a user's clients. After a password change, they keep using the old password for a while. */
   const runUser = async (username: string): Promise<void> => {
     const account = { username, password: defined(operator.passwords.get(username), 'a password') };
     const onServed = (way: Way, since: number): void => {

@@ -20,13 +20,13 @@ const RESTART_MS = 300;
 /** After this many failed starts on a damaged disk that works, an operator gives the node an empty one. */
 const STARTS_MAX = 3;
 const OLD_FEATURES = new Map([[METADATA_VERSION, { min: 0, max: TRANSACTIONS_LEVEL - 1 }]]);
-/** Nothing of a recorded cluster may expire. */
+/** Settings for a cluster that starts on recorded data directories, whose old records must not expire. */
 const RECORDED_SETTINGS = {
   'cluster.id': 'test-cluster',
   'log.retention.ms': '-1',
   'offsets.retention.minutes': String(2 ** 31 - 1),
 };
-/** The topics of the other workloads are not recorded. */
+/** Matches the partitions whose batches `LogRecorder` keeps. It excludes the workloads that do not need them. */
 const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|quiet|copy-)/;
 
 export class SwarmCluster extends CheckedCluster {
@@ -40,13 +40,13 @@ export class SwarmCluster extends CheckedCluster {
   readonly outdated: Set<number>;
   /** Brokers that are down for good, unless the cluster turns out to need them. */
   readonly dead: Set<number> = new Set();
-  /** Those of them that a leader has asked for in its log. */
+  /** The dead brokers for which a leader has logged that it waits. */
   readonly requested: Set<number> = new Set();
-  /** Partitions whose last move had a limit and an unknown outcome. It may start until another one succeeds. */
+  /** Partitions with a throttled move whose outcome is unknown. It may still start, until a later move succeeds. */
   readonly unsureLimits: Set<string> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
-  /** Undefined: the cluster has no store. */
+  /** The checker of the object store, or undefined if the cluster has no store. */
   readonly archive: ArchiveChecker | undefined;
   readonly #plan: SwarmPlan;
   readonly #racks: RackChecker | undefined;

@@ -56,9 +56,9 @@ export const OPERATIONS = [
   'rollingRestart',
   'rollingUpgrade',
 ] as const;
-/** Admin operations too, but with a chance of their own: see `Profile.voterChanges`. */
+/** Admin operations that change the voters. They are drawn separately, with `Profile.voterChanges`. */
 export const VOTER_CHANGES = ['addVoter', 'removeVoter'] as const;
-/** The same; see `Profile.moves`. */
+/** Admin operations that move replicas. They are drawn separately, with `Profile.moves`. */
 export const MOVE_STEPS = [
   'move',
   'redirectMove',
@@ -138,10 +138,10 @@ export type WorkloadName = (typeof WORKLOADS)[number];
 /** A fault or an admin operation. Steps may overlap. */
 export interface Step {
   readonly kind: StepKind;
-  /** From the start of the workloads. */
+  /** When the step begins, counted from the start of the workloads. */
   readonly atMs: number;
   readonly lastsMs: number;
-  /** A number is taken modulo the number of nodes. `leader`: of some partition. */
+  /** The node that the step hits. A number is taken modulo the node count; `leader` is that of any partition. */
   readonly node: number | 'leader' | 'controller';
   /** From `atMs` on the step waits for this moment, and hits the node that it concerns. */
   readonly trigger?: Trigger;
@@ -155,10 +155,10 @@ export interface Step {
   };
 }
 
-/** The first three begin with a step of the operator, and the others when a topic enters them. */
+/** The phases of a two-site round. The operator begins the first three; a mirrored topic enters the others. */
 export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
 
-/** The applications work at one site, the other takes over, and the first rejoins. After a drill, the other rejoins. */
+/** One change of sites: the standby takes over, and the old site rejoins. After a drill, the standby itself rejoins. */
 export interface Round {
   readonly kind: 'switch' | 'failover' | 'drill';
   readonly loadMs: number;
@@ -213,21 +213,21 @@ export interface SwarmPlan extends Layout {
   /** The size of clock jumps. */
   readonly clockJumpMs: number;
   readonly snapshotEntries: number;
-  /** Of all nodes. */
+  /** The broker settings that all nodes get. */
   readonly settings: Readonly<Record<string, string>>;
   /** What the workloads `sdk` and `kafka` write to `topics`. */
   readonly load: LoadPlan;
   readonly topics: readonly TopicPlan[];
-  /** At most one of `transactions`, `queues` and `mqtt`: the checkers of the first two expect only their own records. */
+  /** The workloads to run. A plan has at most one of `transactions`, `queues` and `mqtt`, unless it has `http`. */
   readonly workloads: readonly WorkloadName[];
   readonly steps: readonly Step[];
   /** How many nodes the faults may damage. Default: 1. */
   readonly damagedMax?: number;
   /** At the end, the directories of damaged nodes are checked too, and all nodes must stop cleanly. */
   readonly isInspected?: boolean;
-  /** The steps begin when the logs are no longer journal-backed, so that their segments have tails. Default: false. */
+  /** Whether the steps wait until logs have their own files, so that faults hit buffered appends. Default: false. */
   readonly isSettled?: boolean;
-  /** The nodes start on recorded data directories: which ones, modulo their number. Needs `RECORDED_LAYOUT`. */
+  /** Which recorded data directories the nodes start on, modulo their count. It needs `RECORDED_LAYOUT`. */
   readonly recording?: number;
   /** The nodes are in `RACKS`, with this delay each way between two racks. Default: there are no racks. */
   readonly rackDistanceMs?: number;
@@ -244,7 +244,7 @@ export const rackOf = (id: number): string => `rack-${id % RACKS.length}`;
 /** No topic of a plan with racks has a lower `min.insync.racks`. */
 export const MIN_RACKS = 2;
 
-/** Smallest first. */
+/** The cluster layouts that plans are drawn from, smallest first. */
 export const LAYOUTS: readonly Layout[] = [
   { nodes: 3, brokers: 3, voters: 3 },
   { nodes: 5, brokers: 3, voters: 3 },
@@ -257,7 +257,7 @@ export const LAYOUTS: readonly Layout[] = [
 
 /** Any two of these nodes are a minority. */
 export const FIVE_NODES: Layout = { nodes: 5, brokers: 5, voters: 5 };
-/** The recordings are from the nodes 1 to 3. */
+/** The layout for upgrade runs, in which nodes 1 to 3 get the recorded data directories. */
 export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
 
 export const isDamage = (kind: StepKind): boolean =>

@@ -97,7 +97,7 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   if (plan.isSettled === true) await world.sleep(YOUNG_MS);
   world.note('phase', 'scenario', 'the steps begin');
   await runSteps(swarm, moments);
-  // Older nodes refuse all devices, and make no points.
+  // Nodes of the older version refuse MQTT devices and create no restore points, so upgrade them.
   if (plan.workloads.includes('mqtt') || archive !== undefined) await cluster.finishUpgrade();
   await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');

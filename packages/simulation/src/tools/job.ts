@@ -20,13 +20,13 @@ export interface Job {
   readonly mutation?: string | undefined;
   /** Replaces the plan that the seed would draw. */
   readonly plan?: unknown;
-  /** Default: a short one, and only if the run fails. */
+  /** Which transcript to return. Default: a short one, and only if the run fails. */
   readonly transcript?: 'short' | 'full' | undefined;
   /** Whether to count error codes and transitions. Default: false. */
   readonly hasCoverage?: boolean;
 }
 
-/** Has either figures or a failure. */
+/** The result of one job. It has either `figures` or a `failure`. */
 export interface Outcome {
   readonly figures?: RunFigures;
   readonly failure?: { readonly message: string; readonly stack: string };

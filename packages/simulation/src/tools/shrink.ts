@@ -43,7 +43,7 @@ export function shorter<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
 export const lower = (count: number): number[] =>
   Array.from({ length: count - 1 }, (_, at) => at + 1);
 
-/** What two failures of one checker have in common: its name, or else the first sentence without numbers. */
+/** Identifies the checker behind a failure message: by its name, or else by the first sentence without numbers. */
 export function checkerOf(message: string): string {
   const [line = ''] = message.replace(/^seed .*? ms: (\d+ anomalies:\s+)?/, '').split('\n');
   const name = /^(?:[A-Z]\d|[a-z-]+|[A-Z]\d [a-z-]+)(?=:)/.exec(line)?.[0];

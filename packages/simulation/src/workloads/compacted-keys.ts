@@ -35,7 +35,7 @@ export class CompactedKeys {
   /** The tokens of all acknowledged records, if the producer has the option `receiptTokens`. */
   readonly tokens: string[] = [];
   sent = 0;
-  /** How often a checked replica had gaps. */
+  /** How many replica checks have found offset gaps, which show that compaction has run. */
   compacted = 0;
 
   constructor(world: World, prng: Prng) {
@@ -50,7 +50,7 @@ export class CompactedKeys {
     );
   }
 
-  /** Until all brokers are known to support compaction, it is refused. */
+  /** Creates the topic, with retries: it is refused until all brokers are known to support compaction. */
   async createTopic(client: Relevo, settings: Record<string, number> = {}): Promise<void> {
     const prng = this.#prng;
     const config = {

@@ -41,7 +41,7 @@ export interface ForgeriesOptions {
 
 const CLUSTER = 'simulated';
 const TERM_MAX = 2 ** 31 - 1;
-/** How far one message can be ahead of the current term. */
+/** The range by which a forged message's term is ahead of the current term. */
 const CLIMB_MIN = 2 ** 16;
 const CLIMB_MAX = 2 ** 24 - 1;
 const CLIMB_CHANCE = 0.3;
@@ -173,10 +173,7 @@ export class Forgeries {
     return forgery('bidi', RaftService.peer.path, RaftMessageCodec.encode(message));
   }
 
-  /**
-   * A message that is possible by itself, but many of which would use up all terms; or a new
-   * leader's claim that more is committed than exists.
-   */
+  /** Forges a valid message with a far higher term, to use up terms, or a heartbeat with an impossible commit index. */
   #climb(): Forgery {
     const prng = this.#prng;
     const to = prng.integer(0, 2);

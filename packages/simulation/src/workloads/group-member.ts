@@ -18,9 +18,9 @@ export interface GroupMemberOptions {
   readonly ledger: GroupLedger;
   /** Longest time to process a record. */
   readonly workMs: number;
-  /** Whether the instances keep their places over restarts. */
+  /** Whether the members are static: they have an instance id, and keep their partitions across restarts. */
   readonly isStatic: boolean;
-  /** Whether no record may be repeated without need. */
+  /** True if the run has no crashes or cuts, so that no record may be processed twice without need. */
   readonly isGentle: boolean;
 }
 
@@ -28,9 +28,9 @@ export interface GroupMemberOptions {
 export interface GroupInstance {
   readonly name: string;
   readonly process: SimulatedProcess;
-  /** Undefined while it is not in the group. */
+  /** The partitions assigned to this member, or undefined while it is not in the group. */
   readonly partitions: readonly number[] | undefined;
-  /** How often it was stopped while it had a record that does not count as processed. */
+  /** How often this member was stopped in the middle of a record, which may then be delivered again. */
   readonly left: number;
   boot(): void;
   /** SIGTERM: leaves the group, and ends. */
@@ -49,7 +49,7 @@ export class GroupMember implements GroupInstance {
   #consumer: GroupConsumer<string | null, string | null> | undefined;
   #client: Relevo | undefined;
   #isInLoop = false;
-  /** How often it was stopped while a loop had a record. That one does not count as processed. */
+  /** How often this member was stopped in the middle of a record, which may then be delivered again. */
   left = 0;
 
   constructor(name: string, world: World, options: GroupMemberOptions) {
@@ -63,7 +63,7 @@ export class GroupMember implements GroupInstance {
     return this.#world.process(this.name);
   }
 
-  /** Undefined while it has no consumer. */
+  /** The partitions assigned to this member, or undefined while it has no consumer. */
   get partitions(): readonly number[] | undefined {
     return this.#consumer?.assignment().map(({ partition }) => partition);
   }
@@ -78,7 +78,6 @@ export class GroupMember implements GroupInstance {
     });
   }
 
-  /** SIGTERM: leaves the group, and ends. */
   async stop(): Promise<void> {
     if (this.#isInLoop) this.left++;
     await this.#consumer?.close();
@@ -130,7 +129,7 @@ export class GroupMember implements GroupInstance {
       ledger.processed(numbered);
     };
     if (style === 'run') {
-      // When a partition moves, records are repeated that had overtaken others with another key.
+      // Concurrency by key lets records overtake others, and a rebalance then repeats them.
       const by = this.#options.isGentle
         ? 'partition'
         : this.#prng.pick(['key', 'partition'] as const);

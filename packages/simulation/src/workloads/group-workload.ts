@@ -13,7 +13,7 @@ const WITHIN_MS = 120_000;
 
 interface GroupOptions extends Omit<GroupMemberOptions, 'ledger' | 'isStatic'> {
   readonly partitions: number;
-  /** Each key has its own producer. */
+  /** The number of record keys. Each has its own producer. */
   readonly keys: number;
   /** Some members, or all, speak the Kafka protocol. */
   readonly speaksKafka: boolean;
@@ -22,7 +22,7 @@ interface GroupOptions extends Omit<GroupMemberOptions, 'ledger' | 'isStatic'> {
 export class GroupWorkload {
   readonly ledger: GroupLedger;
   readonly members: GroupInstance[] = [];
-  /** Acknowledged records. */
+  /** The number of records that the producers have had acknowledged. */
   sent = 0;
   readonly #world: World;
   readonly #prng: Prng;
@@ -67,7 +67,7 @@ export class GroupWorkload {
         this.sent++;
         number++;
       } catch (error) {
-        // It is sent again, so this number may be in the log twice.
+        // The record is sent again, so its number may be in the log twice.
         if (!(error instanceof RelevoError)) throw error;
       }
       await this.#world.sleep(prng.exponential(200));

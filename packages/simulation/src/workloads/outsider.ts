@@ -20,11 +20,11 @@ import type { Rig } from './rig.ts';
 const PAUSE_MS = 40;
 /** A stream that is still open after this time was accepted. */
 const ENDED_WITHIN_MS = 60_000;
-/** More terms than a run has elections. */
+/** The highest term that a run may reach. Real elections stay far below it. */
 const TERMS_MAX = 10_000;
 /** How far an outsider may raise the term of a cluster without a secret during a run. */
 const OPEN_TERMS_MAX = 100_000;
-/** A frozen node does not answer. */
+/** The deadline of a forged call, which is needed because a frozen node does not answer. */
 const CALL_MS = 5_000;
 /** At most this many overheard streams are kept. */
 const OVERHEARD_MAX = 50;
@@ -179,7 +179,7 @@ class Outsider {
         );
         return;
       }
-      // Members open a stream for every call.
+      // Open a stream even for a unary method, as the cluster's own nodes do.
       const stream = channel.open(asStream(method), {
         onMessage: () => undefined,
         onEnd: resolve,
@@ -209,7 +209,7 @@ const asStream = (
   method: Method<Uint8Array, Uint8Array>,
 ): Method<Uint8Array, Uint8Array, 'bidi'> => ({ ...method, kind: 'bidi' satisfies MethodKind });
 
-/** Also true if the node has no such service, or if the connection was missing or broke. */
+/** Whether a forged call was refused. A missing service, or a missing or broken connection, counts too. */
 function isRefusal(error: RpcError | undefined): boolean {
   if (error === undefined) return false;
   if (error.code !== undefined) return error.code === 'CLUSTER_AUTHORIZATION_FAILED';

@@ -17,7 +17,7 @@ import { idOf } from './workload.ts';
 const HELD_MS = 2_000;
 const PAUSE_MS = 200;
 const CALL_WITHIN_MS = 60_000;
-/** A restarted broker may not know the topic yet, or retention may overtake a call. */
+/** The limit on attempts to read a topic. A restarted broker may not know it yet, or retention may overtake a call. */
 const CALLS_MAX = 20;
 
 export interface PlainReaderOptions {

@@ -18,14 +18,14 @@ const keptOf = ({ value, leaderEpoch }: ConsumedRecord<DefaultData, DefaultData>
 });
 
 export class RewindingReader {
-  /** By offset. */
+  /** The records that the reader has kept, indexed by offset. */
   readonly records: Kept[] = [];
   truncations = 0;
   readonly #rig: Rig;
   readonly #topic: string;
   readonly #consumer: Consumer;
 
-  /** The topic has one partition. */
+  /** Starts reading `topic`, which must have exactly one partition. */
   constructor(rig: Rig, topic: string, prng: Prng) {
     this.#rig = rig;
     this.#topic = topic;

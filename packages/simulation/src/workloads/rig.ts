@@ -22,7 +22,7 @@ interface Script {
   readonly start: (options?: CheckedOptions) => Promise<Rig>;
 }
 
-/** `name`: of the script's stream of random numbers. */
+/** Makes a scenario from a script. `name` selects the script's stream of random numbers. */
 export const scripted =
   (
     name: string,

@@ -11,7 +11,7 @@ import { KAFKA_SETTINGS, KafkaClients } from './kafka/kafka-clients.ts';
 
 const DAY_MS = 86_400_000;
 export const SESSION_TIMEOUT_MS = 2_000;
-/** Of producers and transactional ids, in the runs in which they expire. */
+/** The expiration of producer ids and transactional ids, in the runs that let them expire. */
 export const EXPIRATION_MS = 1_200;
 
 export interface Stage {
@@ -75,7 +75,7 @@ export async function untilDone(
 /** One incarnation of a client's process. */
 export interface Actor<On extends Stage = Stage> {
   readonly stage: On;
-  /** The same in all incarnations. */
+  /** The name of the client's process, which stays the same across restarts. */
   readonly name: string;
   readonly ports: Ports;
   readonly prng: Prng;

@@ -6,7 +6,7 @@ const DAY_MS = 24 * HOUR_MS;
 const KIB = 1024;
 
 export interface TopicPlan {
-  /** Default: a new one. */
+  /** The topic's name. Default: a generated one. */
   readonly name?: string;
   readonly partitions: number;
   /** Default: 3. */
@@ -23,7 +23,7 @@ export interface LoadPlan {
   /** Records may have timestamps this many ms in the past; negative: in the future. */
   readonly oldestMs: number;
   readonly follows: boolean;
-  /** Of the memory of the SDK's producers. Default: those of the SDK. */
+  /** The memory limits of the SDK's producers. Default: the SDK's own. */
   readonly limits?: Readonly<Record<'batchBytes' | 'maxRecordBytes' | 'bufferBytes', number>>;
 }
 

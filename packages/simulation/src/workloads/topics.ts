@@ -21,7 +21,7 @@ import type { LoadPlan, TopicPlan } from './topic-plan.ts';
 import { idOf, padded } from './workload.ts';
 
 const PARTITIONS_MAX = 5;
-/** Clients of the Kafka protocol do not learn for certain that a topic is deleted. */
+/** The longest delivery timeout of Kafka producers, which never learn for certain that a topic is deleted. */
 const KAFKA_DELIVERY_MAX_MS = 30_000;
 
 export interface Topic {
@@ -31,7 +31,7 @@ export interface Topic {
   /** The shortest retention that the topic has had. */
   readonly retained: { bytes: boolean; ms: number };
   partitions: number;
-  /** Retention may delete its records. */
+  /** True if retention may delete records of this topic. */
   isTrimmed: boolean;
   /** Being deleted: no longer written to or checked. */
   isBeingDeleted: boolean;
@@ -124,7 +124,7 @@ export class Topics {
     return this.#attempt('delete', deleting, () => this.deletedIds.add(topic.topicId));
   }
 
-  /** After a failure the topic may have the new partition. Then nothing is sent to it. */
+  /** Adds a partition. After a failed call the partition may exist anyway, but nothing is sent to it. */
   async #grow(topic: Topic): Promise<void> {
     const total = topic.partitions + 1;
     if (total > PARTITIONS_MAX) return;
@@ -135,7 +135,7 @@ export class Topics {
   #alter(topic: Topic): Promise<void> {
     const { client, prng } = this.#options;
     const set = drawAlteration(prng);
-    // May apply from now on, even before the call returns.
+    // The new retention may apply from now on, even before the call returns.
     topic.isTrimmed ||= 'retention.bytes' in set || 'retention.ms' in set;
     topic.retained.bytes ||= 'retention.bytes' in set;
     topic.retained.ms = Math.min(topic.retained.ms, set['retention.ms'] ?? Infinity);

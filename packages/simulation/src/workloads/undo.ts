@@ -37,7 +37,7 @@ interface ModelTopic {
   readonly setting: string;
   name: string;
   isHidden: boolean;
-  /** The values in the order of their writes. False: its outcome is unknown. */
+  /** The written values in order, each with whether it was acknowledged. False means an unknown outcome. */
   readonly values: Map<string, boolean>;
   readonly group: Progress;
   readonly queue: Progress;
@@ -60,7 +60,7 @@ export class UndoWorkload {
   readonly #producer: Producer;
   readonly #topics = new Set<ModelTopic>();
   #producerId: number | undefined;
-  /** Of all numbered records, so that their headers do not tell them from repeats. */
+  /** The one timestamp of all records with sequence numbers, so that their headers look like those of retries. */
   #timestampMs: number | undefined;
   #count = 0;
 

@@ -19,7 +19,7 @@ export class WrittenTopic {
   readonly name: string;
   readonly #rig: Rig;
   readonly #producer: Producer;
-  /** By partition and offset. */
+  /** The acknowledged records, indexed by partition and offset. */
   readonly #written: Written[][] = [];
   #sent = 0;
 
@@ -83,7 +83,7 @@ export class WrittenTopic {
     });
   }
 
-  /** The same for all partitions, while they grow. The returned function waits until all is read. */
+  /** Reads and checks all partitions while they grow. The returned function waits until all is read. */
   follow(): () => Promise<void> {
     const { client, cluster, world } = this.#rig;
     const consumer = client.consumer({ topics: [this.name], from: 'earliest', maxWaitMs: 200 });
@@ -127,7 +127,7 @@ export class WrittenTopic {
     const place = this.#place(partition, offset);
     check(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
     const wanted = this.#written[partition]?.[offset];
-    // Undefined: its acknowledgement has not arrived yet.
+    // `wanted` is undefined if the record's acknowledgement has not arrived yet.
     if (
       wanted === undefined ||
       (wanted.value === String(value) && wanted.leaderEpoch === leaderEpoch)

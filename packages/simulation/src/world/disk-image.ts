@@ -69,7 +69,7 @@ export class DirectoryNode {
   visible: Map<string, TreeNode> = new Map();
   readonly durable: Map<string, TreeNode> = new Map();
   readonly pending: Set<NameChange> = new Set();
-  /** Per name, the last change on stable storage. An older one must not undo it. */
+  /** The number of the last durable change of each name. An older change must not undo it. */
   readonly applied: Map<string, number> = new Map();
 }
 
@@ -156,7 +156,7 @@ export class DiskImage {
     for (const change of [...directory.pending]) if (change.sequence <= upTo) settle(change, true);
   }
 
-  /** Unsynced changes of names. */
+  /** The number of creations, renames and removals that are not synced yet. */
   get pendingNames(): number {
     return this.#pendingNames().length;
   }
@@ -172,7 +172,7 @@ export class DiskImage {
     makeVisible(this.#root);
   }
 
-  /** A power cut. */
+  /** Simulates a power cut, and returns what it did to the unsynced changes. */
   crash(prng: Prng): CrashMode {
     const mode = prng.pick<CrashMode>(['keepAll', 'loseAll', 'loseAll', 'keepPrefix', 'keepSome']);
     const changes = this.#pendingNames();

@@ -37,7 +37,7 @@ interface Target {
   readonly keys: readonly string[];
 }
 
-/** Asynchronous calls and writes. Synchronous reads stay, for source maps and module loading. */
+/** The `fs` functions that simulated code may not call. Synchronous reads are allowed, for source maps and modules. */
 const FS_KEYS = [
   ...['open', 'read', 'write', 'readFile', 'writeFile', 'appendFile', 'fsync', 'fdatasync'],
   ...['stat', 'readdir', 'mkdir', 'rename', 'rm', 'unlink', 'access', 'copyFile', 'truncate'],

@@ -7,7 +7,7 @@
 import { installHostGuards, uninstallHostGuards, withoutHost } from './host-guards.ts';
 import type { Scheduler } from './scheduler.ts';
 
-// Taken before any stub is installed.
+// The real `setImmediate`, saved before the guards against real timers are installed.
 const hostTurn: (run: () => void) => unknown = setImmediate;
 const hostNowMs: () => number = performance.now.bind(performance);
 
@@ -18,7 +18,7 @@ export const EVENTS_PER_INSTANT_MAX = 1_000_000;
 
 type Drain = () => void;
 
-/** Must be called from a turn of the host's loop, not from a microtask. */
+/** Returns Node's function that runs all microtasks, if it works. Do not call this from a microtask. */
 function findDrain(): Drain | undefined {
   const { _tickCallback: drain } = process as unknown as { _tickCallback?: Drain };
   if (typeof drain !== 'function') return undefined;

@@ -57,7 +57,7 @@ function hashOf(packet: Packet): number {
 
 /** The owner of a connection end: the client's channel or the server's session. */
 export interface PacketHandler {
-  /** Only a gRPC server has them. */
+  /** The calls that keep this connection open while its peer is silent. Only a gRPC server has them. */
   readonly holds?: ConnectionHolds;
   onPacket(packet: Packet): void;
   /** Called once when the connection is lost. */
@@ -67,7 +67,7 @@ export interface PacketHandler {
 /** Extra delays for the connections that call one method, so that others overtake them. */
 interface Hiccups {
   readonly path: string;
-  /** Per packet. */
+  /** The probability that a packet gets the extra delay. */
   readonly chance: number;
   readonly maxMs: number;
 }
@@ -76,7 +76,7 @@ export interface LinkProfile {
   readonly hiccups?: Hiccups;
   /** The minimum delay, one way. */
   readonly minMs: number;
-  /** The mean of the exponentially distributed delay that is added to it. */
+  /** The mean of the exponentially distributed delay that is added to `minMs`. */
   readonly meanMs: number;
   /** How often a packet is up to `tailMs` late, as after a loss and its retransmission. */
   readonly tailChance: number;
@@ -243,7 +243,7 @@ export class Lane {
 
 export class ConnectionEnd {
   readonly owner: EventOwner;
-  /** `broker-1→broker-2`: the owner of the events, and the peer. */
+  /** The name in traces, as in `broker-1<broker-2`: the owner of this end, then its peer. */
   readonly label: string;
   readonly #connection: Connection;
   handler: PacketHandler | undefined;

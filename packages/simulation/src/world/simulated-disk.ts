@@ -20,7 +20,7 @@ export interface DiskFault {
   readonly path?: RegExp;
   /** Default: IO. */
   readonly code?: DiskErrorCode;
-  /** How often it happens. Default: once. */
+  /** How many matching operations fail. Default: 1. */
   readonly times?: number;
 }
 
@@ -45,14 +45,14 @@ export const DEFAULT_DISK_LATENCY: DiskLatency = {
 
 export interface SimulatedDiskOptions {
   readonly prng: Prng;
-  /** Without one, asynchronous work is done when the call returns, and takes no time. */
+  /** The scheduler that delays I/O. Without one, asynchronous work is done at the call, and takes no time. */
   readonly scheduler?: Scheduler;
   /** Name in the trace. Default: `disk`. */
   readonly name?: string;
   readonly latency?: DiskLatency;
   /** Default: 64 GiB. */
   readonly capacityBytes?: number;
-  /** See `DiskImage`. Default: false. */
+  /** Whether file names are case-insensitive, as on macOS and Windows. Default: false. */
   readonly ignoresCase?: boolean;
 }
 
@@ -73,9 +73,9 @@ export class SimulatedDisk implements PortedDisk {
   delaysWrites = false;
   capacityBytes: number;
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
-  /** For checkers. They get the path that the file was opened with, and must copy what they keep. */
+  /** Listeners for each write. They get the path that the file was opened with, and must copy what they keep. */
   readonly writeListeners: Set<(path: string, bytes: Uint8Array) => void> = new Set();
-  /** The open files with appends that are announced, but not written. Listeners get the announcement. */
+  /** The open files with buffered appends, which `writeListeners` have seen but which are not written yet. */
   readonly tails: Set<DiskFile> = new Set();
   /** Called before each operation, with the error that it is going to fail with. */
   readonly operationListeners: Set<

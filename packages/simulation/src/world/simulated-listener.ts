@@ -97,7 +97,7 @@ class ServerSession implements PacketHandler {
   readonly #origin: CallContext['origin'];
   /** What has arrived for calls that are not admitted yet. */
   readonly #early = new Map<number, Packet[]>();
-  /** Those calls, and unary ones whose handlers are running. */
+  /** The stream ids of calls that are not admitted yet, and of unary calls whose handlers are running. */
   readonly #calls: Set<number> = new Set();
 
   constructor(listener: SimulatedListener, end: ConnectionEnd, peerAddress: string) {

@@ -4,7 +4,7 @@ import type { Counter, Gauge, Histogram, Measured, Metrics } from '@relevo/base/
 type Labels = Readonly<Record<string, string>>;
 
 export class SimulatedMetrics implements Metrics {
-  /** By `name{label="value",…}`. A histogram has its number of observations. */
+  /** The metrics' values by `name{label="value",…}`. A histogram has its number of observations. */
   readonly values: Map<string, number> = new Map();
   readonly #measures = new Map<string, () => readonly Measured[]>();
 

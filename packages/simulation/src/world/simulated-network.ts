@@ -15,7 +15,7 @@ import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-c
 
 /** The interval and the timeout of a ping together, in units of `keepaliveMs`. */
 const PAUSED_KEEPALIVES = 1.5;
-/** How often a server looks at a silent connection that its calls hold. */
+/** How often a server rechecks a silent connection that its calls keep open past the keepalive timeout. */
 const HOLD_CHECK_MS = 500;
 
 export const DEFAULT_LINK: LinkProfile = {
@@ -257,7 +257,7 @@ export class SimulatedNetwork {
     });
   }
 
-  /** Closes an end whose peer is still silent after the delay, and after all that its calls hold it for. */
+  /** Closes a connection end if its peer is still silent after the delay, once no call keeps it open any longer. */
   #closeIfSilent(end: ConnectionEnd, delayMs: number, isSilent: () => boolean): void {
     const facts = { kind: 'keepalive', target: end.label, owner: end.owner };
     const sinceMs = this.scheduler.nowMs;

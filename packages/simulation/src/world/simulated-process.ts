@@ -58,7 +58,7 @@ export const WALL_EPOCH_MS = 1_750_000_000_000;
 /** A timer can fire this much late. */
 const TIMER_SLACK_US = 500;
 
-/** Spoils what is given back, so that reading it later is noticed. */
+/** A memory pool that overwrites each returned buffer, so that a use after release is noticed. */
 const simulatedMemory: Memory = {
   take: (length) => new Uint8Array(length),
   give: (bytes) => void bytes.fill(0xdb),
@@ -87,7 +87,7 @@ export class SimulatedProcess {
     this.clock = clock;
   }
 
-  /** The latest incarnation. */
+  /** The latest incarnation of this process, which owns its events. */
   get owner(): EventOwner | undefined {
     return this.#owner;
   }
@@ -100,7 +100,7 @@ export class SimulatedProcess {
     return this.#owner?.paused ?? false;
   }
 
-  /** How many times it was booted. */
+  /** How many times this process has been booted. */
   get incarnation(): number {
     return this.#incarnation;
   }

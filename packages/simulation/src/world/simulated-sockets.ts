@@ -21,7 +21,7 @@ import type { SimulatedNetwork } from './simulated-network.ts';
 /** All packets of a connection belong to this stream. */
 const STREAM = 1;
 const PIECE_BYTES_MAX = 64 * 1024;
-/** How often bytes are cut anywhere, and how often they wait for those that follow. */
+/** The chances that sent bytes are split at a random position, and that received bytes wait to be merged. */
 const CUT_CHANCE = 0.1;
 const WAIT_CHANCE = 0.2;
 const WAIT_MAX_MS = 1;
@@ -32,7 +32,7 @@ const LOSS_CHANCE = 0.3;
 interface Place {
   readonly network: SimulatedNetwork;
   readonly host: NetworkHost;
-  /** Nothing happens after its end. */
+  /** The process that owns the sockets. They get no more events once it has ended. */
   readonly owner: EventOwner;
 }
 
@@ -192,7 +192,7 @@ class SimulatedSocket implements Socket, PacketHandler {
       return true;
     }
     for (const [at, bytes] of parts.entries()) {
-      // Not copied yet: so a sender that changes it before `onSent` is noticed.
+      // Do not copy the bytes yet, so that a sender that changes them before `onSent` is caught.
       this.#unsent.push({ bytes, onSent: at === parts.length - 1 ? onSent : undefined });
       this.#queuedBytes += bytes.length;
     }

@@ -39,13 +39,13 @@ export interface Outcome {
 export interface StoreFaults {
   /** The mean time of a request. */
   readonly latencyMs: number;
-  /** The request fails without an effect. */
+  /** The probability that a request fails without an effect. */
   readonly failureChance: number;
-  /** The request fails, but takes effect. Half of these do so only after the failure. */
+  /** The probability that a request fails but takes effect. Half of these do so only after the failure. */
   readonly lostAnswerChance: number;
-  /** The request succeeds late. */
+  /** The probability that a request succeeds late. */
   readonly stallChance: number;
-  /** A read returns one wrong bit. Default: 0. */
+  /** The probability that a read returns one wrong bit. Default: 0. */
   readonly garbleChance?: number;
   /** The limit of stalls and of late effects. */
   readonly lateMaxMs: number;

@@ -270,7 +270,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     const entry = { id, open, stream: stream as SimulatedStream<unknown, unknown> };
     if (this.#authorize === undefined) this.#send(entry);
     else {
-      // Not at once, because a login opens a stream of its own.
+      // Authorize in a later microtask, because a login opens a stream of its own.
       Promise.resolve(path)
         .then(this.#authorize)
         .then(

@@ -49,7 +49,6 @@ export class Trace {
   readonly #lines: (TraceLine | undefined)[] = [];
   #next = 0;
 
-  /** Events hashed so far. */
   get events(): number {
     return this.#events;
   }

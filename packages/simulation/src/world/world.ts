@@ -25,7 +25,7 @@ import type { NetworkOptions } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
 import { Trace } from './trace.ts';
 
-/** Deterministic, so the real one can be used. */
+/** The real HMAC, which a simulation can use because it is deterministic. */
 const hmacSha256: HmacSha256 = (key, bytes) => createHmac('sha256', key).update(bytes).digest();
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
@@ -89,7 +89,7 @@ const BOTH: Directions = { out: true, into: true };
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 /** Debug lines that faults wait for, or that checkers count. */
 const ALWAYS_HEARD: ReadonlySet<string> = new Set(['in-sync set grown', 'in-sync set shrunk']);
-/** A handler threw something other than a refusal, or a message broke its schema. Both are bugs, wherever they were caught. */
+/** Log events that fail the run: a handler threw an unexpected error, or a message broke its schema. */
 const BUGS: ReadonlySet<string> = new Set([
   'rpc handler failed',
   'a call of another broker failed',
@@ -142,7 +142,7 @@ export class World {
     return this.readerRacks.length === 0 ? {} : { rack: this.prng.pick(this.readerRacks) };
   }
 
-  /** Fits a timeout that suits one site to `roundTripMs`. It grows as the brokers' own session does. */
+  /** Lengthens a single-site timeout for `roundTripMs`, by as much as the brokers lengthen their sessions. */
   overDistance(timeoutMs: number): number {
     return timeoutMs + 21 * this.roundTripMs;
   }
@@ -189,7 +189,7 @@ export class World {
     this.coverage[what] = (this.coverage[what] ?? 0) + times;
   }
 
-  /** The list grows with each line that is logged from now on. */
+  /** Returns a list that collects every line that is logged from now on. */
   recordLines(): readonly LogLine[] {
     const lines: LogLine[] = [];
     this.logListeners.add((line) => lines.push(line));

@@ -20,7 +20,7 @@ const PHASES_OF = {
 } as const;
 const LINK_FAULTS: readonly StepKind[] = ['partition', 'oneWay', 'isolate', 'brokenConnections'];
 
-/** These runs last ten times as long as others, and the checker walks the bucket after each change. */
+/** Slower archive settings: two-site runs last ten times as long, and each change makes the checker read the bucket. */
 const SLOWER_ARCHIVE = {
   'backup.interval.ms': '3000',
   'archive.gc.interval.ms': '4000',

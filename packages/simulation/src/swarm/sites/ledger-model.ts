@@ -1,6 +1,6 @@
 /**
- * What the residents were told about LEDGER. They write at any site that lets them, so this model knows no times:
- * a booking is whole or absent, and an acknowledged one is in the topic or among the saved records.
+ * The model of the topic LEDGER, which clients write at any site that lets them. It ignores time: a
+ * booking is whole or absent, and an acknowledged one is in the topic or in the saved records.
  */
 
 interface Row {
@@ -8,7 +8,7 @@ interface Row {
 }
 
 export interface Booking {
-  /** The keys of its records. Several are one transaction. */
+  /** The keys of the booking's records. If there are several, they are written in one transaction. */
   readonly keys: readonly string[];
   outcome: 'unknown' | 'acknowledged' | 'refused';
 }

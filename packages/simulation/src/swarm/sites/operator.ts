@@ -36,7 +36,7 @@ const MIRROR = 'other';
 const APPS = 'apps';
 /** The operator interrupts a command after this time, and repeats it. */
 const CALL = { timeoutMs: 8_000 };
-/** A switch may wait for two rounds of schemas, and a rejoin reads the whole registry. */
+/** The timeout of slow commands: a switch may wait for two schema syncs, and a rejoin reads the whole registry. */
 const SLOW_CALL = { timeoutMs: 30_000 };
 const LOOK_MS = 500;
 
@@ -55,7 +55,7 @@ export class Operator {
   #round = 0;
   #active: Site;
   #standby: Site;
-  /** Undefined while the applications are stopped. */
+  /** The shared state of the running applications, or undefined while they are stopped. */
   #stage: SiteStage | undefined;
 
   constructor(plan: SitesPlan, active: Site, standby: Site) {
@@ -312,7 +312,7 @@ export class Operator {
     };
   }
 
-  /** All commands go to the standby site. */
+  /** Runs a mirror command at the standby site, and retries it until it succeeds. */
   #command<Result>(
     name: string,
     call: (mirrors: Mirrors) => Promise<Result>,

@@ -86,7 +86,7 @@ async function transfer(app: App, isActive: () => boolean): Promise<void> {
     );
 }
 
-/** This reader begins again after an error, so it lacks only what it has skipped without one. */
+/** Reads LEDGER from the start. It is restarted after an error, so it lacks only records skipped silently. */
 async function audit({ client, stage, name }: App): Promise<void> {
   const seen = new Set<string>();
   stage.model.ledger.seen.set(name, seen);

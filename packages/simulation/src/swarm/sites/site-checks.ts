@@ -13,7 +13,7 @@ import type { Contents, Row, SiteModel } from './site-model.ts';
 const TOPICS = [ORDERS, PAYMENTS, TABLE, INVOICES, LEDGER];
 const isolation = 'read_committed';
 
-/** `nameOf` gives the topic that is read in place of each. One that does not exist is empty. */
+/** Reads all application topics of a site, under the names that `nameOf` gives. A missing topic counts as empty. */
 export async function contentsOf(
   site: Rig,
   nameOf: (topic: string) => string = (topic) => topic,
@@ -91,7 +91,7 @@ export const logsOf = (
     }),
   );
 
-/** Fails the run if the ends of a moment were never the source's high watermarks at one time. */
+/** Fails the run if the offsets of a mirror's failover point were never the source's high watermarks at one time. */
 export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void {
   let checkedMs = -1;
   copy.monitor.imageListeners.add(() => {
@@ -103,7 +103,7 @@ export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void
     const isFirst = topics.some(({ phase }) => phase === 'rejoining');
     for (const { sourceTopicId: topicId, name, moment, cut } of topics) {
       if (moment?.isReached !== true) continue;
-      // The first moment of a rejoin is the old site's own, which never had what the new site saved as a standby.
+      // A rejoin's first failover point is the old site's, without the new site's saved topics.
       if (isFirst && cut === undefined && name.startsWith('stranded.')) continue;
       for (const [partition, end] of moment.ends.entries()) {
         for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {

@@ -4,14 +4,14 @@
  */
 import { LedgerModel } from './ledger-model.ts';
 
-/** Every write goes here. The pipeline, the group and the queue read it. */
+/** The topic that every write goes to. The pipeline, the group and the queue read it. */
 export const ORDERS = 'orders';
-/** A transaction also writes here, and perhaps to TABLE. It has one partition, which so gives their order. */
+/** The second topic of each transaction. It has one partition, and so shows the order of their writes to TABLE. */
 export const PAYMENTS = 'payments';
 export const TABLE = 'table';
 /** The pipeline copies ORDERS to this topic. */
 export const INVOICES = 'invoices';
-/** The residents write here, where their long transactions hold up no other reader. */
+/** The topic of the clients in `residents.ts`. It is separate, so that their long transactions block no others. */
 export const LEDGER = 'ledger';
 /** The `delete.retention.ms` of TABLE. */
 export const TOMBSTONES_MS = 600_000;
@@ -36,7 +36,7 @@ export type Reader = 'group' | 'queue';
 
 /** One kind of acknowledgement: of writes, of a group's commits, or of the results of jobs. */
 class Acknowledgements {
-  /** The ids that the present site has taken over. */
+  /** The ids that the active site has inherited at a switch or failover. */
   readonly kept: Set<string> = new Set();
   /** The ids that the present site has acknowledged itself, with their wall times. */
   readonly recent: Map<string, number> = new Map();

@@ -30,7 +30,7 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
     }),
 };
 
-/** The spare takes the broker's place. It may take until the end of the run, so no other step changes the members any more. */
+/** Replaces a broker with the spare node. That may last until the run ends, so no later step changes the members. */
 async function decommission(
   context: StepContext,
   destroy?: (id: number) => Promise<void>,
@@ -43,7 +43,7 @@ async function decommission(
   if (destroy && cluster.damage.target(id, plan.damagedMax) !== id) return 'skipped';
   claimed.add('members');
   await destroy?.(id);
-  // A spare that comes late gets the vote then.
+  // Sometimes add the spare late, so that it fills a voter's place that is already vacant.
   const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
   if (context.prng.chance(0.7)) await added;
   const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
@@ -51,14 +51,14 @@ async function decommission(
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);
   }
-  // Otherwise `watchDecommissions` goes on trying.
+  // Revive the broker if it can never be decommissioned. Otherwise `watchDecommissions` retries.
   const isHopeless =
     cluster.outdated.size > 0 || (cluster.voters.includes(id) && cluster.voters.length < 3);
   if (isHopeless) cluster.revive(id);
   return 'skipped';
 }
 
-/** Before an upgrade, the spare could not have the role `controller`. */
+/** Adds the spare node. In runs with an upgrade it is restarted first: it could not be a controller before. */
 async function addSpare(context: StepContext): Promise<void> {
   const { cluster, plan } = context;
   if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
@@ -68,7 +68,7 @@ async function addSpare(context: StepContext): Promise<void> {
   await addBroker(context);
 }
 
-/** A restarted leader that may lack records waits for an eligible leader without a limit, and asks the operator for it. */
+/** Notes when a restarted leader logs that it waits for a dead eligible leader. It would wait without a limit. */
 function noteRequests({ world, cluster }: Swarm, id: number): void {
   world.logListeners.add(({ event }) => {
     if (event.endsWith('an eligible leader is away') && cluster.image.brokers.has(brokerId(id)))

@@ -16,7 +16,7 @@ const LOOK_MS = 250;
 const STUCK_MS = 5_000;
 const UNCLEAN = 'unclean.leader.election.enable';
 
-/** Runs until the returned function is called. `endFaults` resolves when no more faults can come. */
+/** Drives decommissions until the returned function is called. `endFaults` resolves when no more faults can come. */
 export function watchDecommissions(
   swarm: Swarm,
   endFaults: () => Promise<unknown>,
@@ -28,7 +28,7 @@ export function watchDecommissions(
     const { brokers, decommissioning, storedTopics } = cluster.image;
     const partitions = [...storedTopics.values()].flatMap((topic) => topic.partitions);
     if (partitions.every(({ leader }) => leader !== NO_BROKER)) ledMs = world.nowMs;
-    // Another step has raised a replication factor meanwhile.
+    // The brokers may be too few if another step has raised a replication factor meanwhile.
     const lacksBrokers = partitions.some(
       (each) => targetOf(each).length >= new Set([...brokers.keys(), cluster.spare]).size,
     );

@@ -11,7 +11,7 @@ import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';
 
 const REGISTRATION_MS = 1_500;
-/** A node that has met an error closes its files before it exits. */
+/** The time that a node gets to close its files and exit after a disk error. */
 const EXIT_MS = 500;
 
 export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
@@ -91,7 +91,7 @@ function injury(kind: FileInjury): Action {
   });
 }
 
-/** An operator restarts the node when its disk works again. */
+/** Makes a fault in which a disk returns errors for a while. The node is restarted when it works again. */
 function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): Action {
   return damage(async (context) => {
     const { disk } = context.cluster.replica(context.id);
@@ -147,7 +147,7 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
   await Promise.all(cluster.members.map(restart));
 }
 
-/** An older copy can only be recognised if the broker has registered again since. */
+/** Replaces a disk with an older copy. It restarts the broker first: only a later registration reveals the copy. */
 async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
   const { world, cluster, plan, id } = context;
   const { disk } = cluster.replica(id);

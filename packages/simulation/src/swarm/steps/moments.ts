@@ -5,7 +5,7 @@ import type { DiskOperation } from '../../world/simulated-disk-port.ts';
 import type { LogLine, World } from '../../world/world.ts';
 import type { Trigger } from '../swarm-plan.ts';
 
-/** By log event: the moment, and the field that names the node concerned. */
+/** Maps log events to the trigger that they fire, and to the log field that names the node concerned. */
 const LINES = new Map<string, readonly [Trigger, string]>([
   ['snapshot of the metadata log installed', ['snapshotInstall', 'node']],
   ['leadership returned to the preferred replica', ['handBack', 'to']],
@@ -19,7 +19,7 @@ const LINES = new Map<string, readonly [Trigger, string]>([
 ]);
 const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
   ['truncation', 'truncate', /\.log$/],
-  // A snapshot of its own, or one from the leader.
+  // This matches a node's own metadata snapshots, and those that it receives from the leader.
   ['snapshot', 'write', /\/quorum\/.*\.checkpoint/],
   ['swap', 'rename', /\.compacted|\.repaired/],
   ['logDeletion', 'rename', /-\d+$/],

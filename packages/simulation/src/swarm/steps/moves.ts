@@ -11,7 +11,7 @@ import { CALL, mayFail } from './operations.ts';
 import { crash } from './process-faults.ts';
 import type { Action, StepContext, Swarm } from './step-context.ts';
 
-/** Most of them keep a move running until it is changed. 0: none. */
+/** Rate limits for moves, in bytes per second, or 0 for none. Most keep a move running until they are lifted. */
 const LIMITS = [0, 200, 200, 20_000];
 const FACTOR_MAX = 5;
 const LIFT_EVERY_MS = 250;
@@ -30,7 +30,7 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
     return start(context, drawTargets(context, partitions));
   }),
 
-  // If the same move follows, a broker loses a replica and gets it back at once.
+  // The cancelled move may be started again, so that a broker gets back a replica it has just lost.
   cancelMove: mayFail(async (context) => {
     const { world, client, prng } = context;
     const targets = drawTargets(context, drawPartitions(context));
@@ -121,7 +121,7 @@ const placed = ({ cluster }: Swarm): Placed[] =>
     partitions.map((state, partition) => ({ topic, partition, replicas: targetOf(state), state })),
   );
 
-/** Some of them may be down. */
+/** The registered brokers that replicas may move to. Some of them may be down at the moment. */
 const brokersOf = ({ cluster }: Swarm): number[] =>
   [...cluster.image.brokers.keys()].filter((id) => !cluster.absent.has(id));
 
@@ -147,7 +147,7 @@ function drawFactor(context: StepContext): number {
   return context.prng.integer(Math.min(most, copiesMinOf(context.plan)), most);
 }
 
-/** A copy must outlast the damage of the plan. The checkers of transactions and queues see a commit by its second copy. */
+/** The lowest replication factor. Disk damage needs a second copy; so do the checkers of transactions and queues. */
 const copiesMinOf = ({ steps, workloads }: SwarmPlan): number =>
   steps.some(({ kind }) => isDamage(kind)) ||
   workloads.some((name) => name === 'transactions' || name === 'queues')

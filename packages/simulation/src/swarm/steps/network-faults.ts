@@ -58,7 +58,7 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
       maxMs: 20_000,
     };
     world.network.setProfile({ ...plan.network, hiccups });
-    // Only new connections get hiccups.
+    // Break the existing connections, because the extra delays apply only to new ones.
     for (const id of followers)
       for (const voter of cluster.voters)
         world.network.breakConnections(cluster.hostOf(id), cluster.hostOf(voter));

@@ -75,7 +75,7 @@ export function addBroker(context: StepContext): Promise<void> {
   return awaitService(context, cluster.spare);
 }
 
-/** The controller refuses if the broker has got replicas meanwhile. Then it is started again. */
+/** Stops and unregisters the spare broker. If the controller refuses because it has replicas, it is restarted. */
 async function removeBroker(context: StepContext): Promise<'skipped' | void> {
   const { cluster, client, wait } = context;
   const { spare, absent } = cluster;

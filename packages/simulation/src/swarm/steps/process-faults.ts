@@ -6,7 +6,7 @@ import type { ProcessFault } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';
 
-/** Ten session timeouts. */
+/** The length of a rare long pause: ten broker session timeouts. */
 const LONG_PAUSE_MS = 10_000;
 const ELECTION_MS = 3_000;
 
@@ -26,7 +26,7 @@ export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', 
     process.pause();
     await (prng.chance(0.03) ? world.sleep(LONG_PAUSE_MS) : wait());
     process.resume();
-    // It has not heard yet what happened meanwhile.
+    // Query the broker at once, before it learns what happened during its pause.
     if (process.alive) cluster.monitor.partitions.probe(id);
   }),
   slowCpu: exclusive('cpu', 'node', async ({ cluster, id, prng, wait }) => {

@@ -27,7 +27,7 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
   ...BALANCER_ACTIONS,
   ...RACK_ACTIONS,
 };
-/** Four election timeouts. */
+/** How long the quorum must keep one leader to count as stable: four election timeouts. */
 const STABLE_MS = 2_000;
 
 /** Resolves when all steps are over and the cluster is whole. */
@@ -52,7 +52,7 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
     ? watchDecommissions(swarm, endFaults)
     : undefined;
-  // Many moments come only while the cluster recovers. A restart at one makes DNS stale again.
+  // Many triggers fire only during recovery. Each may restart a node, and make DNS stale again.
   await cluster.untilWhole(WITHIN_MS + aimed.length * (plan.addresses?.ttlMs ?? 0));
   await endFaults();
   await cluster.untilWhole();

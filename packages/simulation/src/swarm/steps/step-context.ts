@@ -11,7 +11,7 @@ export interface Swarm extends Rig {
   readonly cluster: SwarmCluster;
   readonly topics: Topics;
   readonly cuts: Cuts;
-  /** Each hurts a client of one workload, and resolves when that is over. */
+  /** Functions that each apply a fault to a client of one workload, and resolve when it is over. */
   readonly clientFaults: ((prng: Prng) => Promise<void>)[];
   /** What running steps have claimed; see `exclusive`. */
   readonly claimed: Set<string>;

@@ -8,9 +8,9 @@ import type { Action, StepContext } from './step-context.ts';
 /** With fewer voters, one damaged disk would end the quorum. */
 const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
-/** A permanent cut ends only after the steps, and may prevent the change until then. So the step ends, and the operator goes on trying. */
+/** How long a step waits for a new voter. Retries go on after that: a permanent cut ends only after the steps. */
 const ADD_WITHIN_MS = 60_000;
-/** Before the upgrade, the settings alone make a voter. */
+/** Errors of `addVoter` that count as success. Before the upgrade, the settings alone make a node a voter. */
 const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
@@ -40,7 +40,7 @@ const giveVote = (context: StepContext, id: number): Promise<void> =>
     void context.world.sleep(ADD_WITHIN_MS).then(resolve);
   });
 
-/** The settings are not enough for a node that was removed before. */
+/** Retries `addVoter` until the node votes. The settings alone do not bring back a voter that was removed. */
 async function addUntilConfirmed(context: StepContext, id: number): Promise<void> {
   const { client, cluster, world } = context;
   const add = mayFail(async () => {
@@ -79,7 +79,7 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
   };
   const after = before.filter((id) => id !== removed);
   const remove: Action = () => client.admin.removeVoter(removed, CALL);
-  // It goes on as an observer, and no settings change.
+  // In this variant, the removed voter keeps running as an observer, and no settings change.
   if (removed < plan.brokers && prng.chance(0.5)) {
     cluster.voters = after;
     if (await succeeds(context, remove)) return;

@@ -42,7 +42,7 @@ export async function withRetries<Result>(
   }
 }
 
-/** Writes a record and reads up to it, which no transaction may block. Before that must be the records of the point. */
+/** Checks that a restored partition has the restore point's records, by writing a record and reading up to it. */
 export async function checkPartition(
   rig: Rig,
   point: ModelPoint,
@@ -84,7 +84,7 @@ export async function checkPartition(
   world.count('archive: restored records read', found.length);
 }
 
-/** For the workload `transactions`, in a restored cluster whose partitions have passed `checkPartition`. */
+/** Checks that a restore has kept transactions whole, and outputs in line with offsets. Run `checkPartition` first. */
 export async function checkTransactions(
   old: Rig,
   { world, client, cluster }: Rig,

@@ -13,7 +13,7 @@ export interface RestoredCluster extends Rig {
   readonly point: ModelPoint;
 }
 
-/** One of the points that the cluster lists now. Those with a commit under way are rare, so they come first. */
+/** Picks a complete restore point. It prefers those taken during a transaction's commit, because they are rare. */
 export function pickPoint(
   { cluster }: Rig,
   checker: ArchiveChecker,

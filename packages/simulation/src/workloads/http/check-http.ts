@@ -23,7 +23,7 @@ export function* checkKeys(
   }
 }
 
-/** `takes`: those of one group. */
+/** Checks the leased reads of one HTTP consumer group against the log: no skips, no reordering, no shared leases. */
 export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Generator<string> {
   const holders = new Map(log.map((record): [string, Take[]] => [show(record), []]));
   for (const take of takes) {
@@ -37,7 +37,7 @@ export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Gen
       others?.push(take);
     }
   }
-  /** By partition: the takes of the record before. */
+  /** For each partition, the leased reads that contained the previous record. */
   const previous = new Map<number, readonly Take[]>();
   for (const record of log) {
     const its = holders.get(show(record)) ?? [];
@@ -59,7 +59,7 @@ export function unprocessed(takes: readonly Take[], log: readonly Placed[]): str
   return log.map(show).filter((record) => !done.has(record));
 }
 
-/** Two takes of the same record, in the order of their answers. */
+/** Checks two leased reads that got the same record. `first` was answered before `second`. */
 function* checkRivals(first: Take, second: Take, record: Placed): Generator<string> {
   const both = `the takes ${first.id} and ${second.id} of ${show(record)}`;
   if (first.commitConfirmedMs < second.askedMs) yield `H2: a commit came between ${both}`;

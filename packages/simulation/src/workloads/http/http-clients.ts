@@ -57,7 +57,7 @@ export async function sendWithKeys(
   await Promise.all([...running, ...requests.map(send)]);
 }
 
-/** During the faults, it forgets some takes, and commits others after their leases have ended. */
+/** Reads and commits records over HTTP. During faults, it skips some commits, and sends others after the lease. */
 export async function takeRecords(
   actor: Actor,
   { topic, takes, coordinatorEpoch }: Reading,
@@ -133,7 +133,7 @@ export async function workOverHttp(actor: QueueActor): Promise<void> {
   }
 }
 
-/** All requests are valid, so an error must tell the client to try again. HTTP never says that of a 404. */
+/** Waits before a retry. All requests are valid, so it throws if the error is not retriable, which a 404 never is. */
 function backOff(
   actor: Actor,
   { code, message }: { readonly code: ErrorCode; readonly message: string },

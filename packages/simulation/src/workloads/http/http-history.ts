@@ -9,7 +9,7 @@ export interface Placed {
 /** A request with an idempotency key, and all its repeats. */
 export interface KeyedRequest {
   readonly key: string;
-  /** Unique in the run. */
+  /** The values of the request's records. Each is unique in the run. */
   readonly values: readonly string[];
   /** The receipts of each attempt that succeeded. */
   readonly answers: (readonly Placed[])[];
@@ -23,7 +23,7 @@ export interface Take {
   readonly leaseMs: number;
   /** The leader epoch of the group's coordinator. Undefined: it changed during the request. */
   readonly coordinatorEpoch: number | undefined;
-  /** When the first attempt was sent. */
+  /** When the first attempt to commit these records was sent. */
   commitSentMs: number;
   commitConfirmedMs: number;
 }

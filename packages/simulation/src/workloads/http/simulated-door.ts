@@ -143,6 +143,6 @@ const method = <Of extends Name>(): Method<Request<Of>, Answer<Of>, 'serverStrea
 
 const json = <Message>(): Codec<Message> => ({
   encode: (message) => utf8Encode(JSON.stringify(message)),
-  // Only this file writes the messages.
+  // The cast is safe, because only this file encodes these messages.
   decode: (bytes) => JSON.parse(utf8Decode(bytes)) as Message,
 });

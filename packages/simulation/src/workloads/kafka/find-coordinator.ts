@@ -4,7 +4,7 @@ import type { KafkaClient } from './kafka-client.ts';
 
 const KEY_TYPES = { group: 0, transaction: 1 } as const;
 
-/** The id of the broker; undefined: there is none at the moment. */
+/** Returns the id of the coordinator's broker, or undefined if there is none at the moment. */
 export async function findCoordinator(
   client: KafkaClient,
   kind: 'group' | 'transaction',

@@ -22,10 +22,10 @@ const TOPIC_NAMES_TO: ReadonlyMap<number, number> = new Map([
   [8, 9],
   [9, 9],
 ]);
-/** Fewer refreshes than this, as `retry.backoff.ms` of Kafka's clients. */
+/** The minimum time between metadata refreshes, like `retry.backoff.ms` in Kafka's clients. */
 const REFRESH_EVERY_MS = 100;
 
-/** By API key. */
+/** The lowest and highest version that a client may use, by API key. */
 export type VersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
 
 export interface KafkaClientOptions {
@@ -33,28 +33,28 @@ export interface KafkaClientOptions {
   readonly prng: Prng;
   readonly bootstrap: readonly string[];
   readonly clientId: string;
-  /** The real client that it names to brokers, and whose rules its producer follows. */
+  /** The real client that this one claims to be in ApiVersions, and whose rules its producer follows. */
   readonly software?: Software;
   /** This is `client.rack`. Default: none. */
   readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: Account | undefined;
-  /** One of these is drawn. Default: 1, 5 or 30 s. */
+  /** The request timeouts from which the client picks one at random. Default: 1, 5 or 30 s. */
   readonly requestTimeoutsMs?: readonly number[] | undefined;
-  /** Versions are drawn within these. Default: all that both sides know. */
+  /** The ranges from which API versions are picked at random. Default: all that both sides know. */
   readonly versions?: VersionLimits | undefined;
-  /** A broker has done what none may do. */
+  /** Called when a broker violates the protocol or one of its guarantees. */
   readonly onWrong: (error: unknown) => void;
 }
 
 export interface Leader {
   readonly node: number;
-  /** -1: the version of Metadata has none. */
+  /** The leader epoch, or -1 if the client's version of Metadata does not carry it. */
   readonly epoch: number;
 }
 
 interface KnownTopic {
-  /** ZERO_UUID: the version of Metadata has none. */
+  /** The topic id, or ZERO_UUID if the client's version of Metadata does not carry it. */
   readonly id: string;
   readonly partitions: readonly number[];
   readonly leaders: ReadonlyMap<number, Leader>;
@@ -94,7 +94,7 @@ export class KafkaClient {
     return this.#options.prng;
   }
 
-  /** Call this when a broker has done what none may do. */
+  /** Reports that a broker has violated the protocol or one of its guarantees. */
   wrong(error: unknown): void {
     this.#options.onWrong(error);
   }
@@ -136,7 +136,7 @@ export class KafkaClient {
     return link.call(api, request, timeoutMs);
   }
 
-  /** Calls any broker, until one answers without an error that may pass. */
+  /** Calls random brokers until one answers with success, or with an error that is not retriable. */
   async callAny<Request, Response extends { readonly errorCode: number }>(
     api: KafkaApi<Request, Response>,
     request: Request,

@@ -7,7 +7,7 @@ import type { KafkaClientOptions } from './kafka-client.ts';
 
 export const KAFKA_PORT = 9092;
 const HOST = 'kafka';
-/** Every cluster has these brokers. */
+/** The bootstrap addresses: brokers 0 to 2, which every cluster has. */
 const BOOTSTRAP: readonly string[] = [0, 1, 2].map((id) => `${hostOf(id)}:${KAFKA_PORT}`);
 
 /** The settings with which brokers serve these clients. */
@@ -15,7 +15,7 @@ export const KAFKA_SETTINGS: Readonly<Record<string, string>> = {
   'listener.kafka': `0.0.0.0:${KAFKA_PORT}`,
 };
 
-/** The same if clients see one broker instead of all. */
+/** The broker settings with which Kafka clients see one proxy broker instead of all. */
 export const proxySettings = (id: number): Readonly<Record<string, string>> => ({
   ...KAFKA_SETTINGS,
   'kafka.proxy': `${hostOf(id)}:${KAFKA_PORT}`,
@@ -32,7 +32,7 @@ export class KafkaClients {
     this.#hasProxies = hasProxies;
   }
 
-  /** Boots a process for them. */
+  /** Boots the simulated process that the Kafka clients run in. */
   static async start(world: World, hasProxies = false): Promise<KafkaClients> {
     return new KafkaClients(world, await world.boot(HOST), hasProxies);
   }
@@ -45,7 +45,7 @@ export class KafkaClients {
       ports: this.#ports,
       bootstrap: BOOTSTRAP,
       clientId,
-      // On a slow network, the records of all leaders take longer than a second.
+      // A proxy returns the records of all leaders, which takes over a second on a slow network.
       requestTimeoutsMs: this.#hasProxies ? [5_000, 30_000] : undefined,
       onWrong: (error) => this.#world.fail(error),
       prng: this.#world.prng.split(`kafka/${clientId}`),

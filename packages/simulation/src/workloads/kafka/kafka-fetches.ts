@@ -35,10 +35,10 @@ export interface KafkaRecord {
   readonly value: Buffer | null;
 }
 
-/** Where to read on. */
+/** The position from which a partition is fetched next. */
 export interface Position {
   readonly offset: number;
-  /** Leader epoch of the record before it; -1: unknown. */
+  /** The leader epoch of the record before `offset`, or -1 if it is unknown. */
   readonly epoch: number;
 }
 
@@ -68,7 +68,7 @@ export class KafkaFetches {
   readonly #options: KafkaFetchesOptions;
   readonly #hasSessions: boolean;
   readonly #sessions = new Map<number, Session>();
-  /** Like Java's client, it stays with the follower that a leader has named for a partition until a fetch fails. */
+  /** The preferred read replica of each partition. As in Java's client, it is used until a fetch fails. */
   readonly #followers = new Map<number, number>();
 
   constructor(client: KafkaClient, options: KafkaFetchesOptions) {

@@ -88,7 +88,7 @@ export class KafkaGroup {
     return this.#generation;
   }
 
-  /** Whether the coordinator cannot have given the partitions to others yet. */
+  /** True while the session is certainly valid, so that no other member can have been given the partitions. */
   get isSure(): boolean {
     const { sessionTimeoutMs, rebalanceTimeoutMs } = this.#options;
     return this.#nowMs() < this.#renewedMs + Math.min(sessionTimeoutMs, rebalanceTimeoutMs);
@@ -139,7 +139,7 @@ export class KafkaGroup {
     return assignedPartitions.find((each) => each.topic === topic)?.partitions ?? [];
   }
 
-  /** False: join again. */
+  /** Sends a heartbeat. Returns false if the member must join the group again. */
   async heartbeat(): Promise<boolean> {
     const sentMs = this.#nowMs();
     const answer = await this.#ask(HeartbeatApi, heartbeatRequest(this.identity()));
@@ -218,7 +218,7 @@ export class KafkaGroup {
     return { groupId, generationId: this.#generation, memberId: this.#memberId };
   }
 
-  /** If this member leads the group: neighbouring partitions for each member, also those without a leader. */
+  /** Computes a range assignment if this member leads the group. It includes partitions without a leader. */
   #assign({ leader, memberId, members, skipAssignment }: JoinGroupResponse) {
     if (leader !== memberId || skipAssignment) return [];
     const { topic } = this.#options;
@@ -263,7 +263,7 @@ export class KafkaGroup {
   async #findCoordinator(): Promise<number | undefined> {
     const { group: key } = this.#options;
     await this.#client.pause(BACKOFF_MS);
-    // Its address comes with the metadata.
+    // Refresh the metadata, from which the client learns the coordinator's address.
     await this.#client.refresh([this.#options.topic]);
     return findCoordinator(this.#client, 'group', key);
   }

@@ -12,7 +12,6 @@ import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import type { Account } from '../../checkers/revocations.ts';
 import { observer } from '../../world/observer.ts';
 
-/** An API, as a client uses it. */
 export interface KafkaApi<Request, Response> {
   readonly key: number;
   readonly request: MessageCodec<Request>;
@@ -39,7 +38,7 @@ export interface KafkaLinkOptions {
   readonly ports: Pick<Ports, 'sockets' | 'timers'>;
   readonly address: string;
   readonly clientId: string;
-  /** The client whose name it gives in ApiVersions. Default: one that brokers do not know. */
+  /** The client software that this connection names in ApiVersions. Default: one that brokers do not know. */
   readonly software?: Software | undefined;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: Account | undefined;

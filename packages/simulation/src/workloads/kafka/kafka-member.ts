@@ -19,7 +19,7 @@ const BACKOFF_MS = 100;
 
 export class KafkaMember implements GroupInstance {
   readonly name: string;
-  /** It finishes its record before it leaves. */
+  /** Always 0: this member finishes its current record before it leaves the group. */
   readonly left = 0;
   readonly #world: World;
   readonly #options: GroupMemberOptions;
@@ -115,7 +115,7 @@ export class KafkaMember implements GroupInstance {
       const done = new Map<number, number>();
       for (const record of records) {
         if (!mayGoOn()) {
-          // It may be sure again in a moment, but has not handled what it fetched.
+          // Rejoin even if a heartbeat renews the session: some fetched records were skipped.
           mustJoin = true;
           break;
         }
@@ -129,7 +129,7 @@ export class KafkaMember implements GroupInstance {
     await beating;
   }
 
-  /** From one broker after the other. */
+  /** Fetches the assigned partitions from their brokers, one broker at a time. */
   async #fetch(
     client: KafkaClient,
     fetches: KafkaFetches,

@@ -67,7 +67,7 @@ interface Batch {
   bytes: Uint8Array;
   sends: number;
   isUnderWay: boolean;
-  /** It was the first without an acknowledgement when it was sent. */
+  /** True if this was the partition's oldest unacknowledged batch when it was last sent. */
   wasFirst: boolean;
   retryAtMs: number;
 }
@@ -79,7 +79,7 @@ interface PartitionQueue {
   readonly batches: Batch[];
   epoch: number;
   sequence: number;
-  /** A batch was given up. */
+  /** True if a batch was abandoned, so that the next sequence is unknown and a new producer epoch is needed. */
   isUnsure: boolean;
 }
 
@@ -254,7 +254,7 @@ export class KafkaProducer implements RecordSender {
       const { key, value, timestamp = clock.wallMs() } = record;
       builder.append(key, value, NO_HEADERS, timestamp);
     }
-    // The broker gave the id, and epochs begin at 0.
+    // The casts are safe: the id comes from the broker, and epochs count up from 0.
     const producerId = this.#id as ProducerId;
     const producerEpoch = epoch as ProducerEpoch;
     return builder.build({ producerId, producerEpoch, baseSequence: sequence }, crc32c);
@@ -282,9 +282,9 @@ export class KafkaProducer implements RecordSender {
     const request = produceRequest({ acks: -1, timeoutMs: 30_000, topicData });
     try {
       const { responses } = await this.#client.call(node, ProduceApi, request);
-      // Their order is not that of the request.
+      // Look up each partition's answer: the response's order may differ from the request's.
       for (const [queue, batch] of entries) {
-        // The topic may have been deleted since.
+        // Use the topic id from the request: the topic may have been deleted since.
         const topicId = topicData.find(({ name }) => name === queue.topic)?.topicId;
         const answer = responses
           .find(({ name, topicId: id }) => name === queue.topic || (name === '' && id === topicId))
@@ -322,7 +322,7 @@ export class KafkaProducer implements RecordSender {
     }
   }
 
-  /** The batch came before an earlier one, which is not there yet, or never will be. */
+  /** Handles OUT_OF_ORDER_SEQUENCE_NUMBER: an earlier batch has not reached the broker yet, or never will. */
   #outOfOrder(queue: PartitionQueue, batch: Batch, reason: string): void {
     if (queue.isUnsure) settle(queue, batch, unknown('OUT_OF_ORDER_SEQUENCE_NUMBER', reason));
     else if (!batch.wasFirst) {

@@ -89,7 +89,7 @@ export class KafkaReader {
     wanted: ReadonlyMap<number, Position>,
   ): Promise<void> {
     const { name, topic, history, isTrimmed = (): boolean => false } = this.#options;
-    // While this fetch was under way, the leader changed, and another one may have read on.
+    // Drop a stale response: after a leader change, another fetch may have moved the position.
     const now = this.next(partition);
     if ((wanted.get(partition)?.offset ?? 0) !== now) return;
     if (!isOutOfRange) {

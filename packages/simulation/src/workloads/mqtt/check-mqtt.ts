@@ -3,7 +3,7 @@ import { covers, parseSubscription } from '@relevo/domain/mqtt-names';
 import { splitOrigin } from './mqtt-history.ts';
 import type { Message, MqttHistory, Sent, Session, Subscription, Will } from './mqtt-history.ts';
 
-/** What must never happen. The log must have been read to its end. */
+/** Reports violations of MQTT's safety rules. The log must have been read to its end. */
 export function* anomalies(history: MqttHistory): Generator<string> {
   yield* checkLog(history);
   for (const session of history.sessions) {
@@ -12,7 +12,7 @@ export function* anomalies(history: MqttHistory): Generator<string> {
   }
 }
 
-/** `partitions`: the values in each. Those of a connection come first, then its will, then those of the next one. */
+/** Checks the order in each partition: a connection's messages, then its will, then the next connection's. */
 export function* lateWrites(
   partitions: Iterable<readonly string[]>,
   wills: readonly Will[],
@@ -32,7 +32,7 @@ export function* lateWrites(
   }
 }
 
-/** What must still happen. */
+/** Reports the deliveries and will messages that are due but have not happened yet. */
 export function* outstanding({ sent, sessions, wills, log }: MqttHistory): Generator<string> {
   for (const { payload, outcome } of wills)
     if (outcome === 'due' && countOf(log.get('wills'), payload) === 0)
@@ -91,7 +91,7 @@ function* checkDeliveries(
     }
     if (qos !== 1 && countOf(payloadsOf(received, name), payload) > copies)
       yield `D2: ${device} gets ${payload} with QoS ${qos} more than once`;
-    // A further copy may be appended after the acknowledgement, and a group may be older than its member.
+    // A message from before the subscription may arrive as a duplicate, or in a shared group.
     const explains = (its: Subscription): boolean =>
       matches(its, name) &&
       qos === Math.min(its.qos, message.qos) &&
@@ -113,7 +113,7 @@ function* checkOrder(
       if (late !== undefined) yield `D3: ${device} gets ${late} after a later message`;
       continue;
     }
-    // Such a session has one connection and one subscription, so nothing may be repeated.
+    // A reader of retained messages connects and subscribes once, so it must get no repeats.
     const askedMs = subscriptions[0]?.askedMs ?? 0;
     const known = sent.findLast(
       (each) => each.name === name && each.payload !== '' && each.acknowledgedMs < askedMs,

@@ -6,7 +6,7 @@ import { splitOrigin, withOrigin } from './mqtt-history.ts';
 import type { Message, MqttStage, Origin, Session, Subscription, Will } from './mqtt-history.ts';
 import { MqttLink } from './mqtt-link.ts';
 
-/** Longer than any run, with its clock jumps. */
+/** The session expiry, which is longer than any run, including its clock jumps. */
 const DAY_SECONDS = 86_400;
 const REFUSAL = 0x80;
 const LOOK_MS = 25;
@@ -20,12 +20,12 @@ export class MqttDevice {
   readonly actor: Actor<MqttStage>;
   readonly #isPersistent: boolean;
   readonly #version: 4 | 5;
-  /** Unanswered, by packet id, in the order in which they are sent again. */
+  /** The unanswered requests by packet id, in the order in which they are sent again after a reconnect. */
   readonly #requests = new Map<number, Request>();
   /** The packet ids of deliveries with QoS 2 that wait for PUBREL. */
   readonly #unreleased = new Set<number>();
   #session: Session | undefined;
-  /** The latest one that the broker has accepted. */
+  /** The latest connection that a broker has accepted. */
   #link: MqttLink | undefined;
   #will: Will | undefined;
   #origin: Origin;
@@ -85,7 +85,7 @@ export class MqttDevice {
     else this.#request(packet, () => (sent.acknowledgedMs = world.nowMs));
   }
 
-  /** A repeat must not interrupt the flow of messages. */
+  /** Subscribes to a filter. Repeating an existing subscription must not interrupt its messages. */
   subscribe(filter: string, qos: QoS): void {
     const { world } = this.actor.stage;
     const known = this.#subscriptionOf(filter);

@@ -12,7 +12,7 @@ export interface Message {
 
 export interface Sent extends Message {
   readonly sentMs: number;
-  /** By PUBACK or PUBREC. */
+  /** When the PUBACK or PUBREC for this message arrived. */
   acknowledgedMs: number;
 }
 
@@ -21,13 +21,13 @@ export interface Subscription {
   readonly qos: QoS;
   readonly askedMs: number;
   grantedMs: number;
-  /** By UNSUBACK. */
+  /** When the UNSUBACK for this subscription arrived. */
   endedMs: number;
 }
 
 export interface Session {
   readonly device: string;
-  /** Its filters do not overlap. */
+  /** The session's subscriptions. Their topic filters do not overlap. */
   readonly subscriptions: Subscription[];
   /** What the application got: without the repeats that QoS 2 lets a client recognise. */
   readonly received: Message[];
@@ -56,7 +56,7 @@ export interface Will {
   readonly payload: string;
   /** `possible`: the device cannot know whether its CONNECT or DISCONNECT took effect. */
   outcome: 'possible' | 'due' | 'forbidden';
-  /** Undefined: the device got no CONNACK, so its CONNECT may have arrived at any time. */
+  /** The connection that set this will. Undefined if it got no CONNACK: its CONNECT may have arrived at any time. */
   origin?: Origin;
 }
 

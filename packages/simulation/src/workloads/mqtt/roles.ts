@@ -12,7 +12,7 @@ export type Role = (actor: Actor<MqttStage>, rest: () => void) => Promise<void>;
 
 const UNANSWERED_MAX = 5;
 const STEP_MS = 100;
-/** Devices slow down in long runs, which would otherwise cost much and find little. */
+/** After this many messages the devices slow down, because long runs would cost much and find little. */
 const BUSY_MESSAGES = 150;
 
 export const sensor: Role = async (actor, rest) => {
@@ -39,7 +39,7 @@ export const sensor: Role = async (actor, rest) => {
   rest();
 };
 
-/** Keeps one subscription. Another one comes and goes. */
+/** A device that keeps one subscription, and repeatedly adds and removes a second one. */
 export const subscriber: Role = async (actor, rest) => {
   const { prng } = actor;
   const device = new MqttDevice(actor, true);
@@ -73,7 +73,7 @@ export const dashboard: Role = async (actor, rest) => {
   await stay(device, rest, onConnect);
 };
 
-/** Connects once. So if its broker dies, no new connection makes the cluster send its will. */
+/** A device that connects only once. If its broker dies, the cluster must send its will without a reconnect. */
 export const beacon: Role = async (actor, rest) => {
   const device = new MqttDevice(actor, actor.prng.chance(0.5));
   await device.connect({ hasWill: true });
@@ -88,7 +88,7 @@ interface Habits {
   readonly onStep?: () => void;
 }
 
-/** Comes and goes until the faults are over, and all requests are answered. */
+/** Connects and disconnects a device at random, until the faults are over and all its requests are answered. */
 async function roam(
   device: MqttDevice,
   { hasWill = false, onConnect, onStep }: Habits,

@@ -7,7 +7,7 @@ const DRIFT_MS = 1;
 
 interface Lock extends Delivery {
   untilMs: number;
-  /** The same without renewals that were not confirmed. */
+  /** When the lock expires if only confirmed renewals are counted. */
   confirmedUntilMs: number;
 }
 
@@ -39,7 +39,7 @@ export function* checkLocks(evidence: Evidence): Generator<string> {
   }
 }
 
-/** Locks end with their leadership. But a new leader of an ordered queue must wait for them. */
+/** Checks a delivery against the held locks. An earlier leader's locks count only in a queue ordered by key. */
 function* conflicts(
   delivery: Delivery,
   held: readonly Lock[],

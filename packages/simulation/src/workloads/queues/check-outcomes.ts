@@ -35,7 +35,7 @@ interface Ending {
   readonly atLeaders: readonly JobEvent[];
 }
 
-/** Only for a queue that has finished all its jobs. */
+/** Checks that each job was accepted or dead-lettered. Call it only when the queue has finished all jobs. */
 export function* checkEndings(evidence: Evidence): Generator<string> {
   const committed = [...evidence.jobs].filter(([, { committedMs }]) => committedMs < Infinity);
   const values = new Set(committed.map(([, { value }]) => value));

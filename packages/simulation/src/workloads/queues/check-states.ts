@@ -1,4 +1,4 @@
-/** S3 and S4 in the log of the share coordinator. */
+/** Checks the share coordinator's log: offsets and epochs never fall, and confirmed changes are stored (S3, S4). */
 import { describe, effectsOf, offsetOf, partitionOf } from './queue-history.ts';
 import type { Evidence, JobEvent, StoredState } from './queue-history.ts';
 

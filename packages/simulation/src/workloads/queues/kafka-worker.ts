@@ -25,7 +25,7 @@ import type { QueueActor } from './queue-stage.ts';
 import { outcomeOf, workOn } from './work.ts';
 
 const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;
-/** By their numbers. */
+/** Kafka's acknowledge types, indexed by their numbers on the wire. */
 const TYPES: readonly string[] = ['gap', 'accept', 'release', 'reject', 'renew'];
 const FETCH_WAIT_MS = 500;
 const LOOK_MS = 100;
@@ -34,7 +34,7 @@ interface Member {
   readonly actor: QueueActor;
   readonly client: KafkaClient;
   readonly memberId: string;
-  /** Of ShareFetch and ShareAcknowledge. Version 2 has renewals and the acquire mode. */
+  /** The API version of ShareFetch and ShareAcknowledge. Version 2 has renewals and the acquire mode. */
   readonly version: number;
   assigned: readonly number[];
 }
@@ -57,7 +57,7 @@ export async function workWithKafka(actor: QueueActor): Promise<void> {
   await Promise.all([sendHeartbeats(member), openSessions(member)]);
 }
 
-/** On their own connection, because fetches wait. */
+/** Sends share group heartbeats on their own connection, so that they do not wait behind fetches. */
 async function sendHeartbeats(member: Member): Promise<void> {
   const client = connectKafka(member.actor);
   const request = shareGroupHeartbeatRequest({
@@ -120,7 +120,7 @@ interface Answer {
 class ShareSession {
   readonly #member: Member;
   readonly #node: number;
-  /** The client forgets it when a starting broker answers a request for metadata. */
+  /** A copy of the topic id, because the client forgets it when a starting broker answers a metadata request. */
   readonly #topicId: string;
   #epoch = 0;
   #partitions: readonly number[] = [];
@@ -275,7 +275,7 @@ function outcomeIn(answer: Answer | undefined, partition: number): Outcome {
   return outcomeOf(part === undefined ? 'nothing' : errorCodeOf(part.errorCode));
 }
 
-/** A real consumer would throw to its application. */
+/** Throws for an error that is not retriable, as a real share consumer would throw to its application. */
 function checkRetriable(answer: { readonly errorCode: number } | undefined): void {
   const code = errorCodeOf(answer?.errorCode ?? 0);
   if (code !== 'NONE' && !ERRORS[code].retriable) throw new Error(`a share consumer got ${code}`);

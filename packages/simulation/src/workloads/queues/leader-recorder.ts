@@ -24,7 +24,7 @@ export function recordLeader(
     atMs: world.nowMs,
     leaderEpoch: partitions.led(at)?.leaderEpoch ?? -1,
   });
-  /** By job. It is acknowledged under the epoch of its delivery, which may just have ended. */
+  /** The leader epoch of each job's delivery. Its acknowledgement counts under it, even if it has ended. */
   const deliveryEpochs = new Map<string, number>();
   const topicOf = (at: PartitionAddress): string => topicAt(image(), at)?.name ?? at.topicId;
   const record = (event: LeaderEvent): void => {

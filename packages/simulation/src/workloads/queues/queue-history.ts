@@ -6,7 +6,7 @@
 export interface QueueRules {
   readonly attempts: number;
   readonly lockMs: number;
-  /** Per partition. */
+  /** The most jobs of one partition that may be locked at once. */
   readonly locksMax: number;
   readonly backoffMs: number;
   readonly isOrdered: boolean;
@@ -21,9 +21,9 @@ export type Outcome = 'confirmed' | 'refused' | 'unknown';
 
 export interface Decision {
   readonly action: Action;
-  /** Of a release. Default: the back-off. */
+  /** How long a released job waits before it is delivered again. Default: the queue's back-off. */
   readonly delayMs?: number | undefined;
-  /** Of an accept. Unique in the run. */
+  /** The result that is stored with an accepted job. It is unique in the run. */
   readonly result?: string | undefined;
 }
 
@@ -62,10 +62,10 @@ export type LeaderEvent = JobEvent | Departure;
 export interface QueueHistory {
   /** The values whose send or transaction was confirmed. */
   readonly sent: string[];
-  /** At the workers. */
+  /** The jobs that the workers have received. */
   readonly received: Received[];
   readonly acknowledgements: Acknowledgement[];
-  /** In the order in which they happened. */
+  /** The deliveries and acknowledgements as the partition leaders saw them, in the order in which they happened. */
   readonly atLeaders: LeaderEvent[];
   /** By job: what the cluster answered at the end, if any accept had a result. */
   readonly results: Map<string, string | undefined>;
@@ -91,7 +91,7 @@ export interface StoredState {
   readonly partition: string;
   readonly startOffset: number;
   readonly leaderEpoch: number;
-  /** Only snapshots have one. */
+  /** The state epoch of a ShareSnapshot record. A ShareUpdate has none. */
   readonly stateEpoch: number | undefined;
   readonly writtenMs: number;
   readonly replicatedMs: number;
@@ -100,7 +100,7 @@ export interface StoredState {
 export interface QueueLogs {
   readonly jobs: ReadonlyMap<string, LoggedJob>;
   readonly deadLetters: readonly DeadLetter[];
-  /** In the order of the log, including those that compaction has removed. */
+  /** The share coordinator's records in log order, including those that compaction has removed. */
   readonly states: readonly StoredState[];
 }
 

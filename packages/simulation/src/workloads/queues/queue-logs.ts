@@ -17,7 +17,7 @@ import type { Appended } from '../../checkers/log-recorder.ts';
 import type { DeadLetter, LoggedJob, QueueLogs, StoredState } from './queue-history.ts';
 import { DEAD_LETTERS, JOBS } from './queue-stage.ts';
 
-/** `topics`: names by id. */
+/** Extracts jobs, dead letters and coordinator states from the logs. `topics` maps topic ids to names. */
 export function readQueueLogs(
   logs: ReadonlyMap<string, readonly Appended[]>,
   topics: ReadonlyMap<string, string>,

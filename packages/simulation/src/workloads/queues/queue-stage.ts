@@ -5,7 +5,7 @@ import type { QueueHistory, QueueRules } from './queue-history.ts';
 
 export const QUEUE = 'crew';
 export const JOBS = 'jobs';
-/** Its name starts with `JOBS`. Only the workers of the SDK read it. */
+/** The high-priority topic, which only the SDK's workers read. Its name must start with `JOBS`. */
 export const URGENT_JOBS = 'jobs_urgent';
 export const DEAD_LETTERS = 'failed';
 

@@ -66,7 +66,7 @@ export class QueueWorkload {
   readonly #prng: Prng;
   readonly #cluster: CheckedCluster;
   readonly stage: QueueStage;
-  /** Names by id. */
+  /** The names of the topics, by topic id. */
   readonly #topics = new Map<string, string>();
   readonly #hasRetention: boolean;
   #isProducing = true;
@@ -102,7 +102,7 @@ export class QueueWorkload {
 
   async start(): Promise<void> {
     await this.#asOperator('founder', (client) => this.#createQueue(client));
-    // Leaders delete jobs after a report of the coordinator. The next one should come when the faults start.
+    // Retention runs after each coordinator report. Let the next come when the faults start.
     if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
     this.#boot('producer', (actor) =>
       produceJobs(actor).finally(() => (this.#isProducing = false)),

@@ -43,7 +43,7 @@ export async function workWithHandler(actor: QueueActor): Promise<void> {
   }
 }
 
-/** One worker after the other. Some are closed while they have jobs. */
+/** Yields a new queue consumer whenever the last one has ended. Some are closed while they hold jobs. */
 async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
   const { prng, ports, stage } = actor;
   const client = await connectSdk(actor);

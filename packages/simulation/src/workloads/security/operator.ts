@@ -12,7 +12,7 @@ import type { Prng } from '../../world/prng.ts';
 import type { Rig } from '../rig.ts';
 import { GUARDED, logIn } from './secure-listeners.ts';
 
-/** Longer than all faults, so that each outcome is known. */
+/** The timeout of admin calls is longer than all faults, so that each call's outcome is known. */
 const CALL = { timeoutMs: 2 * WITHIN_MS };
 
 export class Operator {
@@ -20,7 +20,7 @@ export class Operator {
   readonly passwords: Map<string, string> = new Map();
   readonly #rig: Rig;
   readonly #model: Revocations;
-  /** Each sends an earlier request again, as if an attempt had been delayed until now. */
+  /** Functions that each resend an earlier request, as if it had been delayed until now. */
   readonly #copies: (() => Promise<unknown>)[] = [];
   #admin: SecurityAdmin | undefined;
 

@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT_MS = 3_000;
 
 export type Way = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
 
-/** What each way to be served needs. */
+/** The permissions that each kind of client needs in order to be served. */
 export const WAYS: Readonly<Record<Way, readonly Task[]>> = {
   login: [],
   'SDK producer': ['produce'],
@@ -33,7 +33,7 @@ export const WAYS: Readonly<Record<Way, readonly Task[]>> = {
 
 export interface User extends Actor {
   readonly account: Account;
-  /** See `Revocations`. The value of a record is its stamp. */
+  /** Returns the version of the access rules now in effect. Each record carries it as its value. */
   readonly stamp: () => number;
   readonly onServed: (way: Way, stamp: number) => void;
 }
@@ -94,7 +94,7 @@ function consumeOverKafka(user: User): Promise<void> {
   const fetches = new KafkaFetches(client, { topic, maxWaitMs: 1_000 });
   const positions = new Map([[0, { offset: 0, epoch: -1 }]]);
   return atLeader(user, client, async (node) => {
-    // Without a pause, so that a fetch is waiting when a right is lost.
+    // Fetch without a pause, so that a fetch is always waiting when a permission is revoked.
     while (client.leaders(topic).get(0)?.node === node) {
       for (const { records, next } of await fetches.fetch(node, positions)) {
         positions.set(0, next);
@@ -104,7 +104,7 @@ function consumeOverKafka(user: User): Promise<void> {
   });
 }
 
-/** Reaches the brokers that lead nothing, too. */
+/** Logs in at one broker. This also tests the brokers that lead no partition. */
 async function tryLogin(user: User, broker: number): Promise<void> {
   const stamp = user.stamp();
   const link = await KafkaLink.open({

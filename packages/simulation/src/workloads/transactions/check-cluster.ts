@@ -26,7 +26,7 @@ export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator
   }
 }
 
-/** `count` is told where compaction has removed something. */
+/** Compares each intact replica with the recorded log. It reports to `count` where compaction removed something. */
 export function* checkReplicas(
   cluster: CheckedCluster,
   logs: Logs,

@@ -12,7 +12,7 @@ import type { Attempt } from './transaction-history.ts';
 type Spans = ReadonlyMap<string, Span>;
 type Graph = ReadonlyMap<Attempt, readonly Attempt[]>;
 
-/** `committed`: in the order in which they began, with their spans by partition. `writers`: by value. */
+/** Finds dependency cycles. `committed` is in start order, and `writers` maps each value to its transaction. */
 export function* checkCycles(
   committed: ReadonlyMap<Attempt, Spans>,
   writers: ReadonlyMap<string, Attempt>,

@@ -11,7 +11,7 @@ interface Place extends LoggedRecord {
 
 type Places = ReadonlyMap<string, readonly Place[]>;
 
-/** `logs`: the partitions that all readers read. */
+/** Checks the clients' transactions and reads against `logs`, the partitions that all readers read. */
 export function* checkHistory(
   history: TransactionHistory,
   logs: Logs,
@@ -48,7 +48,7 @@ export function* checkHistory(
 const mayCommit = ({ outcome, commitAskedMs }: Attempt): boolean =>
   outcome !== 'aborted' && commitAskedMs !== undefined;
 
-/** Returns where the attempt is committed. */
+/** Checks one transaction against the logs, and returns its committed batches by partition. */
 function* checkAttempt(
   attempt: Attempt,
   places: Places,
@@ -122,7 +122,7 @@ function* checkProgress(
   }
 }
 
-/** Takes the committed records of an input and of its copy. */
+/** Checks that each committed input record is in the committed output exactly once, in order by key. */
 export function* checkExactlyOnce(
   inputs: readonly LoggedRecord[],
   outputs: readonly LoggedRecord[],

@@ -5,7 +5,7 @@ import { Sequences } from '../../checkers/sequences.ts';
 
 type LoggedState = CoordinatorState & Times;
 
-/** A coordinator may add partitions and abort with one record. */
+/** The states that may follow when no transaction is open. One record may both add partitions and abort. */
 const IDLE = ['Empty', 'Ongoing', 'PrepareAbort', 'CompleteAbort', 'Dead'];
 /** The states that may follow each state. */
 const NEXT: Readonly<Record<string, readonly string[]>> = {
@@ -99,7 +99,7 @@ const decides = (
   state.producerEpoch === producerEpoch &&
   state.partitions.includes(partition);
 
-/** This includes markers that end nothing, such as those that a new coordinator repeats. */
+/** Checks that each marker follows a replicated decision, even a repeated marker that ends no transaction. */
 function* checkMarkers(
   partition: string,
   log: readonly LoggedBatch[],
@@ -176,7 +176,7 @@ export interface LeaderState {
   readonly producerIds: readonly number[];
 }
 
-/** `own`: the batches of this leadership. Their producers must be known if they have written after `expiredMs`. */
+/** Checks a leader's last stable offset against its `own` batches. It must know producers newer than `expiredMs`. */
 export function* checkLeader(
   leader: LeaderState,
   own: readonly LoggedBatch[],

@@ -39,11 +39,11 @@ export class KafkaTransactor implements Transactor {
   readonly #actor: Actor;
   readonly #version: 1 | 2;
   readonly #calls: TransactionCalls;
-  /** On other connections, so that they can overtake. */
+  /** A second client with its own connections, so that its requests can overtake those of the first. */
   readonly #otherCalls: TransactionCalls;
   readonly #sequences = new Map<string, number>();
   readonly #added = new Map<string, Promise<Answer>>();
-  /** Version 1 waits for these before its next transaction. */
+  /** The requests in flight. With transaction version 1, the next transaction waits for them. */
   #underWay: Promise<unknown>[] = [];
   /** Sends a copy of the last EndTxn. */
   #endAgain: (() => Promise<unknown>) | undefined;
@@ -83,7 +83,7 @@ export class KafkaTransactor implements Transactor {
     else this.isFenced = true;
   }
 
-  /** Call it in `work`. False: the transaction must abort. */
+  /** Adds consumer offsets to the open transaction. Returns false if the transaction must abort. */
   async sendOffsets(offsets: GroupOffsets): Promise<boolean> {
     const claim = this.#claim;
     if (this.#version === 1) {
@@ -106,7 +106,7 @@ export class KafkaTransactor implements Transactor {
       const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
       this.#added.set(name, added);
       if (!this.#succeeds('AddPartitionsToTxn', await added)) return undefined;
-      // So all batches leave just before an abort that waits for the same answers.
+      // Wait for all AddPartitionsToTxn answers, as an abort does, so that batches race with it.
       await Promise.all(this.#added.values());
     }
     const batch = this.#encode(name, records);

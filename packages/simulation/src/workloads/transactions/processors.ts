@@ -38,7 +38,7 @@ async function processWithSdk(actor: Actor): Promise<void> {
   throw new Error(`${actor.name} has stopped by itself`);
 }
 
-/** It does not check that it still has its partitions: the brokers must fence it (KIP-447). */
+/** A processor that never checks whether it still owns its partitions: the brokers must fence it (KIP-447). */
 class KafkaProcessor {
   readonly #actor: Actor;
   readonly #version: 1 | 2;
@@ -99,12 +99,12 @@ class KafkaProcessor {
     );
   }
 
-  /** False: read again from the committed offsets. */
+  /** Copies records in one transaction. Returns false if the caller must rewind to the committed offsets. */
   async #process(records: readonly KafkaRecord[]): Promise<boolean> {
     const { stage, prng } = this.#actor;
     stage.history.inputs.push(...records.map((record) => readOf(this.#actor, INPUT, record)));
     const offsets = new Map(records.map(({ partition, offset }) => [partition, offset + 1]));
-    // Another member gets its partitions meanwhile.
+    // Sometimes stall past the session timeout, so that another member gets the partitions.
     if (stage.phase !== 'ending' && prng.chance(0.1))
       await pause(this.#actor, 1.5 * SESSION_TIMEOUT_MS);
     const outcome = await this.#producer.run(async (write) => {
@@ -120,7 +120,7 @@ class KafkaProcessor {
       );
     });
     stage.count(`transaction of a Kafka processor: ${outcome}`);
-    // After a commit too, so that it asks for its offsets before their marker is written.
+    // Often rewind after a commit too, to fetch the offsets before their marker is written.
     return outcome === 'committed' && prng.chance(0.3);
   }
 }

@@ -5,7 +5,7 @@ import { TRANSACTION_TIMEOUT_MS } from './stage.ts';
 import type { Actor, Transactor, Write } from './stage.ts';
 import type { Outcome } from './transaction-history.ts';
 
-/** Any other error with a known outcome fails the run. */
+/** The errors that a transaction may end with. Any other error with a known outcome fails the run. */
 const EXPECTED: ReadonlySet<string> = new Set([
   'PRODUCER_FENCED',
   'TIMED_OUT',

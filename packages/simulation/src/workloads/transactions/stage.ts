@@ -20,7 +20,7 @@ export const partitionsOf = (...topics: readonly string[]): TopicPartition[] =>
     Array.from({ length: PARTITIONS.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
   );
 
-/** Other workloads may share the cluster. The checks of this one take every batch with a producer id for transactional. */
+/** Whether this workload checks a partition. It skips those of others, whose producers need not be transactional. */
 export const isChecked = (partition: string): boolean =>
   partition.startsWith('__') || PARTITIONS.has(partition.replace(/-\d+$/, ''));
 

@@ -4,9 +4,9 @@ export type Outcome = 'committed' | 'aborted' | 'unknown';
 
 export interface Written {
   readonly partition: string;
-  /** Unique in the run. */
+  /** The record's value, which is unique in the run. */
   readonly value: string;
-  /** Undefined: it was not acknowledged. */
+  /** The acknowledged offset, or undefined if the write was not acknowledged. */
   offset?: number | undefined;
 }
 
@@ -16,13 +16,13 @@ export interface Attempt {
   /** The attempts of one producer run one after the other. */
   readonly producer: object;
   readonly writes: Written[];
-  /** Values that it had seen when it asked to commit. */
+  /** Values that readers had seen when this transaction asked to commit. */
   reads: readonly string[];
-  /** Undefined: it has not asked to commit. */
+  /** When the client asked to commit, or undefined if it never did. */
   commitAskedMs?: number | undefined;
   /** What the client was told. */
   outcome: Outcome;
-  /** A successor with its transactional id had committed before it asked to commit. */
+  /** True if a newer producer with the same transactional id had committed before this one asked to commit. */
   isZombie?: boolean;
 }
 
@@ -35,9 +35,9 @@ export interface Read {
 }
 
 export interface TransactionHistory {
-  /** In the order in which they began. */
+  /** All transaction attempts, in the order in which they began. */
   readonly attempts: Attempt[];
-  /** By reader. Each reads all partitions from start to end. */
+  /** The records that each reader got, by its name. Each reads all partitions from start to end. */
   readonly readers: Map<string, Read[]>;
   /** What processors got. They read a record again after an abort. */
   readonly inputs: Read[];

@@ -11,11 +11,11 @@ import type { Attempt, Outcome, Written } from './transaction-history.ts';
 type Style =
   | 'commit'
   | 'abort'
-  /** It aborts while its writes are under way. */
+  /** The transaction aborts while its writes are in flight. */
   | 'hasty abort'
-  /** It stays open for about its timeout, and then tries to commit. */
+  /** The transaction stays open for about its timeout, and then tries to commit. */
   | 'slow'
-  /** A successor takes its transactional id, and then it tries to commit. */
+  /** A new producer takes over the transactional id, and then the old one tries to commit. */
   | 'zombie';
 
 const STYLES: readonly Style[] = (
@@ -89,7 +89,7 @@ export class Writer {
     const outcome = await producer.run(work, style === 'commit' ? 2 : 1);
     if (attempt !== undefined) attempt.outcome = outcome;
     stage.count(`transaction, ${style}: ${outcome}`);
-    // After its timeout, the SDK does not wait for the function.
+    // After a transaction timeout, the SDK returns without waiting for the callback, so wait here.
     await working;
     return outcome;
   }
@@ -118,7 +118,7 @@ export class Writer {
     return true;
   }
 
-  /** False: a write has failed. */
+  /** Writes records to a few random partitions. Returns false if a write has failed. */
   async #writeSome(attempt: Attempt, write: Write): Promise<boolean> {
     const all = partitionsOf(INPUT, COMPACTED);
     const chosen = new Set(all.map(() => this.#actor.prng.pick(all)));
