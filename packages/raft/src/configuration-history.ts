@@ -8,10 +8,7 @@ import { decodeConfiguration, type Configuration } from './configuration.ts';
 import type { Entry } from './messages.ts';
 
 interface Version {
-  /**
-   * Index of its entry. For the first version: of the snapshot, or 0 for the bootstrap
-   * configuration.
-   */
+  /** The index of the entry or snapshot that holds this configuration, or 0 for the bootstrap configuration. */
   readonly index: LogIndex;
   readonly configuration: Configuration;
 }

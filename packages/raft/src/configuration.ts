@@ -18,21 +18,18 @@ export interface Member extends ReplicaKey {
 /** Both lists are sorted by id. */
 export interface Configuration {
   readonly voters: readonly Member[];
-  /**
-   * They receive the log and answer vote requests, but do not count for majorities and cannot be
-   * elected.
-   */
+  /** Learners receive the log and answer vote requests, but do not count for majorities and cannot be elected. */
   readonly learners: readonly Member[];
-  /** Absent if all lists are empty. */
+  /** Which nodes should gain or lose their votes. The field is absent if all its lists are empty. */
   readonly intents?: Intents;
 }
 
 /**
- * Who should vote. Used by the driver, not by the core. They change in the same entry as the
- * members, so a new leader can finish a change that takes several steps.
+ * Which nodes should vote. The driver uses the intents, and the core does not. They change in the
+ * same entry as the members, so a new leader can finish a change that takes several steps.
  */
 export interface Intents {
-  /** Their votes were taken away on request. */
+  /** The nodes that were removed from the voters on request. */
   readonly removed: readonly BrokerId[];
   /** Voters whose disks are being replaced: they get their votes back. */
   readonly returning: readonly BrokerId[];

@@ -43,7 +43,7 @@ export interface Ballot {
 
 export interface PreCandidateRole {
   readonly kind: 'preCandidate';
-  /** By voter. Old answers do not count. */
+  /** Each voter's last answer to a pre-vote. Answers that are too old are not counted. */
   readonly ballots: Map<BrokerId, Ballot>;
 }
 
@@ -62,7 +62,7 @@ export interface LeaderRole {
   readonly kind: 'leader';
   /** All members except this one. */
   readonly peers: Map<BrokerId, Progress>;
-  /** Our first entry. Once it is committed, all earlier entries are too. */
+  /** The index of this leader's first entry. Once it is committed, all earlier entries are too. */
   readonly startIndex: LogIndex;
   readonly reads: ReadRequests;
   heartbeatDueMs: number;
@@ -79,7 +79,7 @@ export type Role = FollowerRole | PreCandidateRole | CandidateRole | LeaderRole;
 export interface LeaderContact {
   readonly id: BrokerId;
   atMs: number;
-  /** Its connection broke and a new one was refused: the process is gone. */
+  /** True if the leader's process is gone: its connection broke, and a new one was refused. */
   gone: boolean;
 }
 
@@ -87,7 +87,7 @@ export interface LeaderContact {
 export interface Recovered {
   readonly hardState: HardState;
   readonly snapshot: Snapshot | undefined;
-  /** They start after the snapshot, or at index 1. */
+  /** The stored log entries. They start after the snapshot, or at index 1. */
   readonly entries: readonly Entry[];
   /** The first members. Used until a snapshot or an entry has a configuration. */
   readonly bootstrap: Configuration;
@@ -108,7 +108,7 @@ export class Core {
 
   /** When a replica that does not lead starts its next pre-vote. */
   electionDueMs: number;
-  /** Drawn again for each leader and each election. */
+  /** The random election timeout, which is drawn again for each leader and each election. */
   #electionTimeoutMs: number;
   /** Multiplies the election timeout and `checkQuorumMs`. */
   timeoutFactor = 1;
@@ -124,7 +124,7 @@ export class Core {
    * elections.
    */
   installing: Snapshot | undefined;
-  /** The last committed entry in any Ready. */
+  /** The index of the last committed entry that was handed to the driver in a Ready. */
   appliedIndex: LogIndex;
 
   /** The term and vote that are on disk. */
@@ -238,16 +238,13 @@ export class Core {
     return this.configuration.voters.filter((voter) => voter.id !== this.self.id);
   }
 
-  /** For messages that do not depend on writes still in progress. */
+  /** Queues a message that need not wait for log writes. It waits only if the term is not durable yet. */
   send(to: ReplicaKey, body: MessageBody): void {
     const settled = this.durable.term === this.term;
     (settled ? this.messages : this.messagesAfterPersist).push(this.#message(to, body));
   }
 
-  /**
-   * For messages that acknowledge our current term, vote or log: they wait until these are durable
-   * (K1).
-   */
+  /** Queues a message that acknowledges our term, vote or log. It is sent once these are durable (invariant K1). */
   sendAfterPersist(to: ReplicaKey, body: MessageBody): void {
     this.messagesAfterPersist.push(this.#message(to, body));
   }
@@ -302,7 +299,7 @@ export class Core {
     this.waitForLeader(nowMs);
   }
 
-  /** Waits only briefly, because no leader is known. */
+  /** Schedules the first pre-vote after a start. The wait is short, because no leader is known. */
   waitAfterStart(nowMs: number): void {
     this.electionDueMs = nowMs + drawWaitMs(this.options.coldStart, this.random);
   }
@@ -313,7 +310,7 @@ export class Core {
     this.electionDueMs = this.#timeoutEndMs();
   }
 
-  /** Also moves an election timeout that is running, but not a shorter wait that has replaced it. */
+  /** Scales the timeouts by `factor`, including a running election timeout unless a shorter wait replaced it. */
   stretchTimeouts(factor: number): void {
     const isRunning = this.electionDueMs === this.#timeoutEndMs();
     this.timeoutFactor = factor;

@@ -141,7 +141,7 @@ function countPreVotes(core: Core, nowMs: number): void {
 function giveUpPreVote(core: Core, nowMs: number): void {
   core.becomeFollower(core.term, undefined, nowMs);
   if (core.leaderContact?.gone === true) {
-    // The others will soon notice too that the leader is gone.
+    // Retry after a short wait: the other voters will soon notice too that the leader is gone.
     core.electionDueMs = nowMs + growingWaitMs(core, core.options.leaderGone);
   } else {
     core.resetElectionTimeout(nowMs);
@@ -167,7 +167,7 @@ function countVote(core: Core, from: BrokerId, granted: boolean, nowMs: number):
   }
 }
 
-/** Doubles with each failed attempt, so that elections also succeed on slow networks. */
+/** The wait before the next election. It doubles with each failure, so that elections succeed on slow networks. */
 function growingWaitMs(core: Core, range: WaitRange): number {
   const factor = 2 ** Math.min(Math.max(core.electionAttempts - 1, 0), 10);
   const wait = drawWaitMs(range, core.random) * factor;

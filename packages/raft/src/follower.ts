@@ -89,7 +89,7 @@ export function onSnapshot(core: Core, message: Message, body: InstallSnapshot):
     return;
   }
   if (log.termAt(snapshot.index) === snapshot.term) {
-    // We already have everything it covers, and now know that it is committed.
+    // Our log already has all entries that the snapshot covers, so we only need to commit them.
     core.commitTo(snapshot.index);
     accept(core, message.from, snapshot.index);
     return;

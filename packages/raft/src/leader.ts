@@ -144,7 +144,7 @@ function confirmReads(core: Core, role: LeaderRole): void {
 
 // --------------------------------------------------------------------------------------------- Sending
 
-/** Sends heartbeats. They start a round for the reads that wait. */
+/** Sends heartbeats to all peers. If reads are waiting, the heartbeats start a round that confirms them. */
 function sendHeartbeats(core: Core, role: LeaderRole, nowMs: number): void {
   const startsRound = role.reads.hasWaiting && leadsForSure(core, role);
   if (startsRound) role.reads.startRound(core.commit);
@@ -244,7 +244,7 @@ export function leaderDeadlineMs(core: Core, role: LeaderRole): number {
 
 export function tickLeader(core: Core, role: LeaderRole, nowMs: number): void {
   if (nowMs >= stepDownMs(core, role)) {
-    // Another leader may have been elected without our knowledge.
+    // Step down: without contact to a majority, another leader may have been elected.
     core.becomeFollower(core.term, undefined, nowMs);
     return;
   }

@@ -51,7 +51,7 @@ export function validateMessage(message: Message): string | undefined {
   }
 }
 
-/** Also used for stored terms. */
+/** Returns what is wrong with a term from a message or from storage, or undefined if it is valid. */
 export const validateTerm = (term: number): string | undefined =>
   term <= TERM_MAX ? undefined : `term ${term} is above the maximum, ${TERM_MAX}`;
 
@@ -126,7 +126,7 @@ function validateSnapshot(snapshot: Snapshot, term: Term): string | undefined {
  * Correct replicas never send such messages.
  */
 export function contradictionOf(core: Core, { from, to, term, body }: Message): string | undefined {
-  // Meant for the disk that this node had before; `step` ignores it.
+  // The message is addressed to an earlier disk of this node, so `step` will ignore it.
   if (to.directoryId !== UNPINNED && to.directoryId !== core.self.directoryId) return undefined;
   if (term < core.term) return undefined;
   // In any term, a leader only sends commit indexes up to what it knows the follower has.
@@ -139,7 +139,7 @@ export function contradictionOf(core: Core, { from, to, term, body }: Message): 
     case 'heartbeat':
     case 'snapshot':
     case 'timeoutNow': {
-      // Unknown after a restart or an election timeout of this replica.
+      // The leader is unknown if this replica has not heard from it since a restart or a new term.
       const leaderId = core.role.kind === 'leader' ? core.self.id : core.leaderContact?.id;
       return leaderId === undefined || leaderId === from.id
         ? undefined

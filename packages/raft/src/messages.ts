@@ -97,7 +97,7 @@ export type AppendReply =
 
 export interface Heartbeat {
   readonly kind: 'heartbeat';
-  /** At most the follower's known match index. */
+  /** The leader's commit index, capped at the follower's known match index. */
   readonly commit: LogIndex;
   /** The leader's newest read round, copied into the reply. Unique within the term. */
   readonly round: number;
@@ -108,7 +108,7 @@ export interface HeartbeatReply {
   readonly round: number;
 }
 
-/** Answered by an `appendReply`. */
+/** Carries the leader's snapshot to a follower, which answers with an `appendReply`. */
 export interface InstallSnapshot {
   readonly kind: 'snapshot';
   readonly snapshot: Snapshot;

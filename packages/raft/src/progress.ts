@@ -36,15 +36,15 @@ export class Progress {
   #snapshotIndex: LogIndex = logIndex(0);
   #snapshotHeardMs = 0;
 
-  /** Time of its last answer; before the first one, the start of our leadership. */
+  /** When the follower last answered. Before its first answer, this is when the leader began to track it. */
   lastContactMs: number;
-  /** It has answered this leader, and its process is not known to be gone. */
+  /** True if the follower has answered this leader, and its process is not known to be gone. */
   responsive = false;
-  /** The directory id in its answers. */
+  /** The directory id that the follower gave in its last answer. */
   directoryId: DirectoryId = UNPINNED;
-  /** The newest commit index sent to it in an append. */
+  /** The newest commit index that was sent to the follower in an append. */
   commitSent: LogIndex = logIndex(0);
-  /** The newest read round it has answered. */
+  /** The newest read round that the follower has acknowledged in a heartbeat reply. */
   roundAcked = 0;
   /** Send an append even if there is nothing new, because one may have been lost. */
   nudged = false;
@@ -139,7 +139,7 @@ export class Progress {
     return true;
   }
 
-  /** Continues after the last entry that is known to match. */
+  /** Switches to the `probe` state, starting after the last entry that is known to match. */
   becomeProbe(): void {
     const afterSnapshot = this.#state === 'snapshot' ? this.#snapshotIndex + 1 : 0;
     this.#state = 'probe';

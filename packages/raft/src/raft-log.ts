@@ -24,10 +24,7 @@ export class RaftLog {
   #persistedIndex: LogIndex;
   #offeredIndex: LogIndex;
   #truncateFrom: LogIndex | undefined;
-  /**
-   * One for each Ready that is being written, oldest first: the log is durable up to `lastIndex`
-   * after it.
-   */
+  /** The writes in flight, one per Ready, oldest first. Each makes the log durable up to its `lastIndex`. */
   #writes: { lastIndex: number }[] = [];
 
   /** `entries` follow `base` without gaps and are durable. */

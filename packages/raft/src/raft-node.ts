@@ -57,7 +57,7 @@ export interface PeerStatus {
   readonly nextIndex: LogIndex;
   readonly inflight: number;
   readonly paused: boolean;
-  /** It has answered this leader, and its process is not known to be gone. */
+  /** True if the peer has answered this leader, and its process is not known to be gone. */
   readonly responsive: boolean;
   readonly lastContactMs: number;
 }
@@ -80,10 +80,10 @@ export interface RaftStatus {
   /** Index of the entry or snapshot with this configuration; 0 for the initial one. */
   readonly configurationIndex: LogIndex;
   readonly changePending: boolean;
-  /** It is the leader and has committed an entry of its own term. */
+  /** True if this replica is the leader and has committed an entry of its own term. */
   readonly leadsForSure: boolean;
   readonly transferTo: BrokerId | undefined;
-  /** Only on the leader; sorted by id. */
+  /** The replication progress of the other members, sorted by id. It is empty unless this replica leads. */
   readonly peers: readonly PeerStatus[];
 }
 
@@ -134,7 +134,7 @@ export class RaftNode {
     this.#core.stretchTimeouts(factor);
   }
 
-  /** May be called at any time. */
+  /** Acts on the deadlines that have passed. It is safe to call before `nextDeadlineMs()`. */
   tick(nowMs: number): void {
     const core = this.#core;
     core.observe(nowMs);
@@ -220,7 +220,7 @@ export class RaftNode {
         core.sendAfterPersist(from, { kind: 'voteReply', granted: false });
         return;
       default:
-        // A late reply.
+        // Other messages from an old term, such as late replies, need no answer.
         return;
     }
   }
@@ -559,7 +559,7 @@ export class RaftNode {
     return this.#core.term;
   }
 
-  /** True once it has a term or a log. */
+  /** True once this replica has a term above 0 or a log entry. */
   get hasStarted(): boolean {
     return this.#core.term > 0 || this.#core.log.lastIndex > 0;
   }

@@ -35,7 +35,7 @@ export class ReadRequests {
     return this.#waiting.length > 0;
   }
 
-  /** A read waits that is not lazy. */
+  /** True if a waiting read needs a round at once, instead of at the next regular heartbeat. */
   get hasUrgent(): boolean {
     return this.#hasUrgent;
   }

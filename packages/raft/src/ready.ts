@@ -9,7 +9,7 @@ import type { ReplicaKey } from './replica-key.ts';
 /** The persistent state of figure 2 in the Raft paper. */
 export interface HardState {
   readonly term: Term;
-  /** The replica that got its vote in `term`. */
+  /** The candidate that this replica voted for in `term`. */
   readonly vote: ReplicaKey | undefined;
   /**
    * A lower bound of the commit index: all entries up to it were durable here when this was
@@ -42,7 +42,7 @@ export interface ReadState {
  * durable as soon as the earlier ones are.
  */
 export interface Ready {
-  /** Increases by one. */
+  /** The sequence number of this Ready, one higher than that of the previous one. */
   readonly id: number;
 
   /**
@@ -60,7 +60,7 @@ export interface Ready {
   /** Remove the stored entries from this index on, before you write `entries`. */
   readonly truncateFrom: LogIndex | undefined;
 
-  /** Write and sync after all of the above. No gaps. */
+  /** The new log entries, without gaps. Write and sync them after `hardState`, `snapshot` and `truncateFrom`. */
   readonly entries: readonly Entry[];
 
   /** Send at once, in this order: a leader sends appends before they are on its own disk. */
