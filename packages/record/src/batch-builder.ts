@@ -61,7 +61,7 @@ export interface BatchOptions {
   readonly isControl?: boolean;
   /** Default: createTime. */
   readonly timestampType?: TimestampType;
-  /** `records()`, compressed. */
+  /** The compressed form of `BatchBuilder.records()`. If set, the batch holds it instead of the plain records. */
   readonly compressed?: { readonly type: CompressionType; readonly records: Uint8Array };
 }
 
@@ -75,7 +75,7 @@ const NATIVE_COPY_FROM = 24;
 const lengthSize = (length: number): number =>
   length < 64 ? 1 : length < 8192 ? 2 : varintSize(length);
 
-/** A header cannot have a time before 1970. */
+/** The base timestamp for a batch's first record: 0 for a time before 1970, which a header cannot hold. */
 const baseFor = (firstMs: number): number => (firstMs < NO_TIMESTAMP ? 0 : firstMs);
 
 export class BatchBuilder {
@@ -100,7 +100,6 @@ export class BatchBuilder {
     this.#allocate = allocate;
   }
 
-  /** Records so far. */
   get count(): number {
     return this.#count;
   }
@@ -169,7 +168,7 @@ export class BatchBuilder {
       headers.length === 0 ? 1 : headersSize(headers),
       timestampMs,
     );
-    // Too low for text that is not ASCII; that is noticed below, and the record is written again.
+    // The size is too low for non-ASCII text. That is noticed below, and the record is rewritten.
     if (this.#length + lengthSize(body) + body > maxBytes) return false;
     this.#reserve(body + RECORD_OVERHEAD_MAX);
     const bytes = this.#bytes;

@@ -54,7 +54,7 @@ export const BATCH_ERRORS: Readonly<Record<BatchErrorCode, BatchErrorFacts>> = {
 export class BatchError extends Error {
   override readonly name = 'BatchError';
   readonly code: BatchErrorCode;
-  /** The indexes of the records that are wrong, ascending; empty: it is not about single records. */
+  /** The indexes of the invalid records, ascending. It is empty if the error concerns the whole batch. */
   readonly records: readonly number[];
 
   constructor(

@@ -7,9 +7,9 @@ import type { BatchHeader } from './batch-header.ts';
 /** All batches of this producer between the two offsets are aborted. */
 export interface AbortedTransaction {
   readonly producerId: number;
-  /** The offset of its first record in the partition. */
+  /** The offset of the transaction's first record in the partition. */
   readonly firstOffset: number;
-  /** The offset of its abort marker. */
+  /** The offset of the transaction's abort marker. */
   readonly lastOffset: number;
 }
 

@@ -63,7 +63,7 @@ export const NO_SEQUENCE = -1;
 
 /** Latest valid timestamp, in the year 144,683. The delta between any two valid ones is exact. */
 export const TIMESTAMP_MAX_MS: number = 2 ** 52 - 1;
-/** Earliest valid timestamp of a record, 71,000 years ago. Those of a stored header start at -1. */
+/** The earliest valid timestamp of a record, 71,000 years ago. In a stored batch header, the minimum is -1. */
 export const TIMESTAMP_MIN_MS: number = -(2 ** 51);
 
 export type TimestampType = 'createTime' | 'logAppendTime';
@@ -179,11 +179,11 @@ export const tooSmall = (batchLength: number): BatchError =>
     `the length field is ${batchLength}, the minimum is ${BATCH_OVERHEAD - LOG_OVERHEAD}`,
   );
 
-/** Released brokers and SDKs take a header with any other timestamp for damage. */
+/** Whether a stored header may have this timestamp. Released brokers and SDKs treat any other as corruption. */
 export const isHeaderTimestamp = (value: number): boolean =>
   value >= NO_TIMESTAMP && value <= TIMESTAMP_MAX_MS;
 
-// Single fields, for hot paths. Use them only on validated batches.
+// These functions read single header fields on hot paths. Use them only on validated batches.
 
 export const baseOffsetAt = (bytes: Uint8Array, at = 0): Offset => int64At(bytes, at) as Offset;
 

@@ -45,18 +45,18 @@ export interface CompressionCodecs {
 
 /** Why a stream that could be decompressed must not be stored as it is. */
 export type StreamProblem =
-  /** Kafka's Java client cannot read it. */
+  /** The LZ4 frame has blocks that depend on earlier ones, which Kafka's Java client cannot read. */
   | 'linkedBlocks'
-  /** Kafka takes it, but not every client can read it. */
+  /** The stream has unusual framing, which Kafka accepts but not every client can read. */
   | 'irregular';
 
 export interface DecompressOptions {
-  /** For a caller that pauses while it has the result; see `decompression-budget.ts`. */
+  /** Keeps the result counted in the `DecompressionBudget`, for a caller that yields while it uses the result. */
   readonly hold?: Hold;
   readonly onProblem?: (problem: StreamProblem) => void;
 }
 
-/** The time in which decompressed records are needed. Do not wait for other records meanwhile. */
+/** Reserves the memory of decompressed records until `end`. Do not wait for another decompression meanwhile. */
 export class Hold {
   hasEnded = false;
   #onEnd: (() => void) | undefined;
@@ -82,7 +82,7 @@ export interface SnappyBlocks {
 const XERIAL_MAGIC = [0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00] as const;
 const XERIAL_HEADER_BYTES = 16;
 const XERIAL_BLOCK_BYTES = 32_768;
-/** Three bytes can copy at most 64. */
+/** The most that snappy data can expand: a three-byte copy instruction yields at most 64 bytes. */
 const SNAPPY_RATIO_MAX = 22;
 
 export async function snappyCompress(bytes: Uint8Array, snappy: SnappyBlocks): Promise<Uint8Array> {
@@ -137,7 +137,7 @@ const isXerial = (bytes: Uint8Array, at: number): boolean =>
   bytes.length - at >= XERIAL_HEADER_BYTES &&
   XERIAL_MAGIC.every((byte, index) => bytes[at + index] === byte);
 
-/** Like the xerial library, it reads on after another header, and ignores a partial length. */
+/** Yields the blocks of a xerial stream. Like that library, it skips repeated headers and a truncated length. */
 function* xerialBlocks(
   bytes: Uint8Array,
   onProblem?: DecompressOptions['onProblem'],

@@ -17,7 +17,7 @@ const PLACES = [
   { bytes: 16 * MIB, count: 2 },
   { bytes: DECOMPRESSED_BYTES_MAX, count: 1 },
 ] as const;
-/** A place is not tried if it is smaller than this many times the compressed size. */
+/** The assumed compression ratio. Memory slots smaller than this many times the compressed size are skipped. */
 const USUAL_RATIO = 4;
 /** Codecs share a small thread pool with the logs' fsyncs, and must not occupy all of it. */
 const DECOMPRESSIONS_MAX = 2;
@@ -35,7 +35,7 @@ export class DecompressionBudget implements CompressionCodecs {
     return this.#codecs.compress(type, bytes);
   }
 
-  /** Waits for a place. It is free again when the result is returned, or when its `hold` ends. */
+  /** Waits for a memory slot, then decompresses. The slot is freed on return, or when `options.hold` ends. */
   async decompress(
     type: CompressionType,
     bytes: Uint8Array,

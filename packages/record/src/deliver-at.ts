@@ -15,7 +15,7 @@ export function readDeliverAt(value: Uint8Array | null): number {
   return ms;
 }
 
-/** Undefined: a producer may send this value at the time `wallMs`. */
+/** Returns why a producer may not send this header value at the time `wallMs`, or undefined if it may. */
 export function whyBadDeliverAt(value: Uint8Array | null, wallMs: number): string | undefined {
   const ms = readDeliverAt(value);
   if (ms <= wallMs + DELIVER_AT_AHEAD_MAX_MS) return undefined;

@@ -24,11 +24,11 @@ export interface ReceiptClaim {
   readonly topicId: string;
   readonly partition: number;
   readonly offset: number;
-  /** -1: the leader no longer knew it when it answered a retry. */
+  /** The leader epoch of the record's batch, or -1 if the leader no longer knew it when it answered a retry. */
   readonly leaderEpoch: number;
   /** The CRC in the header of the stored batch. */
   readonly batchCrc: number;
-  /** See `recordCrcOf`. */
+  /** The CRC of the record's encoded key, value and headers. */
   readonly recordCrc: number;
 }
 
@@ -94,6 +94,6 @@ export function parseToken(token: string): ReceiptClaim | undefined {
   return formatToken(claim) === token ? claim : undefined;
 }
 
-/** In halves, because V8 converts small integers much faster. */
+/** Formats a CRC as eight hex digits, in two halves because V8 converts small integers much faster. */
 const hex = (crc: number): string =>
   (crc >>> 16).toString(16).padStart(4, '0') + (crc & 0xffff).toString(16).padStart(4, '0');

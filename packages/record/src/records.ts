@@ -22,7 +22,7 @@ export interface RecordView {
   readonly headers: readonly RecordHeaderView[];
 }
 
-/** What it takes to make views into an array. They have the array's class, so those of a Buffer are Buffers. */
+/** The memory and class of a byte array, cached for creating views. The views of a Buffer are Buffers too. */
 interface ViewedMemory {
   readonly View: new (buffer: ArrayBufferLike, byteOffset: number, length: number) => Uint8Array;
   readonly buffer: ArrayBufferLike;
@@ -128,13 +128,13 @@ export class RecordCursor implements RecordView {
     return this.#view(this.#valueAt, this.#valueLength);
   }
 
-  /** Like `subarray`, which would ask the engine for the array's memory each time. That is a tenth of a consumer's work. */
+  /** A faster `subarray`. The built-in looks up the array's memory each time, which costs a consumer 10%. */
   #view(at: number, length: number): Uint8Array {
     const { View, buffer, byteOffset } = (this.#memory ??= memoryOf(this.#bytes));
     return new View(buffer, byteOffset + at, length);
   }
 
-  // Positions in `bytes`, for compaction, which copies records as they are.
+  // The array that `start`, `end` and `keyAt` refer to. Compaction copies raw records from it.
 
   get bytes(): Uint8Array {
     return this.#bytes;
@@ -146,7 +146,7 @@ export class RecordCursor implements RecordView {
   get end(): number {
     return this.#end;
   }
-  /** Everything from here on is independent of the timestamps. */
+  /** The position of the record's offset delta. The bytes from there on do not depend on timestamps. */
   get offsetDeltaAt(): number {
     return this.#offsetDeltaAt;
   }
@@ -157,7 +157,7 @@ export class RecordCursor implements RecordView {
   get keyLength(): number {
     return this.#keyLength;
   }
-  /** False: it deletes the key. */
+  /** False for a tombstone, whose value is null. */
   get hasValue(): boolean {
     return this.#valueLength >= 0;
   }
@@ -185,7 +185,7 @@ export class RecordCursor implements RecordView {
     return this.firstHeaders(Infinity);
   }
 
-  /** At most `countMax` of them. A header takes two bytes in a batch, and far more as an object. */
+  /** Decodes at most `countMax` headers. A header can take two bytes in a batch, but far more as an object. */
   firstHeaders(countMax: number): readonly RecordHeaderView[] {
     // Fast path: the header count is 0 for most records.
     if (!this.hasHeaders) return NO_HEADERS;
@@ -217,7 +217,7 @@ export class RecordCursor implements RecordView {
     if (header.timestampType === 'createTime') {
       this.#timestamp = header.baseTimestamp + reader.varlong();
     } else {
-      // The delta has no meaning, and may have any size.
+      // With log append time, skip the timestamp delta: it has no meaning, and may have any size.
       while (reader.uint8() >= 0x80);
       this.#timestamp = header.maxTimestamp;
     }

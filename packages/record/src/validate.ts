@@ -46,7 +46,7 @@ export interface BatchLimits {
   readonly needsKeys?: boolean;
   /** The time now, to check `relevo-deliver-at` headers. Default: they are not checked. */
   readonly wallMs?: number;
-  /** The create times that a `whole` batch may have, besides -1. Default: all that can be stored. */
+  /** The earliest create time, besides -1, that a producer's batch may have. Default: any that can be stored. */
   readonly earliestMs?: number;
   readonly latestMs?: number;
   /** Set if the leader's time replaces the create times. Then these may have any value. */
@@ -158,17 +158,17 @@ function checkProducer(header: BatchHeader): void {
   }
 }
 
-// A module variable instead of a field, for speed: it moves with every byte.
+// The validator's read position. It is a module variable for speed: it moves with every byte.
 let place = 0;
 
-/** What the records so far have shown. */
+/** What the validation of a batch has found in the records checked so far. */
 interface Findings {
   count: number;
   previousDelta: number;
   /** The latest create time. */
   latestMs: number;
   hasHugeDelta: boolean;
-  /** The records that the topic does not take, and why. A bad timestamp outranks a missing key. */
+  /** The indexes of records with a bad timestamp or a missing key. If both occur, the timestamp is reported. */
   refused: number[] | undefined;
   badTimestamp: string | undefined;
 }
@@ -220,7 +220,7 @@ export class DecompressedCheck {
     return true;
   }
 
-  /** When all are checked: corrects the header of the `whole` batch in place, and returns it. */
+  /** Corrects the header of a producer's batch in place, and returns it. Call it after `step` returns true. */
   correctHeader(batch: Uint8Array, crc32c: Crc32c): CheckedHeader {
     return correctHeader(batch, 0, this.#header, this.#limits, this.#found, crc32c);
   }
@@ -263,7 +263,7 @@ function walk(
         `${latestMs} now: use ms since 1970, or raise ` +
         `message.timestamp.${timestamp < earliestMs ? 'before' : 'after'}.max.ms`;
     }
-    // Bit 0 of the first byte of a negative length is set.
+    // A null key has a negative length, which in zig-zag encoding has bit 0 set.
     if (isBadTime || (needsKeys && ((bytes[place] ?? 0) & 1) === 1)) {
       found.refused ??= [];
       if (found.refused.length < NAMED_MAX) found.refused.push(index);
@@ -294,7 +294,7 @@ function checkWalked(end: number, header: BatchHeader, limits: BatchLimits, foun
       `offset delta ${previousDelta} is above the header's ${lastOffsetDelta}`,
     );
   }
-  // All of them, not only the first: the producer can then send the others again.
+  // The error names all refused records, so that the producer can send the others again.
   if (refused !== undefined) {
     if (badTimestamp !== undefined) {
       throw new BatchError('BAD_TIMESTAMP', badTimestamp, { records: refused });
@@ -388,7 +388,7 @@ function readVarint(bytes: Uint8Array, end: number, index: number): number {
   refuse('BAD_RECORD', index, 'a varint has more than five bytes');
 }
 
-/** Beyond 2^52 the result is only known to be that large. */
+/** Reads a zig-zag varlong. Beyond 2^52 the result is not exact, and only shows that the value is that large. */
 function readVarlong(bytes: Uint8Array, end: number, index: number): number {
   const first = bytes[place] ?? 0;
   if (first < 0x80 && place < end) {
@@ -410,7 +410,7 @@ function readVarlong(bytes: Uint8Array, end: number, index: number): number {
 /** Position of a batch in a sequence of batches. */
 export interface BatchSlice {
   readonly at: number;
-  /** From the length field. If that is cut off: the number of bytes present. */
+  /** The batch's size according to its length field, or the bytes present if that field is cut off. */
   readonly sizeInBytes: number;
   /** False if the batch is cut off. Only the last one can be. */
   readonly complete: boolean;
