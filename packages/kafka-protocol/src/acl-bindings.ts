@@ -6,7 +6,7 @@ import type { AclCreation } from './gen/create-acls-request.ts';
 import type { DeleteAclsFilter } from './gen/delete-acls-request.ts';
 
 export const ANY = 1;
-/** The number of the first action, and of the first type of resource. */
+/** Kafka's codes for ACL operations and resource types start at 2, after UNKNOWN and ANY. */
 const FIRST = 2;
 const PATTERN = { match: 2, literal: 3, prefixed: 4 };
 const PERMISSION = { deny: 2, allow: 3 };

@@ -1,9 +1,9 @@
 import { MalformedMessage } from './versioned.ts';
 
 /**
- * Items of all lists of one message from a client, with its tagged fields. An item may have only one or two bytes, so a
- * message of some MiB has room for millions. Decoding them would take seconds, and all the memory. This many take at
- * most about 0.1 s. A request for 20,000 partitions needs 40,000, if each has a topic of its own.
+ * The limit on list items and tagged fields in a client's message. A few MiB can hold millions of
+ * one-byte items, which would take seconds and all memory to decode. This many take about 0.1 s. A
+ * request for 20,000 partitions needs 40,000, if each has its own topic.
  */
 export const CLIENT_ITEMS_MAX = 100_000;
 

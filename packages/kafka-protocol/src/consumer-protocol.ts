@@ -38,7 +38,7 @@ export const encodeAssignment = (
   version: number,
 ): Uint8Array => ConsumerProtocolAssignmentCodec.encodeAfter(version, assignment, version);
 
-/** The version of a subscription, as far as it is known. */
+/** Reads the version of a subscription, capped at the newest version that the codec knows. */
 export function subscriptionVersion(bytes: Uint8Array): number {
   const [high, low] = bytes;
   if (high === undefined || low === undefined || high > 0x7f) {

@@ -34,7 +34,7 @@ export const encodeRecordValue = <Key, Value>(
  */
 export const recordType = (key: Uint8Array): number => prefixOf(key, 'key');
 
-/** The type must be that of `kind`. */
+/** Decodes a record's key. The caller must have checked that `recordType(key)` is `kind.type`. */
 export const decodeRecordKey = <Key, Value>(kind: RecordKind<Key, Value>, key: Uint8Array): Key =>
   kind.key.decodeFrom(key, PREFIX_BYTES, KEY_VERSION);
 

@@ -1,6 +1,6 @@
 /**
- * What stands around messages on a connection. Each message is a frame: an int32 with its size, then a
- * header, then the message. Headers have versions too, which depend on the message.
+ * The framing of messages on a connection. Each frame is an int32 with its size, then a header,
+ * then the message. Headers have versions too, which depend on the message.
  */
 import { allocateUnsafe } from '@relevo/base/allocation';
 import { utf8Encode } from '@relevo/base/bytes';
@@ -92,14 +92,14 @@ export function requestFrame<Request>(
   return frame;
 }
 
-/** What a frame that arrives in pieces gets first. It gets more as it fills up, so announcing a large one costs nothing. */
+/** The first buffer size for a partial frame. It grows as data arrives, so a large announced size costs nothing. */
 const FIRST_BYTES = 64 * 1024;
 
 const NEW_MEMORY: Memory = { take: allocateUnsafe, give: () => undefined };
 
 /** Cuts the bytes of a connection into frames. */
 export class FrameReader {
-  /** May change between frames. */
+  /** The largest frame that is accepted. It may be changed between frames. */
   bytesMax: number;
   readonly #onFrame: (frame: Uint8Array, isOwn: boolean) => void;
   readonly #hasRoom: (bytes: number, start: Uint8Array) => boolean;
@@ -110,12 +110,13 @@ export class FrameReader {
   /** The start of a frame that does not arrive in one piece. */
   #frame: Uint8Array | undefined;
   #filled = 0;
-  /** What has arrived and has no room yet. */
+  /** The received chunks that wait because `hasRoom` refused more memory. */
   #waiting: Uint8Array[] | undefined;
 
   /**
-   * `onFrame` gets frames without their size. They are views of what arrived, if it was in one piece, else they have
-   * memory of their own. `hasRoom` is asked before more of that is taken, with the start of the frame. Default: always.
+   * `onFrame` gets each frame without its size: as a view if it arrived in one chunk, else in its
+   * own buffer. `hasRoom` is asked, with the frame's start, before that buffer grows. Default: it
+   * may.
    */
   constructor(
     bytesMax: number,
@@ -134,7 +135,7 @@ export class FrameReader {
     return this.#filled;
   }
 
-  /** There was no room for what has arrived: push nothing until `resume` has found some. */
+  /** True if `hasRoom` refused more memory. Push nothing more until a `resume` has cleared this. */
   get isWaiting(): boolean {
     return this.#waiting !== undefined;
   }
@@ -170,14 +171,14 @@ export class FrameReader {
     }
   }
 
-  /** Asks for room again. Throws like `push`. */
+  /** Retries the chunks that were waiting for memory. Throws like `push`. */
   resume(): void {
     const waiting = this.#waiting;
     this.#waiting = undefined;
     for (const bytes of waiting ?? []) this.push(bytes);
   }
 
-  /** False: there is no room. `next`: what arrives. */
+  /** Enlarges the frame's buffer for the incoming bytes `next`. Returns false if `hasRoom` refuses. */
   #grow(next: Uint8Array): boolean {
     const before = this.#frame;
     const length = Math.min(this.#size, before === undefined ? FIRST_BYTES : 2 * before.length);

@@ -11,7 +11,7 @@ export function decodeText(bytes: Uint8Array): string {
   return text.includes('\uFFFD') ? decoder.decode(withShortSurrogates(bytes)) : text;
 }
 
-/** Java replaces an encoded surrogate as a whole, and `TextDecoder` each of its bytes. So one invalid byte stands in for it. */
+/** Turns each encoded surrogate into one invalid byte, so that it decodes to one U+FFFD as in Java, not to three. */
 function withShortSurrogates(bytes: Uint8Array): Uint8Array {
   const result = new Uint8Array(bytes.length);
   let length = 0;

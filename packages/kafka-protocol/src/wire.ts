@@ -61,7 +61,7 @@ export class Encoder {
   #apart: { readonly at: number; readonly records: Uint8Array }[] | undefined;
   #apartBytes = 0;
 
-  // The first pass.
+  // The first pass calculates the sizes.
 
   /** `keepsRecords`: records are copied into the message. */
   reset(flexible: boolean, keepsRecords: boolean): void {
@@ -72,7 +72,7 @@ export class Encoder {
     this.#apartBytes = 0;
   }
 
-  /** How many bytes of the size are in records that are not copied. */
+  /** The part of the calculated size that is record batches which are not copied into the message. */
   get apartBytes(): number {
     return this.#apartBytes;
   }
@@ -112,7 +112,7 @@ export class Encoder {
     return this.#sizes.push(0) - 1;
   }
 
-  /** Stores that size and returns it including the length prefix. */
+  /** Stores a size in the place that `open` reserved, and returns it including the length prefix. */
   close(place: number, size: number): number {
     this.#sizes[place] = size;
     return varintSize(size) + size;
@@ -123,7 +123,7 @@ export class Encoder {
     return list === null ? 1 : varintSize(list.length + 1);
   }
 
-  // The second pass.
+  // The second pass writes the bytes.
 
   start(bytes: Uint8Array, at = 0): void {
     this.#bytes = bytes;
@@ -302,7 +302,6 @@ const notAnId = (text: string): RangeError =>
 export class Decoder {
   readonly #bytes: Uint8Array;
   readonly #flexible: boolean;
-  /** Position of the next byte. */
   #at: number;
   /** How many more items of lists and tagged fields are allowed. */
   #items: number;
@@ -340,7 +339,7 @@ export class Decoder {
     return this.#word(this.#advance(4));
   }
 
-  /** Beyond 2^53 the nearest safe integer: clients send the largest integer for "no limit". */
+  /** Reads an int64, clamped to the safe integers, because clients send the largest int64 for "no limit". */
   int64(): number {
     const at = this.#advance(8);
     const value = this.#word(at) * TWO_32 + (this.#word(at + 4) >>> 0);
@@ -501,7 +500,7 @@ export class Decoder {
   }
 }
 
-// Items of lists.
+// The generated codecs use these functions for lists of primitive values.
 
 export const sizeInt8 = (): number => 1;
 export const writeInt8 = (item: number, encoder: Encoder): void => encoder.int8(item);
