@@ -63,7 +63,7 @@ export function sint64Size(value: number): number {
   return rest === 0 ? 1 : 1 + uint64Size(rest);
 }
 
-/** Includes the length prefix. */
+/** The encoded size of a `bytes` field, including its length prefix. */
 export const bytesSize = (bytes: Uint8Array): number => varintSize(bytes.length) + bytes.length;
 
 // -------------------------------------------------------------------------------------------- encoder
@@ -78,7 +78,7 @@ export class Encoder {
   #bytes: Uint8Array = NO_BYTES;
   #at = 0;
 
-  // The first pass.
+  // The first pass calculates the sizes.
 
   reset(): void {
     this.#sizes.length = 0;
@@ -90,7 +90,7 @@ export class Encoder {
     return this.#sizes.push(0) - 1;
   }
 
-  /** Stores that size and returns it including the length prefix. */
+  /** Stores a size in the place that `open` reserved, and returns it including the length prefix. */
   close(place: number, size: number): number {
     this.#sizes[place] = size;
     return varintSize(size) + size;
@@ -102,7 +102,7 @@ export class Encoder {
     return varintSize(size) + size;
   }
 
-  // The second pass.
+  // The second pass writes the bytes.
 
   start(bytes: Uint8Array): void {
     this.#bytes = bytes;
@@ -356,7 +356,7 @@ export class Decoder {
     this.at += length;
   }
 
-  /** A varint of up to 64 bits. */
+  /** Reads a varint of up to 64 bits into `#low` and `#high`. */
   #readWide(): void {
     let low = 0;
     let high = 0;
