@@ -10,7 +10,7 @@ import type { Parent } from './components/layout.tsx';
 import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
 
-/** What surrounds every view. */
+/** The frame around every view, with the sidebar and the dialogs. */
 export function Shell({
   session,
   isConnected,

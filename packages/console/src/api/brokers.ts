@@ -14,7 +14,7 @@ export const currentLine = (): Line => line;
 
 export const brokerCount = (): number => urls.length;
 
-/** The page's own origin stays: it may be a load balancer, and the only way to the brokers. */
+/** Sets the brokers to fail over to. The page's origin stays: it may be a load balancer, and the only route. */
 export function learnBrokers(known: readonly string[]): void {
   urls = [...new Set([location.origin, ...known])];
 }

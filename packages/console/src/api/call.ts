@@ -5,7 +5,7 @@ import { ROUTES, type Name } from './routes.ts';
 
 const HEARTBEAT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MS = 60_000;
-/** POSTs that change nothing. */
+/** The POST routes that change nothing, and so are safe to retry. */
 const HARMLESS: readonly Name[] = ['checkRights', 'searchRecords', 'createSession'];
 
 export class ApiError extends Error {

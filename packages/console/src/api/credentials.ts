@@ -6,7 +6,7 @@ const STORAGE_KEY = 'relevo.token';
 export const token = new Store(sessionStorage.getItem(STORAGE_KEY) ?? '');
 token.subscribe(() => sessionStorage.setItem(STORAGE_KEY, token.value));
 
-/** A browser shows its certificate to another broker only if the request says so. */
+/** Whether the user logs in with a client certificate. Cross-origin requests must then ask to send it. */
 export const usesCertificate = new Store(false);
 
 export const basic = (user: string, password: string): string =>

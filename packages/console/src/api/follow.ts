@@ -19,7 +19,7 @@ export async function follow(
   const headers: Record<string, string> = {};
   while (!signal.aborted) {
     const line = currentLine();
-    // Records count only once an id covers them, because the others come again after a reconnect.
+    // Records are held until an event id follows, because a reconnect would repeat them.
     const pending: string[] = [];
     try {
       const response = await send(line, 'followRecords', input, { signal, headers });

@@ -1,4 +1,4 @@
-/** The routes that the console uses. The compiler holds them against the contract, whose schemas stay out of the bundle. */
+/** The routes that the console uses. They are type-checked against the API without bundling its schemas. */
 import type { RouteName, Routes } from '@relevo/http-api/api';
 
 export type Name = keyof typeof ROUTES;

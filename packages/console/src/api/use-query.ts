@@ -6,11 +6,11 @@ import { token } from './credentials.ts';
 import type { Name } from './routes.ts';
 
 const RETRY_MS = 500;
-/** A failover is shorter than this, and is not worth an error. */
+/** Retriable errors are hidden for this long, so that a failover shows no error. */
 const QUIET_MS = 4_000;
 const ANSWERS_MAX = 50;
 
-/** With both fields, the data is the last that was known. With neither, it is loading. */
+/** The state of a request. With both fields, `data` is the last known answer. With neither, it is loading. */
 export interface Query<Data> {
   readonly data?: Data | undefined;
   readonly error?: Error | undefined;
@@ -19,9 +19,9 @@ export interface Query<Data> {
 export const isMissing = ({ error }: Query<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
 
-/** A view that the user comes back to shows its last answer at once. */
+/** Caches recent answers, so that a view that the user returns to shows its data at once. */
 const answers = new Map<string, unknown>();
-/** Components that ask the same share one request. */
+/** The requests in flight. Components that make the same query share one. */
 const running = new Map<string, Promise<unknown>>();
 const generation = new Store(0);
 token.subscribe(() => answers.clear());

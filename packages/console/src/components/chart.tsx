@@ -15,11 +15,11 @@ interface ChartProps {
   /** One or two lines, by label. null is a gap. */
   readonly lines: Readonly<Record<string, (number | null)[]>>;
   readonly format: (value: number) => string;
-  /** The distances that the grid may have. Default: decimal ones. */
+  /** The allowed distances between the grid lines of the y axis. Default: decimal steps. */
   readonly steps?: number[];
 }
 
-/** The legend has the values under the pointer, or else the latest. */
+/** A line chart over time. Its legend shows the values under the pointer, or else the latest ones. */
 export function Chart(props: ChartProps): VNode {
   const { title, timesMs, lines, format } = props;
   const [box, width] = useWidth();

@@ -1,4 +1,4 @@
-/** Every change is made in a dialog. It lives outside of the view, so new data cannot take it away. */
+/** The dialogs in which users make changes. They live outside the view, so that new data cannot close them. */
 import type { Right } from '@relevo/base/rights';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
@@ -40,7 +40,7 @@ export function Overlays(): VNode {
   );
 }
 
-/** Unlike a toast, it stays until it is closed, also if the change has led to another page. */
+/** Shows the warnings of a change. Unlike a toast, it stays until it is closed, even on another page. */
 function Warnings({ done, warnings = [] }: Outcome): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current?.showModal(), []);
@@ -67,9 +67,9 @@ function Warnings({ done, warnings = [] }: Outcome): VNode {
 interface ActionProps extends Parent {
   readonly label: string;
   readonly kind?: 'primary' | 'danger';
-  /** One of them is enough. */
+  /** The user needs at least one of these rights, or the button is disabled. */
   readonly rights: readonly Right[];
-  /** Why it cannot be done now. */
+  /** Why the action is not possible now. It disables the button and becomes its tooltip. */
   readonly obstacle?: string | false;
 }
 
@@ -95,7 +95,7 @@ interface DialogProps extends Parent {
   readonly verb: string;
   /** For a destructive change: the name that the user must type. */
   readonly confirm?: string | undefined;
-  /** Resolves to what was done, in words. Without them, the dialog stays open. */
+  /** Makes the change, and resolves to a message about it. If that is undefined, the dialog stays open. */
   readonly run: (fields: Fields) => Promise<string | Outcome | undefined>;
   readonly onEdit?: () => void;
 }
@@ -165,7 +165,7 @@ interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit'> {
   readonly done: (plan: Plan) => string;
 }
 
-/** First shows what would happen. An edit discards the preview. */
+/** A dialog that previews a change before it makes it. Editing a field discards the preview. */
 export function PreviewDialog<Plan>({
   title,
   verb,
@@ -195,5 +195,5 @@ export function PreviewDialog<Plan>({
   );
 }
 
-/** A name with line breaks or hidden characters can be confirmed as it reads. */
+/** Normalizes a name to how it is displayed, so that one with hidden characters can be typed to confirm. */
 const asShown = (name: string): string => visible(name).replace(/\s+/g, ' ').trim();

@@ -12,7 +12,7 @@ interface FieldProps {
   readonly name: string;
   readonly hint?: string | undefined;
   readonly type?: 'text' | 'number' | 'password' | 'datetime-local';
-  /** For more than one line. */
+  /** Turns the field into a text area with this many rows. */
   readonly rows?: number;
   readonly defaultValue?: string;
   readonly placeholder?: string;
@@ -100,7 +100,7 @@ export function Toggle({ label, param }: { label: string; param: string }): VNod
   );
 }
 
-/** A search box for the parameter `q`. The key / leads to it. */
+/** A search box that is bound to the URL parameter `q`. Pressing `/` focuses it. */
 export function Filter({ label }: { label: string }): VNode {
   return (
     <input
@@ -151,7 +151,7 @@ export function fieldsOf(form: HTMLFormElement): Fields {
 export const optionalNumber = (text: string): number | undefined =>
   text === '' ? undefined : Number(text);
 
-/** "1, 2 3" */
+/** The input pattern for a list of numbers, such as "1, 2 3". */
 export const NUMBERS_PATTERN = '[0-9, ]*';
 export const numbersOf = (text: string): number[] => (text.match(/\d+/g) ?? []).map(Number);
 

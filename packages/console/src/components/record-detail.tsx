@@ -72,16 +72,16 @@ function Decoding({ label, schema, error }: DecodingProps): VNode | null {
 }
 
 interface InlineProps {
-  /** Why it was not decoded. */
+  /** Why the value could not be decoded with its schema. */
   readonly error?: string | undefined;
   readonly value: unknown;
   readonly encoding: 'base64' | undefined;
   readonly isKey?: boolean;
-  /** A multiple of 4, so that base64 can be cut there. */
+  /** The most characters to show. It must be a multiple of 4, so that base64 can be cut there. */
   readonly lengthMax?: number | undefined;
 }
 
-/** Text as it is, and other bytes in hex. */
+/** Shows a key, value or header inline: text as it is, and other bytes in hex. */
 export function Inline({
   value,
   encoding,

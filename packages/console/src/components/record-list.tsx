@@ -21,7 +21,7 @@ export function RecordList({ records }: { records: readonly ApiRecord[] }): VNod
   );
 }
 
-/** Takes records as they were read. Timestamps may go back, so they decide only between partitions. */
+/** Sorts records, given in read order. Timestamps can go back, so within a partition the offset decides. */
 export function newestFirst(records: readonly ApiRecord[]): ApiRecord[] {
   const latestMs = new Map<number, number>();
   return records

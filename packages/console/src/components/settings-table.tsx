@@ -14,7 +14,7 @@ interface Setting {
   readonly isDefault: boolean;
   readonly source?: string;
   readonly note?: string;
-  /** Why it cannot be edited here. */
+  /** Why the setting cannot be edited in the console. */
   readonly fixed?: string | undefined;
 }
 
@@ -101,7 +101,7 @@ function EditSetting({
     );
     return { done: `Changed ${name}.`, warnings };
   };
-  // These can make the brokers delete records.
+  // Changing one of these settings can make the brokers delete records.
   const isDestructive = /(^|log\.)(retention\.(ms|bytes)|cleanup\.policy)$/.test(name);
   return (
     <Dialog title={name} verb="Save" run={run} confirm={isDestructive ? name : undefined}>

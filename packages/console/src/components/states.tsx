@@ -57,7 +57,7 @@ export function Loaded<Data>({
   );
 }
 
-/** The children, and so their requests, exist only for a user with the right. */
+/** Renders its children, and so sends their requests, only if the user has the right. */
 export function Needs({ right, children }: Parent & { right: Right }): VNode {
   const refusal = (
     <Empty title="You may not see this">Ask an administrator for {describeRight(right)}.</Empty>

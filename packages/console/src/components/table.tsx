@@ -14,7 +14,7 @@ interface TableProps<Row> {
   readonly rows: readonly Row[];
   readonly columns: (column: Columns<Row>) => readonly Column<Row>[];
   readonly empty?: VNode;
-  /** Sets this table's parameters in the URL apart. Only the main table of a view has no id, and it gets a filter. */
+  /** The prefix of this table's URL parameters. A view's main table has none, and gets the filter box. */
   readonly id?: string;
   /** Shown next to the filter. */
   readonly tools?: ComponentChildren;
@@ -98,7 +98,7 @@ export function Table<Row>(props: TableProps<Row>): VNode {
   );
 }
 
-/** `sort` is the title of a column, after a minus if it descends. */
+/** Filters and sorts rows. `sort` is a column's title, with a leading minus for descending order. */
 function arrange<Row>(
   rows: readonly Row[],
   columns: readonly Column<Row>[],

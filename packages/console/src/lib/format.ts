@@ -1,4 +1,4 @@
-/** Figures for people. Times are local. */
+/** Formats numbers, sizes and times for display. Times are in the local time zone. */
 export const UNKNOWN = '–';
 
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
@@ -38,7 +38,7 @@ export function trend(perSecond: number | undefined): string {
     : `${perSecond > 0 ? '↑' : '↓'} ${short(rounded(Math.abs(perSecond)))}/s`;
 }
 
-/** 2030-01-31 23:59:59.999 */
+/** Formats a local time as `2030-01-31 23:59:59.999`. */
 export function exactTime(ms: number): string {
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return Number.isNaN(local.getTime())
@@ -50,7 +50,7 @@ export const recordTime = (ms: number): string => (ms === -1 ? 'no timestamp' : 
 
 export const clock = (ms: number): string => exactTime(ms).slice(11, 19);
 
-/** Without the date if it is today. */
+/** Formats a local time, and leaves out the date if it is today. */
 export function time(ms: number | undefined): string {
   if (ms === undefined || ms <= 0) return UNKNOWN;
   const isToday = new Date(ms).toDateString() === new Date().toDateString();

@@ -2,7 +2,7 @@
 
 type Line = readonly [mark: ' ' | '+' | '-', text: string];
 
-/** A changed stretch that needs a larger table is shown as replaced. */
+/** The largest comparison table. A changed section that needs more is shown as replaced in full. */
 const CELLS_MAX = 25_000_000;
 
 export function lineDiff(before: readonly string[], after: readonly string[]): Line[] {

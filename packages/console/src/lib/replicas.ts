@@ -3,7 +3,7 @@ import { count } from './format.ts';
 
 export type Placement = Output<'listPartitions'>['topics'][number]['partitions'][number];
 
-/** Each is also the name of a color. */
+/** The label of each replica role. The keys are also the names of CSS colors. */
 export const ROLES = {
   leader: 'leader',
   follower: 'in sync',
@@ -27,6 +27,6 @@ export function describeReplica(partition: Placement, broker: number): string {
   return `${ROLES[roleOf(partition, broker)]}${lag > 0 ? `, ${count(lag)} behind` : ''}`;
 }
 
-/** Without the replicas that a move adds. */
+/** Returns the replication factor, without the replicas that a reassignment is adding. */
 export const factorOf = ({ replicas, adding = [] }: Placement): number =>
   replicas.length - adding.length;

@@ -3,7 +3,7 @@ import { Store, useStore } from './store.ts';
 
 const current = new Store(new URL(location.href));
 
-/** Plain links then change the view without loading the page, whose broker may be gone. */
+/** Makes links switch the view without a page load, because the broker that served the page may be down. */
 export function startRouter(): void {
   addEventListener('popstate', () => current.set(new URL(location.href)));
   addEventListener('click', (event) => {
@@ -21,7 +21,7 @@ export function navigate(to: string): void {
   current.set(new URL(location.href));
 }
 
-/** An empty value removes the parameter. `isStep`: the back button undoes it. */
+/** Changes URL parameters; an empty value removes one. With `isStep`, the back button undoes the change. */
 export function setParams(changes: Readonly<Record<string, string>>, isStep = false): void {
   const url = new URL(location.href);
   for (const [name, value] of Object.entries(changes)) {

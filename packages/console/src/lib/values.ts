@@ -40,7 +40,7 @@ export const bytesOf = (text: string, encoding: 'base64' | undefined): Uint8Arra
     ? Uint8Array.from(atob(text), (character) => character.charCodeAt(0))
     : new TextEncoder().encode(text);
 
-/** `format` is `typed`, `raw`, or empty for a guess. Undefined: the key is shown as it is stored. */
+/** Decodes a binary key, or returns undefined to show it raw. `format` is `typed`, `raw`, or empty to guess. */
 export function shownKey(
   { key, keyEncoding, keySchema }: ApiRecord,
   format: string,

@@ -1,7 +1,7 @@
 /** Names, records and errors come from anybody. Characters that hide or reorder text are shown by name. */
 import { options, type ComponentChildren } from 'preact';
 
-/** Tabs and line feeds stay, and so do the joiners that emoji and some scripts need. */
+/** Matches invisible characters, except tabs, line feeds and the joiners that emoji and some scripts need. */
 const HIDDEN = /(?!\t|\n|\u200c|\u200d)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 const NAMES: Readonly<Record<string, string>> = {
   '\0': 'NUL',

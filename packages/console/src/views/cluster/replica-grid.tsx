@@ -23,7 +23,7 @@ interface Props {
   readonly most: number;
 }
 
-/** It is a canvas, because tens of thousands of elements would be slow. */
+/** Draws a square for each replica of a broker. It uses a canvas, as thousands of elements would be slow. */
 export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
   const [box, width] = useWidth();
   const canvas = useRef<HTMLCanvasElement>(null);

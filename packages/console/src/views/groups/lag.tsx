@@ -38,14 +38,14 @@ export const LAG_TIME_COLUMN: Column<ReportedLag> = {
   cell: age,
 };
 
-/** A stable membership says nothing about progress, so what keeps a group from reading comes first. */
+/** Returns the state to show for a group. Problems come first, because a stable group may make no progress. */
 export function stateOf(group: ReportedLag & { readonly state: string }): string {
   if (group.stalls) return 'stalled';
   if (group.blockedPartitions) return 'blocked';
   return group.uncommittedPartitions && group.state === 'Stable' ? 'commits missing' : group.state;
 }
 
-/** Why the group does not get on, and why its lag is not exact. */
+/** Explains why a group makes no progress, and why its lag is not exact. */
 export function LagNotices({ partitions }: GroupLag): VNode {
   const { stalls, uncommittedPartitions, unavailablePartitions } = totalLag(partitions);
   return (

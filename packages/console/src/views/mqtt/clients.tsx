@@ -10,7 +10,7 @@ import { pathTo, setParams, useParams } from '../../lib/router.ts';
 
 type List = Output<'listMqttClients'>;
 
-/** A fleet is too large for the browser, so the brokers search and page. `page` is the client id before the first row. */
+/** Lists MQTT clients. Fleets are large, so brokers search and page; `page` is the id before the first row. */
 export function MqttClients(): VNode {
   const param = useParams();
   const [search, after] = [param('q'), param('page')];

@@ -12,7 +12,7 @@ import { bytes, duration, plural, sum, time } from '../../lib/format.ts';
 
 type Status = Output<'describeArchive'>;
 
-/** Each listing costs requests to the store. */
+/** Restore points are refreshed rarely, because each listing costs requests to the object store. */
 const LIST_EVERY_MS = 60_000;
 
 export function Backups(): VNode {

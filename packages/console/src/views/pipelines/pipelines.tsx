@@ -67,7 +67,7 @@ export function Pipelines(): VNode {
   );
 }
 
-/** Asks for the status of its row. So only the rows on the screen cause requests. */
+/** Links to a pipeline and fetches its status, so that only the rows on the screen cause requests. */
 function Name({
   id,
   onStatus,

@@ -11,7 +11,7 @@ import { onGroup, onTopic, useMay } from '../../api/rights.ts';
 import { isMissing, useQuery, type Query } from '../../api/use-query.ts';
 import { bytes, count, duration, plural, UNKNOWN } from '../../lib/format.ts';
 
-/** A busy task reports each second, so the last report of a quiet one is among this many for each task. */
+/** How many status reports to read per task. Busy tasks report each second, and must not hide a quiet one. */
 const REPORTS_PER_TASK = STATUS_REPEAT_MS / 1_000 + 5;
 
 export function usePipeline(id: string): Query<PipelineStatus> {

@@ -51,7 +51,7 @@ export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column
   ];
 }
 
-/** The unfinished jobs of one partition. At first it is one that has some. */
+/** Lists the unfinished jobs of one partition. By default it picks a partition that has some. */
 export function Jobs({
   queue,
   partitions,

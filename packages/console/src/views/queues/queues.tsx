@@ -56,7 +56,7 @@ export function Queues(): VNode {
   );
 }
 
-/** The state `empty` speaks of workers, but would be read as "no jobs". */
+/** Shows a queue's state. `empty` is renamed, because it means "no workers" but reads as "no jobs". */
 export function QueueState(queue: Pick<Listed, 'state' | 'deadLetters'>): VNode {
   const state = queue.state.toLowerCase();
   if (state === 'stable' && mayHaveFailed(queue)) return <Badge>stable</Badge>;

@@ -87,7 +87,7 @@ function Differences({ before, after }: Record<'before' | 'after', Schema>): VNo
   );
 }
 
-/** Two versions may differ only in their references, metadata or rules. */
+/** Returns a schema's lines for a diff. They include references, metadata and rules, which can change alone. */
 function linesOf({ type, text, references, metadata, ruleSet }: Schema): string[] {
   const indented = (json: string): string =>
     indentJson(json)

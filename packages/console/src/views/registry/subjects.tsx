@@ -6,7 +6,7 @@ import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { pathTo } from '../../lib/router.ts';
 
-/** Each answer lists all versions. */
+/** The subjects are refreshed rarely, because each answer lists all their versions. */
 const REFRESH_MS = 10_000;
 
 export function Subjects(): VNode {

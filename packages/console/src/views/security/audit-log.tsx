@@ -82,7 +82,7 @@ function Events({ partitions }: { partitions: number }): VNode {
   );
 }
 
-/** Newest first. An event that was stored twice counts once. */
+/** Parses audit events, newest first. An event that was stored twice is listed once. */
 function eventsIn(records: readonly ApiRecord[]): (AuditEvent & { path: string })[] {
   const events = records.map((record) => ({
     ...(JSON.parse(String(record.value)) as AuditEvent),
@@ -100,7 +100,7 @@ function detailsOf({ error, right, details }: AuditEvent): string {
   return all.length > DETAILS_LENGTH_MAX ? `${all.slice(0, DETAILS_LENGTH_MAX)}…` : all;
 }
 
-/** Leaves out empty arguments, and flags that are off. The time links to the whole event. */
+/** Summarizes an event's details, without empty arguments and unset flags. Its row links to the full event. */
 function summaryOf(details: unknown): string {
   if (Array.isArray(details)) return details.map(summaryOf).join(', ');
   if (typeof details === 'string' || typeof details === 'number' || details === true)

@@ -29,7 +29,7 @@ import { Topology } from './topology.tsx';
 
 type Group = GroupLag & Pick<Output<'describeGroup'>, 'state' | 'members'>;
 
-/** Before the first instance joins, and after the group was deleted. */
+/** Stands in for the application's group before the first instance joins, and after the group is deleted. */
 const NO_GROUP: Group = { state: 'Empty', members: [], partitions: [], history: [] };
 
 export function Application({ id, tab }: { id: string; tab: string | undefined }): VNode {

@@ -10,7 +10,7 @@ const GAP = 24;
 
 interface Place {
   row: number;
-  /** Of its middle. */
+  /** The horizontal position of the center. */
   x: number;
   readonly width: number;
   inputs: readonly Place[];
@@ -24,7 +24,7 @@ export interface Box extends Place {
 
 export interface Layout {
   readonly boxes: readonly Box[];
-  /** SVG paths. */
+  /** The SVG path of each edge. */
   readonly edges: readonly string[];
   readonly left: number;
   readonly width: number;
@@ -35,7 +35,7 @@ export const topOf = ({ row }: Place): number => GAP + row * (BOX.height + GAP);
 
 export function layoutOf(topology: StoredTopology): Layout {
   const boxes = boxesOf(topology);
-  // Inputs move down to where they are needed.
+  // Each box moves down to the row just above its first consumer.
   for (const box of boxes.toReversed()) {
     const users = boxes.filter(({ inputs }) => inputs.includes(box));
     if (users.length > 0) box.row = Math.min(...users.map(({ row }) => row)) - 1;
@@ -66,7 +66,7 @@ export function layoutOf(topology: StoredTopology): Layout {
   };
 }
 
-/** Each after its inputs. A step that only reads or writes is drawn as its topic. */
+/** Returns the boxes, each after its inputs. A step that only reads or writes is drawn as its topic. */
 function boxesOf({ steps, internalTopics }: StoredTopology): Box[] {
   const boxes: Box[] = [];
   const add = (box: Pick<Box, 'kind' | 'name' | 'detail' | 'inputs'>): Box => {

@@ -19,7 +19,7 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
   const { from, until, partitions } = rangeOf(param);
   const isLive = param('live') !== '';
   const chosen = partitions?.length || total;
-  // The last offset may be the marker of a transaction.
+  // At least two offsets per partition are read, because the last may be a transaction marker.
   const tail = Math.max(2, Math.ceil(PAGE_RECORDS / chosen));
   const input = { topic, partitions, values: 'text', decode: param('stored') === '' } as const;
   const page = { ...input, limit: PAGE_RECORDS, cursor: param('cursor') || undefined };

@@ -12,7 +12,7 @@ const SECTIONS = {
   application: 'streams',
   pipeline: 'pipelines',
 };
-/** Each answer describes all groups of the topic. */
+/** The consumers are refreshed rarely, because each answer describes all groups of the topic. */
 const REFRESH_MS = 10_000;
 
 export function Consumers({ topic }: { topic: string }): VNode {

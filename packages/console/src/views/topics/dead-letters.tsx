@@ -30,7 +30,7 @@ const choose = (params: Readonly<Record<string, string>>): void =>
 export function DeadLetters({ topic, group }: { topic: string; group?: string }): VNode {
   const param = useParams();
   const errorContains = param('contains') || undefined;
-  // Each answer is a scan of the topic, so it is not repeated unasked.
+  // This query is not polled, because each answer scans the topic.
   const query = useQuery('listDeadLetters', { topic, group, errorContains }, 0);
   const { groups = [], errors = [] } = query.data ?? {};
   const owner = groups.find((one) => one.group === param('group')) ?? groups[0];

@@ -17,7 +17,7 @@ export function Live({ input }: { input: Input<'followRecords'> }): VNode {
   const [frozen, setFrozen] = useState<readonly ApiRecord[] | undefined>(undefined);
   const [isConnected, onConnected] = useState(false);
   const [error, setError] = useState('');
-  // A stream that an open transaction holds back only looks quiet.
+  // This query finds open transactions, which would otherwise make the topic just look quiet.
   const end = useQuery('readRecords', { ...input, from: 'latest' });
 
   useEffect(() => {

@@ -11,7 +11,7 @@ import {
 import { exactTime } from '../../lib/format.ts';
 import { useParams } from '../../lib/router.ts';
 
-/** `usual` names what happens without a choice. */
+/** The form fields that select a range of records. `usual` is the label of the default start. */
 export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
   const param = useParams();
   const from = param('from');

@@ -9,7 +9,7 @@ import { setParams, useParams } from '../../lib/router.ts';
 
 type Parts = Output<'searchRecords'>['skipped'];
 
-/** No reader of committed records gets aborted ones, so leaving them out is no reason to warn. */
+/** Whether skipped records deserve a warning. Aborted ones do not, as no read_committed consumer gets them. */
 export const hasGaps = (parts: Parts): boolean => parts.some(({ reason }) => reason !== 'aborted');
 
 export function Skipped({

@@ -11,7 +11,7 @@ import { Export, hasGaps, Skipped } from './record-tools.tsx';
 
 type Found = Output<'searchRecords'>;
 
-/** A search waits for the user after this many matches, or requests. */
+/** A search pauses after this many matches or requests, until the user continues it. */
 const STEP_MATCHES = 100;
 const STEP_REQUESTS = 30;
 
@@ -90,7 +90,7 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
   );
 }
 
-/** A partition whose size is not known counts as one of average size. */
+/** Returns the fraction of offsets that were searched. A partition of unknown size counts as an average one. */
 function coveredShare({ covered, skipped }: Found): number {
   const starts = new Map(covered.map(({ partition, from }) => [partition, from]));
   const offsets = (reason: string): number =>

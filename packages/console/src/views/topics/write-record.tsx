@@ -16,7 +16,7 @@ import { plural } from '../../lib/format.ts';
 import { isJson } from '../../lib/values.ts';
 
 export function WriteRecord({ topic }: { topic: string }): VNode {
-  // It stays until the record is edited, so a second click after a failure writes nothing twice.
+  // The key changes only when the record is edited, so a retry after a failure writes no duplicate.
   const [idempotencyKey, setIdempotencyKey] = useState(randomKey);
   const { data, error } = useQuery('describeTopicSchemas', { topic }, 0);
   const [keySubject, valueSubject] = ['key', 'value'].map((part) =>
