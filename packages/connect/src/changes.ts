@@ -20,7 +20,7 @@ export interface Change {
   /** Only Debezium's envelope has `op` and `before`. */
   readonly op?: string;
   readonly before?: unknown;
-  /** Its place in PostgreSQL's log, which orders the changes of all partitions. */
+  /** The change's position in PostgreSQL's WAL, which orders the changes of all partitions. */
   readonly lsn?: unknown;
 }
 
@@ -29,7 +29,7 @@ interface Envelope extends Fields {
   readonly source: Fields;
 }
 
-/** Going on without this record leaves rows in the target that the source no longer has. */
+/** The sink refused a truncation. Skipping it leaves rows in the target that the source no longer has. */
 export class TruncationRefusedError extends RefusedError {}
 
 export function envelopeOf(value: unknown): Envelope | undefined {
@@ -60,12 +60,12 @@ export function changeOf(
   // `deleted`: MongoDB no longer had the document of an update.
   if (op === 'd' || op === 't' || source['deleted'] === true)
     return { record, row: null, op, before, lsn: source['lsn'] };
-  // For MongoDB, it is JSON in a string.
+  // In a MongoDB change event, `after` is a string that holds JSON.
   const whole = objectOf(typeof after === 'string' ? parseDocument(after) : after);
   return { record, ...availablePartOf(whole), op, before, lsn: source['lsn'] };
 }
 
-/** Placeholders also come without an envelope, after a transform has removed it. */
+/** Drops the fields that hold Debezium's "unavailable" placeholder, even if a transform removed the envelope. */
 function availablePartOf(fields: Fields): Pick<Change, 'row' | 'isPartial'> {
   if (!Object.values(fields).some(isUnavailable)) return { row: fields };
   const available = Object.entries(fields).filter(([, field]) => !isUnavailable(field));
@@ -93,7 +93,7 @@ export const STAND_IN =
 /** Matches the JSON that Debezium gives a NOT NULL column without a value: zero, also as a decimal's bytes or as a time. */
 const ZERO = /^(0|false|""|"(0\.?0*|AA==|1970-01-01T00:00:00[.0]*Z)")$/;
 
-/** Whether a deletion from Debezium, whose `source` has a version, may have a stand-in for one of these columns. */
+/** Whether a Debezium deletion (its `source` has a version) may hold 0 in place of an unlogged value of `columns`. */
 export function mayHaveStandIn(
   { record, op, before }: Change,
   columns: readonly string[],
@@ -136,7 +136,7 @@ export class EarlierKeys {
         "made of other columns than the records'",
         "add those of the records' key to it",
       );
-    // Only the owners of keys tell a real 0 from a stand-in.
+    // Without tracking which source row owns a key, a real 0 looks like Debezium's placeholder.
     if (!isOther && !this.#hasSeenStandIn && mayHaveStandIn(change, columns)) {
       this.#hasSeenStandIn = true;
       this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });

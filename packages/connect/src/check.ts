@@ -21,19 +21,19 @@ export interface Checked {
     readonly level: 'ok' | 'warning' | 'failed';
     readonly text: string;
   }[];
-  /** After the transform. Bytes that are not text are `base64:…`. */
+  /** The sampled records after the transform. Bytes that are not text are shown as `base64:…`. */
   readonly sample: readonly {
     readonly topic: string;
     readonly key: string | null;
     readonly value: string | null;
   }[];
-  /** In Relevo. */
+  /** The rights that the pipeline needs in Relevo and that its user lacks. */
   readonly missingRights?: { readonly user: string; readonly rights: readonly RightPattern[] };
 }
 
 type Data = string | Uint8Array | null;
 
-/** `sample`: how many records to read. Closes the connector. */
+/** Tests a pipeline on `sample` records without writing anything, and then closes its connector. */
 export async function checkPipeline(
   relevo: Relevo,
   pipeline: Pipeline,
@@ -82,7 +82,7 @@ class Check {
     return run(AbortSignal.timeout(STEP_MS)).catch((error: unknown) => this.note('failed', error));
   }
 
-  /** Without them, the rest of the check is still worth running. */
+  /** Reads the source's committed positions. A failure is only a warning, so the rest of the check still runs. */
   async positions(signal: AbortSignal): Promise<Map<string, unknown> | undefined> {
     const topic = this.#pipeline.id + POSITIONS_SUFFIX;
     const positions = new Map<string, unknown>();
@@ -145,7 +145,7 @@ class Check {
     }
   }
 
-  /** Where a source chooses its topics, only those of the sample are known. */
+  /** Finds the rights that the user lacks. If a source chooses its topics, only the sampled ones are checked. */
   async rights(): Promise<Checked['missingRights']> {
     const pipeline = this.#pipeline;
     const { id, deadLetterTopic } = pipeline;

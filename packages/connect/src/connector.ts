@@ -15,7 +15,7 @@ export interface ConnectorContext {
   readonly name: string;
   /** The folder of the pipeline file. Relative paths begin here. */
   readonly directory: string;
-  /** Removes secrets. Warnings also appear in `relevo connect status`. */
+  /** A logger that redacts secrets. Warnings also appear in `relevo connect status`. */
   readonly logger: ClientLogger;
   /** The pipeline has `encode` for keys, so their bytes depend on a schema's version. */
   readonly encodesKeys?: boolean;
@@ -37,9 +37,9 @@ export type Headers = readonly (readonly [name: string, value: string | Uint8Arr
 
 // --------------------------------------------------------------------------------------- sources
 
-/** Runs on one worker at a time. `Position` must survive `JSON.stringify`. */
+/** A connector that reads another system, on one worker at a time. `Position` must survive `JSON.stringify`. */
 export interface Source<Position = unknown> extends Connector {
-  /** It runs only on the machine with this name, and its positions belong to that machine. */
+  /** If set, the source runs only on the machine with this name, and its positions belong to that machine. */
   readonly host?: string;
   /** Continues after the committed positions. It must end soon after `signal` is aborted. If it ends earlier, the pipeline is done. */
   read(
@@ -52,23 +52,23 @@ export interface Source<Position = unknown> extends Connector {
     signal: AbortSignal,
     positions?: ReadonlyMap<string, Position>,
   ): Promise<readonly (string | CheckWarning)[]>;
-  /** Up to `count` records, without a change in the other system. */
+  /** Reads up to `count` records without changing anything in the other system. */
   sample?(count: number, signal: AbortSignal): Promise<readonly SourceRecord[]>;
-  /** Removes what it keeps in the other system, so that the pipeline can begin anew. */
+  /** Removes the state that the source keeps in the other system, so that the pipeline can start over. */
   reset?(): Promise<void>;
   verify?(verification: SourceVerification): Promise<void>;
 }
 
 /** What the worker knows about the topic to which records for `topic` go. */
 export interface SourceTopics {
-  /** It is 0 for a topic that does not exist. */
+  /** Returns the topic's number of partitions, or 0 if it does not exist. */
   partitionCount(topic: string): Promise<number>;
-  /** Whether the source has written there, also before a reset. In a topic that may be shared, `isOwn` tells its records. */
+  /** Whether the source wrote to the topic, even before a reset. `isOwn` recognizes its records in a shared topic. */
   hasWritten(topic: string, isOwn: (record: SinkRecord) => boolean): Promise<boolean>;
 }
 
 export interface SourceRecord {
-  /** Used if the pipeline names no topic. Default: the pipeline's name. */
+  /** The topic to write to if the pipeline names none. Default: the pipeline's name. */
   readonly topic?: string;
   /** Records with the same key keep their order. */
   readonly key?: string | Uint8Array | null;
@@ -84,32 +84,32 @@ export interface SourceRecord {
   readonly error?: string;
 }
 
-/** Its records and positions are committed together. About 1 MiB is a good size. */
+/** Records and positions that are committed together. About 1 MiB is a good size. */
 export interface SourceBatch<Position = unknown> {
   readonly records: readonly SourceRecord[];
-  /** Those that have changed, by any name. `null` deletes one. */
+  /** The positions that have changed, under names that the source chooses. `null` deletes a position. */
   readonly positions?: Readonly<Record<string, Position | null>>;
   /** Called after the commit. It must not throw. */
   readonly committed?: () => void;
-  /** For people: "orders.log, byte 1200". */
+  /** A readable position for the status, such as "orders.log, byte 1200". */
   readonly position?: string;
   readonly lag?: { readonly amount: number; readonly unit: 'records' | 'bytes' | 'ms' };
-  /** How far a first copy is, in rows. The total may be an estimate. */
+  /** The progress of the initial copy, in rows. The total may be an estimate. */
   readonly progress?: { readonly done: number; readonly total: number };
 }
 
 // ----------------------------------------------------------------------------------------- sinks
 
-/** The workers share the partitions. A worker that was frozen may go on with a call after another one has taken over. */
+/** Writes to another system. Workers share partitions, and a frozen one may continue a call after a takeover. */
 export interface Sink<Row = unknown> extends Connector {
-  /** The most records in one `write`. Default: 2,000. They also end after about 1 MiB. */
+  /** The maximum number of records in one `write`. A batch also ends after about 1 MiB. Default: 2,000. */
   readonly batchRecords?: number;
   /** The record as the target needs it. If this throws, the record follows `onError`. */
   convert(record: SinkRecord): Row;
   /** For `check`: rejects if the target would refuse the row, as far as it can tell without writing. */
   checkRow?(row: Row, signal: AbortSignal): Promise<void>;
   open(partition: SinkPartition): SinkWriter<Row> | Promise<SinkWriter<Row>>;
-  /** Removes the positions that it keeps in the target. */
+  /** Removes the positions that the sink keeps in the target. */
   reset?(): Promise<void>;
   verify?(verification: SinkVerification<Row>): Promise<void>;
 }
@@ -132,12 +132,12 @@ export interface SinkPartition {
    * promoted or restored. The worker then opens the earlier timelines once, without writing, to learn their `offset`.
    */
   readonly topicId: string;
-  /** Returns the id of the timeline on which a record was written. It names the record alike in every cluster. */
+  /** Returns the id of the timeline on which the record at `offset` was written. It is the same in every cluster. */
   readonly timelineAt?: (offset: number) => string;
   readonly partition: number;
-  /** All records before it are committed. */
+  /** The committed offset. All earlier records are committed. */
   readonly offset: number;
-  /** What was committed with `offset`, see `checkpoint`. Empty: nothing. */
+  /** The result of `SinkWriter.checkpoint` that was committed with `offset`, or an empty string. */
   readonly checkpoint: string;
   /** Aborted when the writer must give up its calls. */
   readonly signal: AbortSignal;
@@ -145,22 +145,22 @@ export interface SinkPartition {
 
 /** Writes one partition. Its calls do not overlap. */
 export interface SinkWriter<Row = unknown> {
-  /** If the target stores offsets with its rows: the next one that it needs. Reading begins there. */
+  /** The next offset that the target needs, if it stores offsets with its rows. Reading begins there. */
   readonly offset?: number | undefined;
   /**
-   * `rows` are all that is left to write before `nextOffset`, and may be empty. After a `RefusedError`, they come again in
-   * halves until the refused ones are found; so that call must have written nothing, or be harmless to repeat.
+   * Writes the remaining rows before `nextOffset`, if any. After a `RefusedError`, they are retried
+   * in halves to find the refused ones, so that call must write nothing, or be safe to repeat.
    */
   write(rows: readonly Row[], nextOffset: number): Promise<void>;
   /** Whether to commit now. Default: every second. */
   isDue?(): boolean;
   /** Before each commit: makes all rows durable. The result, at most 1,000 characters, is committed with the offset. */
   checkpoint?(): Promise<string>;
-  /** After each commit. If the worker dies before, the next `open` gets the same checkpoint. */
+  /** Called after each commit. If the worker dies before the call, the next `open` gets the same checkpoint. */
   committed?(checkpoint: string): Promise<void>;
   /** For an earlier timeline, if the target stores no `offset`: finds the offset after the last record that it has. */
   recover?(): Promise<number>;
-  /** For an earlier timeline: makes its other writers fail. From now on, each `open` of it gives `mark` as its `offset`. */
+  /** Fences the other writers of an earlier timeline. Each later `open` of it must return `mark` as `offset`. */
   seal?(mark: number): Promise<void>;
   close?(): Promise<void>;
 }
@@ -171,12 +171,12 @@ export interface Verification {
   readonly signal: AbortSignal;
   /** Counts records or rows that are the same on both sides. */
   equal(count: number): void;
-  /** `missing`: the pipeline should have written it. `what` names the record or the row. */
+  /** Reports a difference in the record or row `what`. `missing` means that the pipeline should have written it. */
   differs(kind: 'missing' | 'extra' | 'different' | 'duplicate', what: string): void;
 }
 
 export interface SourceVerification extends Verification {
-  /** All that is in the topic to which records for `topic` go, in the order of each partition. */
+  /** Reads the whole topic that the source's records for `topic` go to, each partition in order. */
   read(topic: string): AsyncIterable<readonly SinkRecord[]>;
 }
 

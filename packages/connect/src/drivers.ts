@@ -17,18 +17,18 @@ interface Drivers {
 
 const VERSIONS = { '@aws-sdk/client-s3': 3, 'cassandra-driver': 4, mongodb: 7, pg: 8 };
 
-/** Versions before these cannot work. */
+/** The oldest version of each driver that works. */
 const OLDEST_VERSIONS = {
   '@aws-sdk/client-s3': '3.0.0',
-  // Earlier ones lack FallthroughRetryPolicy.
+  // Older versions lack FallthroughRetryPolicy.
   'cassandra-driver': '4.4.0',
-  // Earlier ones cannot write a bigint.
+  // Older versions cannot write a bigint.
   mongodb: '5.0.0',
-  // Earlier ones never connect on Node.js 14 and later.
+  // Older versions never connect on Node.js 14 and later.
   pg: '8.0.3',
 };
 
-/** Looks beside the pipeline file, in the working directory, and beside Relevo. */
+/** Loads a driver from beside the pipeline file, from the working directory, or from beside Relevo. */
 export function driver<Name extends keyof Drivers>(
   name: Name,
   { directory }: ConnectorContext,

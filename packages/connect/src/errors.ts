@@ -1,6 +1,6 @@
-/** How a connector tells the worker that beginning again is not the answer. */
+/** The errors with which a connector tells the worker not to retry. */
 
-/** The pipeline stops. The message says what to do. */
+/** An error that stops the pipeline. The message says what to do. */
 export class FatalError extends Error {
   override readonly name = 'FatalError';
 }
@@ -10,7 +10,7 @@ export class RefusedError extends Error {
   override readonly name = 'RefusedError';
 }
 
-// By name, because a user's connector may import another copy of this package than the command does.
+// Errors are matched by name, because a user's connector may import another copy of this package.
 export const isFatal = (error: unknown): boolean =>
   error instanceof Error && error.name === 'FatalError';
 

@@ -10,7 +10,7 @@ import { describePipeline } from './status.ts';
 import { verifyPipeline } from './verify.ts';
 import { runPipeline, runsOn } from './worker/worker.ts';
 
-/** `document` is one document of a pipeline file in `directory`. Throws a FatalError. */
+/** Creates a pipeline from one document of a pipeline file in `directory`. Throws a FatalError. */
 export function createPipeline(
   document: unknown,
   directory: string,

@@ -3,7 +3,7 @@ import type { Relevo } from '@relevo/client';
 import { checkPosition, idsOf } from '@relevo/domain/timeline';
 import type { DeliveredRange, SinkRecord } from './connector.ts';
 
-/** All that the topic has now. */
+/** Reads all records that the topic has now. */
 export async function* readTopic(
   relevo: Relevo,
   topic: string,

@@ -18,7 +18,7 @@ export async function resetPipeline(
     if (described !== undefined && described.members.length > 0)
       throw new Error(`stop its workers first; "relevo group describe ${group}" shows them`);
     if (execute) {
-      // First, because it fails if a worker has just joined.
+      // Delete the group first, because that fails if a worker has just joined.
       await admin.deleteGroup(group).catch(unlessMissing);
       await connector.reset?.();
       for (const topic of topics) await admin.deleteTopic(topic).catch(unlessMissing);

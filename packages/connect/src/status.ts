@@ -5,7 +5,7 @@ import { GROUP_SUFFIX, STATUS_SUFFIX, pipelineStatus } from '@relevo/domain/pipe
 import type { PipelineStatus } from '@relevo/domain/pipeline-status';
 import { readTopic } from './read-topic.ts';
 
-/** A pipeline that has never run is `stopped`, without tasks. */
+/** Returns a pipeline's status. A pipeline that has never run is `stopped`, without tasks. */
 export async function describePipeline(relevo: Relevo, id: string): Promise<PipelineStatus> {
   const latest = new Map<string, string>();
   try {

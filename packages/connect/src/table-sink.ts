@@ -14,7 +14,7 @@ export const ON_TRUNCATE: z.ZodType<OnTruncate> = z
   .default('refuse');
 export const CONFLICT_TIMEOUT: z.ZodType<number> = duration.default(15_000);
 
-/** Another row is in the way, or is missing. Later records may change that. */
+/** A row breaks a constraint because another row exists or is missing. Later records may resolve that. */
 export class ConflictError extends RefusedError {}
 
 export interface TableOptions {
@@ -35,7 +35,7 @@ export type PartitionOffsets = ReadonlyMap<number, number>;
 
 export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row> {
   readonly offset: number;
-  /** Only a target with constraints between rows has it. */
+  /** The store for records that wait for other rows. Only a target with constraints between rows has one. */
   readonly deferred?: DeferredStore<Row> | undefined;
   storedOffsets(): Promise<PartitionOffsets>;
   /**
@@ -46,7 +46,7 @@ export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row
 }
 
 export interface StoredRecord {
-  /** It is random, so a record that is deferred again after a truncation has another one. */
+  /** A random id, so that a record that is deferred again after a truncation gets a new one. */
   readonly id: string;
   readonly bytes: Buffer;
 }
@@ -58,9 +58,9 @@ export interface DeferredGroup<Row = Change> {
 }
 
 export interface ApplyOptions {
-  /** The rows first give up their old unique values, which breaks cycles. */
+  /** Whether to clear the rows' old unique values before writing, which breaks cycles such as a swap. */
   readonly vacate: boolean;
-  /** After this `performance.now()`, a refusal may count for all groups that were tried together. */
+  /** A `performance.now()` deadline. After it, one refusal may count for all groups that were tried together. */
   readonly endMs?: number;
 }
 

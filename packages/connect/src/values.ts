@@ -2,7 +2,7 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { LosslessNumber, isInteger, parse } from 'lossless-json';
 
-/** Undefined: the bytes are not UTF-8. */
+/** Decodes UTF-8. Returns undefined if the bytes are not valid UTF-8. */
 export const textOf = (bytes: Uint8Array): string | undefined =>
   isUtf8(bytes) ? bufferOf(bytes).toString() : undefined;
 

@@ -21,11 +21,14 @@ type Kind = Parameters<Verification['differs']>[0];
 
 export interface Verdict {
   readonly counts: Readonly<Record<Kind | 'equal', number>>;
-  /** The first 100. */
+  /** The first 100 differences. */
   readonly differences: readonly { readonly kind: Kind; readonly what: string }[];
 }
 
-/** Changes nothing. What is written meanwhile may show as a difference. Rejects with a FatalError. Closes the connector. */
+/**
+ * Compares the other system with the topics without changing either, and then closes the connector.
+ * Concurrent writes may show as differences. Rejects with a FatalError.
+ */
 export async function verifyPipeline(
   relevo: Relevo,
   pipeline: Pipeline,
@@ -90,7 +93,7 @@ async function verifySink(
       });
     }
   }
-  /** The target has nothing from before the last truncation. */
+  /** Each partition's first offset after the last truncation. The target has nothing older. */
   const starts = new Map<string, number>();
   const startOf = ({ topic, partition, from }: DeliveredRange): number =>
     Math.max(from, starts.get(`${topic}-${partition}`) ?? 0);

@@ -57,7 +57,7 @@ function contentOf(document: Document): unknown {
   }
 }
 
-/** The parser's messages may end with the text at fault, which may be a password. */
+/** Describes a YAML error without the offending text that the parser quotes, which may be a password. */
 const notYaml = (error: unknown): Error =>
   new Error(
     `${messageOf(error).replace(/(?<! ): .*|\S*!.*/s, '')}. Indent with spaces, and put single quotes around values with special characters`,

@@ -17,13 +17,13 @@ import type { Transform } from './user-code.ts';
 
 interface Common {
   readonly name: string;
-  /** The name, and the host of a source that has one. Its group and its own topics are named after it. */
+  /** The pipeline's name, plus the source's host if it has one. The group and internal topics are named after it. */
   readonly id: string;
   readonly kind: string;
   readonly transform: Transform | undefined;
-  /** Undefined: a refused record stops the pipeline. */
+  /** The topic for refused records. Without one, a refused record stops the pipeline. */
   readonly deadLetterTopic: string | undefined;
-  /** The ids of the timelines on which it goes on although their fork does not fit what it has copied. */
+  /** The ids of the timelines on which the pipeline continues even if their fork does not match what it copied. */
   readonly acceptFork?: readonly string[] | undefined;
   readonly logger: PipelineLogger;
 }
@@ -32,9 +32,9 @@ export interface SourcePipeline extends Common {
   readonly direction: 'source';
   readonly connector: Source;
   readonly topic: string | undefined;
-  /** How many partitions the topics get that it creates. Undefined: the cluster's default. */
+  /** The partition count of the topics that the pipeline creates. Undefined means the cluster's default. */
   readonly partitions: number | undefined;
-  /** The schemas with which it writes, as SUBJECT@VERSION#MESSAGE. Each piece may be left out. */
+  /** The schemas that encode keys and values, as SUBJECT@VERSION#MESSAGE. Each piece may be left out. */
   readonly encode?: Readonly<Partial<Record<'key' | 'value', string>>> | undefined;
 }
 
@@ -43,20 +43,20 @@ export interface SinkPipeline extends Common {
   readonly connector: Sink;
   readonly topics: readonly string[];
   readonly from: 'earliest' | 'latest';
-  /** The parts that it turns into JSON if they name a schema. */
+  /** The parts of a record that are decoded to JSON if they carry a schema id. */
   readonly decode?: readonly ('key' | 'value')[] | undefined;
 }
 
 export type Pipeline = SourcePipeline | SinkPipeline;
 
 export interface PipelineOptions {
-  /** Default: `process.env`. */
+  /** The variables that fill in `${NAME}` in the settings. Default: `process.env`. */
   readonly environment?: Environment;
-  /** Default: `console`. */
+  /** Where the pipeline logs. Default: `console`. */
   readonly logger?: ClientLogger;
 }
 
-/** Removes secrets. */
+/** A logger that redacts secrets. */
 export interface PipelineLogger extends ClientLogger {
   /** The message of an error. */
   describe(error: unknown): string;
@@ -222,7 +222,7 @@ function redacting(logger: ClientLogger, { redact }: Secrets): PipelineLogger {
   return made;
 }
 
-/** `fetch` says only "fetch failed", and a connection to a name with several addresses says nothing. */
+/** An error's message with its cause. `fetch` says only "fetch failed", and a connection's AggregateError nothing. */
 function reasonOf(error: unknown): string {
   const inner: unknown =
     error instanceof AggregateError ? error.errors[0] : error instanceof TypeError && error.cause;

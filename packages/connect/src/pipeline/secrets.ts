@@ -10,7 +10,7 @@ import { isObject } from '../values.ts';
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 const REFERENCE = /\$(\$?)\{([^}]*)\}/g;
-/** In the name of a setting or of a variable. */
+/** Matches the names of settings and variables that hold secrets. */
 const SECRET_NAME = /pass|secret|token|authorization|cookie|credential|(api|access|private).?key/i;
 const URL_PASSWORD = /:\/\/[^:/@]*:(.+)@/;
 const URL_PARAMETER = /[?&]([^=&]+)=([^&]+)/g;
@@ -25,7 +25,7 @@ export class Secrets {
     this.#directory = directory;
   }
 
-  /** After parsing, so that no value can change the structure of the file. */
+  /** Fills in the references of a parsed document, where no value can change the structure of the file. */
   fill(value: unknown, name = ''): unknown {
     if (Array.isArray(value)) return value.map((each) => this.fill(each, name));
     if (isObject(value))

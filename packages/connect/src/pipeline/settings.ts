@@ -1,4 +1,4 @@
-/** Checks settings. Messages never have a value, because it may be a secret. Values from the environment are text. */
+/** Validates settings, which may come as text from the environment. Messages omit values, which may be secrets. */
 import { nearest } from '@relevo/base/nearest';
 import { examplesOf, parseQuantity } from '@relevo/base/quantities';
 import { isTopicName } from '@relevo/base/topic-name';
@@ -34,9 +34,9 @@ const quantity = (unit: 'ms' | 'bytes'): z.ZodType<number> =>
     z.int(`use ${examplesOf(unit)}`).positive(),
   );
 
-/** In ms. */
+/** A setting such as `30s`, parsed to milliseconds. */
 export const duration: z.ZodType<number> = quantity('ms');
-/** In bytes. */
+/** A setting such as `64MiB`, parsed to bytes. */
 export const size: z.ZodType<number> = quantity('bytes');
 export const count: z.ZodType<number> = z.coerce.number().int().positive();
 export const flag: z.ZodType<boolean> = z.union([z.boolean(), z.stringbool()], 'use true or false');
@@ -44,6 +44,5 @@ export const topicName: z.ZodType<string> = z
   .string()
   .refine(isTopicName, 'use up to 249 letters, digits, ".", "_" and "-"');
 
-/** One item, or a list of them. */
 export const oneOrMore = <Item>(item: z.ZodType<Item>): z.ZodType<Item[]> =>
   z.preprocess((given) => (given === undefined ? given : [given].flat()), z.array(item).min(1));

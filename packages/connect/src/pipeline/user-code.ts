@@ -6,9 +6,9 @@ import type { Headers } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import { decode, encode, isObject } from '../values.ts';
 
-/** A JSON object or array is parsed, other text is a string, and the rest is bytes. A tombstone's value is `null`. */
+/** A transform's record. JSON objects and arrays are parsed, text is a string, the rest bytes, a tombstone `null`. */
 export interface PipelineRecord<Value = unknown, Key = unknown> {
-  /** A source's transform may change it. */
+  /** The record's topic. A source's transform may change it. */
   readonly topic: string;
   readonly key: Key;
   readonly value: Value;
@@ -23,9 +23,9 @@ export type Transform<Value = unknown, Key = unknown> = (
 
 type Data = string | Uint8Array | null;
 
-/** How long transforms may keep heartbeats and commits from running. Awaiting an async one does not let them run either. */
+/** How long transforms run before they yield to heartbeats and commits. Awaiting an async one does not yield. */
 const TURN_MS = 10;
-/** All pipelines of a process share its event loop, and so this time. */
+/** When a transform last yielded to the event loop, which all pipelines of the process share. */
 let turnBeganMs = 0;
 
 /** `reference` is `./file.ts` for the default export, or `./file.ts#name`. The file gets `api` if it imports this package. */
@@ -38,7 +38,7 @@ export async function loadFunction(
   if (!existsSync(resolve(directory, path)))
     throw new FatalError(`there is no file ${resolve(directory, path)}`);
   const { createJiti } = await import('jiti');
-  // So these imports also work where only the command is installed, as in the image.
+  // Virtual modules let user code import this package where only the CLI is installed (Docker).
   const virtualModules = { 'relevo/connect': api, '@relevo/connect': api };
   const jiti = createJiti(import.meta.url, { fsCache: false, virtualModules });
   const exported = await jiti.import<Record<string, unknown>>(resolve(directory, path));
@@ -48,7 +48,7 @@ export async function loadFunction(
   );
 }
 
-/** Undefined: the record is dropped. */
+/** Runs the transform on a record. Returns undefined if the transform drops it. */
 export async function transformed(
   transform: Transform,
   { topic, key, value, headers, timestamp }: PipelineRecord<Data, Data>,

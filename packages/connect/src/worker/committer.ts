@@ -16,14 +16,14 @@ export class Committer {
     this.#member = member;
   }
 
-  /** If it rejects, the outcome may be unknown: the task must begin again at its committed offset. */
+  /** Commits records and an offset. A rejection leaves the outcome open, so restart at the committed offset. */
   async commit(progress: Progress, records: readonly PreparedRecord[] = []): Promise<void> {
     const commit = { progress, records };
     if (!(await this.#join([commit])).includes(commit))
       throw new Error('Relevo has not confirmed a commit');
   }
 
-  /** Ends a transaction that got no answer. Until then, nobody learns the committed offsets. */
+  /** Ends a transaction whose outcome is unknown. Until then, the committed offsets cannot be fetched. */
   async settle(): Promise<void> {
     if (this.#member.isUnsettled) await this.#join([]);
   }
@@ -35,7 +35,7 @@ export class Committer {
     return this.#next.done;
   }
 
-  /** Resolves to those that are committed. */
+  /** Runs one transaction for the queued commits, and resolves to the ones that it has committed. */
   async #run(): Promise<readonly Commit[]> {
     const commits = (this.#next?.commits ?? []).filter(({ progress }) => progress.isValid());
     this.#next = undefined;

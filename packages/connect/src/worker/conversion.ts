@@ -20,7 +20,7 @@ const OPENING_BRACE = 0x7b;
 export interface Converted<Row = unknown> {
   readonly record: SinkRecord;
   readonly row: Row;
-  /** It has the row of the record before it, which need not be written twice. */
+  /** Whether this is a tombstone that repeats the preceding deletion, and so need not be written. */
   readonly isRepeat?: boolean;
 }
 
@@ -59,7 +59,7 @@ export class Converter {
         if (decoded instanceof RefusedError) throw decoded;
         let input = transform === undefined ? decoded : await inputOf(transform, decoded);
         if (input === undefined) continue;
-        // With this key, all lines of a file would become one row.
+        // Drop a file source's key, or all lines of a file would become one row.
         if (fileKeys.size > 0 && fileKeys.has(keyText(input))) input = { ...input, key: null };
         const each = { record, row: connector.convert(input) };
         converted.push(this.isChange(each) ? this.#withDeletion(each) : each);
@@ -89,12 +89,12 @@ export class Converter {
     );
     if (range === undefined || range.from >= offset) return;
     const behind = { ...range, from: offset - 1, until: offset };
-    // If that record is refused, it has followed `onError` already.
+    // Ignore a refusal of the previous record, because `onError` has already handled it.
     for await (const records of readRange(this.#relevo, behind, this.#signal))
       await this.convert(records, () => undefined);
   }
 
-  /** The tombstone after a `d` repeats that record, because only `before` may have all columns of the target's key. */
+  /** Gives a tombstone the row of the preceding deletion, as only its `before` may have the target's whole key. */
   #withDeletion(each: Converted<Change>): Converted<Change> {
     const [previous, { record }] = [this.#previous, each.row];
     this.#previous = each;
@@ -106,7 +106,7 @@ export class Converter {
     return { record: each.record, row: previous.row, isRepeat };
   }
 
-  /** A key that only looks like HOST:PATH is a user's own, unless it names a file of rows or the host of a file source. */
+  /** Finds the keys from a file source: HOST:PATH, with a data file's extension or a known file source's host. */
   async #fileKeys(records: readonly SinkRecord[]): Promise<Set<string>> {
     const keys = new Set<string>();
     let topics: readonly { topic: string }[] | undefined;

@@ -1,10 +1,10 @@
-/** The policy `onError`. */
+/** Applies the `onError` setting to a refused record. */
 import { TruncationRefusedError } from '../changes.ts';
 import type { Headers, SinkRecord, SourceRecord } from '../connector.ts';
 import { FatalError, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
-/** As for the dead letters of consumers. */
+/** The prefix of a dead letter's headers. Consumers' dead letters use the same one. */
 export const HEADER_PREFIX = 'dead-letter.';
 const ORIGIN = ['topic', 'partition', 'offset', 'timestamp'] as const;
 const REASON_LENGTH_MAX = 1_000;
@@ -14,7 +14,7 @@ export interface DeadLetter extends Pick<SourceRecord, 'key' | 'value'> {
   readonly headers: Headers;
 }
 
-/** Throws a FatalError if the pipeline stops instead. */
+/** Builds the dead letter for a refused record. Throws a FatalError if the pipeline must stop instead. */
 export function deadLetterOf(
   { id, deadLetterTopic, logger }: Pipeline,
   record: SinkRecord | SourceRecord,

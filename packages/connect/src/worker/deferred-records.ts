@@ -16,14 +16,14 @@ import type { DeferredStore } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import type { Converted } from './conversion.ts';
 
-/** These limits hold for each partition. */
+/** The limits of each partition's deferred records, by count and by size. */
 const RECORDS_MAX = 100_000;
 const BYTES_MAX = 64 * 1024 * 1024;
-/** Up to this share of the limits, a batch with a conflict waits whole, because the next batches often resolve it. */
+/** Below this share of the limits, a batch with a conflict is deferred whole, as later batches often resolve it. */
 const UNTRIED_SHARE = 0.1;
 /** The search for cycles stops after this time, except just before records are given up. */
 const SEARCH_MS = 500;
-/** However slow the target is, one round finds the refused keys, and one writes the others. */
+/** The rounds that run even after the deadline: one finds the refused keys, and one writes the others. */
 const ROUNDS_MIN = 2;
 
 export interface Deferred {
@@ -39,7 +39,7 @@ export interface DeferredDeps {
   readonly store: DeferredStore;
   readonly signal: AbortSignal;
   readonly convert: (records: readonly SinkRecord[]) => Promise<Converted<Change>[]>;
-  /** Follows `onError`. */
+  /** Applies `onError` to a refused record. */
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
@@ -61,9 +61,9 @@ export async function moveDeferred(
 export class DeferredRecords {
   readonly #partition: number;
   readonly #deps: DeferredDeps;
-  /** It may still have records that another worker has applied. */
+  /** A cache of the stored deferred records, by id. It may include some that another worker has since applied. */
   readonly #known = new Map<string, Deferred>();
-  /** These were deferred with their batch, and may have no conflict themselves. */
+  /** The records that were deferred with their whole batch, and may have no conflict themselves. */
   readonly #untried = new WeakSet<Deferred>();
 
   constructor(partition: number, deps: DeferredDeps) {
@@ -115,7 +115,7 @@ export class DeferredRecords {
     );
   }
 
-  /** Applies what fits now, from all partitions. Returns false if another worker has interfered. */
+  /** Applies the deferred records of all partitions that fit now. Returns false if another worker interfered. */
   async retry(searchMs: number = SEARCH_MS): Promise<boolean> {
     await this.load();
     if (this.own.length === 0) return true;
@@ -182,7 +182,7 @@ export class DeferredRecords {
     return [...groups.values()];
   }
 
-  /** Plain writes go first, so that few rows are vacated. Where many of them fail, the rows probably only fit together. */
+  /** Applies groups with plain writes first, so few need `vacate`. If many fail, they probably only fit together. */
   async #applyAll(groups: readonly Group[], searchMs: number): Promise<boolean> {
     const isLeft = (group: Group): boolean => group.some(({ id }) => this.#known.has(id));
     const { chunkKeys } = this.#deps.store;
@@ -201,7 +201,7 @@ export class DeferredRecords {
     return left.length < 2 || this.#applyMost(left, true, performance.now() + searchMs);
   }
 
-  /** Leaves out the refused groups until the others fit. */
+  /** Applies the groups, and retries without the refused ones until the rest succeeds. */
   async #applyMost(groups: readonly Group[], vacate: boolean, endMs: number): Promise<boolean> {
     for (let [left, round] = [groups, 0]; left.length > 0; round++) {
       if (round >= ROUNDS_MIN && performance.now() > endMs) break;
@@ -226,7 +226,7 @@ const rowsOf = (records: readonly Converted<Change>[]): Change[] => records.map(
 const byPlace = ({ record: a }: Deferred, { record: b }: Deferred): number =>
   a.partition - b.partition || a.offset - b.offset;
 
-/** A stored record is this as one line of JSON, followed by the value. Bytes are in base64. */
+/** The JSON line that precedes the value in a stored deferred record. Bytes are in base64. */
 interface Head extends Omit<SinkRecord, 'key' | 'value' | 'headers'> {
   readonly key: string | null;
   readonly headers: readonly (readonly [string, string | null])[];

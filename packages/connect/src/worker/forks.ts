@@ -6,7 +6,7 @@ import type { Timeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 
-/** Stops the pipeline, unless its file accepts this timeline. `outcome` completes "To …". */
+/** Stops the pipeline unless `acceptFork` lists this timeline. `outcome` follows "To" in the error message. */
 export function requireAccepted(
   { acceptFork = [], logger }: Pipeline,
   { id }: Timeline,
@@ -29,7 +29,7 @@ export async function checkSourceTimeline(
   const { timeline } = history;
   const forks = forksSince(history, metadata ?? '') ?? timeline.ancestors;
   if (forks.length === 0 && metadata !== undefined) return timeline.id;
-  // A source that names topics of its own may have no right to describe this one.
+  // List first: a source that chooses its own topics may not be allowed to describe the default.
   const listed = (await admin.listTopics()).find(
     (one) => one.topic === (pipeline.topic ?? pipeline.name),
   );

@@ -52,7 +52,7 @@ export async function decoderFor(
   };
 }
 
-/** For searches in a topic. A record that cannot be decoded stays as it is, and so matches nothing. */
+/** Decodes records for a search. A record that cannot be decoded stays as it is, and so matches nothing. */
 export async function decodedWherePossible(
   admin: Admin,
   pipeline: Pipeline,
@@ -78,7 +78,7 @@ export class SourceEncoder {
     this.#admin = admin;
   }
 
-  /** Undefined: call `load`. A record is only refused by schemas that were loaded for its batch, because a newer version may fit. */
+  /** Encodes with cached schemas. Undefined means "call `load`", also after a refusal by possibly outdated schemas. */
   cached<Given extends Encodable>(record: Given, batch: object): Given | RefusedError | undefined {
     if (this.#pipeline.encode === undefined) return record;
     const known = this.#topics.get(record.topic);

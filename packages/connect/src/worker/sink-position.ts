@@ -24,7 +24,7 @@ import { moveDeferred } from './deferred-records.ts';
 import { requireAccepted } from './forks.ts';
 import type { Task } from './task.ts';
 
-/** The marks of seals are beyond all real offsets, so they also stop a worker that knows no timelines. */
+/** A sealed timeline stores an offset of at least this. No real offset is so high, so older workers stop too. */
 const MARK_MIN = 2 ** 52;
 
 interface Deps {
@@ -159,7 +159,7 @@ class TakeOver {
       throw new FatalError(
         `the connector would skip to offset ${stored}; let it store offsets by topicId, or set its offset of partition ${partition} to ${offset}`,
       );
-    // A truncation in another partition has moved this one, and has made its deferred records void.
+    // A truncation in another partition has moved this offset, and voided the deferred records.
     if (stored !== offset) return;
     for (const { deferred: from } of earlier)
       if (from && to) await moveDeferred({ from, to }, { partition, offset });

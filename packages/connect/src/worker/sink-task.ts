@@ -20,7 +20,7 @@ const BATCH_RECORDS = 2_000;
 const BATCH_BYTES = 1024 * 1024;
 const COMMIT_INTERVAL_MS = 1_000;
 
-/** What one opening of the partition works with. */
+/** The writer and its helpers, created each time the partition is opened. */
 interface Target {
   readonly from: SinkPartition;
   readonly writer: SinkWriter;
@@ -110,7 +110,7 @@ export class SinkTask {
         await task.idle();
       } else {
         await this.#deliver(target, records, reached.offset).catch(async (error: unknown) => {
-          // Otherwise a target that fails often would get the same records for ever.
+          // Commit the progress so far, or a flaky target would get the same records for ever.
           if (writer.checkpoint === undefined) await commit();
           throw error;
         });
@@ -170,7 +170,7 @@ export class SinkTask {
     await this.#write(target, rows.slice(start), nextOffset);
   }
 
-  /** A topic can change its timeline while it is read. The first records of the new one have a new leader epoch. */
+  /** Throws if the topic has changed its timeline while being read. That always comes with a new leader epoch. */
   async #checkTimeline({ topic, topicId, signal }: SinkPartition): Promise<void> {
     const { timeline } = await this.#relevo.admin.describeTopic(topic, { signal });
     if (timeline.id === topicId) return;

@@ -16,9 +16,9 @@ import { sourceTopics } from './source-topics.ts';
 import type { Task } from './task.ts';
 import { checkSourceTimeline } from './forks.ts';
 
-/** With this much for the next transaction, the source waits. */
+/** The source is paused when this many bytes are waiting for the next transaction. */
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
-/** Between the starts of transactions that are not full. */
+/** The minimum time between the starts of two transactions, unless much data is waiting. */
 const COMMIT_INTERVAL_MS = 100;
 
 interface Pending extends Omit<SourceBatch, 'records'> {
@@ -39,7 +39,7 @@ export async function runSource(
   const pending: Pending[] = [];
   let pendingBytes = 0;
   let startedMs = 0;
-  /** The last transaction has begun, and has ended. After a failure, all later ones fail without running. */
+  /** These resolve when the latest transaction begins and ends. After a failure, later ones fail without running. */
   let [begun, ended] = [Promise.resolve(), Promise.resolve()];
   const schedule = (): void => {
     begun = ended.then(async () => {

@@ -15,7 +15,7 @@ export function sourceTopics(
   pipeline: SourcePipeline,
   signal: AbortSignal,
 ): SourceTopics {
-  // A transform may send the records elsewhere, and a source needs no right to read its topics.
+  // Tolerate missing or forbidden topics: transforms may reroute, and sources need no read right.
   const unlessHidden = (error: unknown): undefined => {
     if (!(error instanceof RelevoError) || error.code !== 'TOPIC_AUTHORIZATION_FAILED')
       return unlessMissing(error);

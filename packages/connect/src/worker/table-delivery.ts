@@ -38,7 +38,7 @@ interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
   readonly writer: TableWriter;
 }
 
-/** The wait of the `count` deferred records before the offset `until`. */
+/** Tracks the conflict timeout of the `count` deferred records before the offset `until`. */
 interface Wait {
   readonly until: number;
   readonly count: number;
@@ -107,14 +107,14 @@ export class TableDelivery {
     await this.#deferred?.load();
   }
 
-  /** Whether a truncation in another partition has moved this one. */
+  /** Whether a truncation in another partition has moved this partition's stored offset. */
   async isMoved(): Promise<boolean> {
     if (this.#options.onTruncate !== 'apply') return false;
     const { writer, task } = this.#deps;
     return (await writer.storedOffsets()).get(task.partition.partition) !== this.#offset;
   }
 
-  /** The task calls this between batches, and while it is idle. */
+  /** Checks for a moved offset and retries deferred records. The task calls it between batches and when idle. */
   async poll(): Promise<void> {
     const startedMs = performance.now();
     if (startedMs < this.#nextPollMs) return;
@@ -152,7 +152,7 @@ export class TableDelivery {
     return wait.ends.every(({ partition, offset }) => offset <= (stored.get(partition) ?? 0));
   }
 
-  /** A source that is copying, is interrupted, or has not reached the time of the record may still send the missing change. */
+  /** Whether the record's source may still send the missing change: it is copying, interrupted, or lagging. */
   async #isSourceBehind(record: SinkRecord): Promise<boolean> {
     const { relevo, pipeline, converter } = this.#deps;
     const [{ value, timestamp } = record] = await converter.decoded([record]);

@@ -37,7 +37,7 @@ export class Task {
     records: 0,
     deadLetters: 0,
   };
-  /** Its partition may belong to another worker. */
+  /** Whether the task was aborted, so that its partition may now belong to another worker. */
   isAborted = false;
   readonly #finishing = new AbortController();
   #attempt = new AbortController();
@@ -54,7 +54,7 @@ export class Task {
     return this.#finishing.signal;
   }
 
-  /** `attempt` begins when the committed offset is known. Rejects if the pipeline must stop. */
+  /** Runs `attempt` once the committed offset is known, with retries. Rejects if the pipeline must stop. */
   async run(attempt: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const { member, committer, logger } = this.deps;
     const { finishing, partition, report } = this;
@@ -69,7 +69,7 @@ export class Task {
       try {
         return await attempt(this.#attempt.signal);
       } catch (error) {
-        // What a replaced task runs into may be its successor's doing.
+        // An aborted task ignores errors, because the partition's new owner may have caused them.
         if (this.isAborted) return;
         if (mustStop(error) && member.mayRead()) throw error;
         if (finishing.aborted) return;
@@ -85,7 +85,7 @@ export class Task {
     }
   }
 
-  /** The attempt has got somewhere. */
+  /** Notes that the attempt has made progress, which resets the backoff. */
   succeeded(): void {
     this.#failures = 0;
     this.report.state = 'running';

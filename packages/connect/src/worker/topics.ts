@@ -18,14 +18,14 @@ export async function prepareTopics(admin: Admin, pipeline: Pipeline): Promise<v
   await ensureTopic(admin, id + STATUS_SUFFIX, 1, COMPACTED);
   if (direction === 'source') await ensureTopic(admin, id + POSITIONS_SUFFIX, 1, COMPACTED);
   if (deadLetterTopic !== undefined) await ensureTopic(admin, deadLetterTopic, 1);
-  // A source may create it later.
+  // A sink's missing topic is only a warning, because a source may create it later.
   for (const topic of direction === 'sink' ? pipeline.topics : [])
     await admin
       .describeTopic(topic)
       .catch((why: Error) => logger.warn('waiting for a topic', { why: why.message }));
 }
 
-/** A topic that exists keeps its settings, and needs no right to create it. */
+/** Creates the topic if it is missing. An existing topic keeps its settings, and needs no right to create. */
 export async function ensureTopic(
   admin: Admin,
   topic: string,

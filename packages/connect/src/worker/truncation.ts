@@ -32,7 +32,7 @@ export const sharedTargetError = (topic: string): FatalError =>
     `a table in "${topic}" was truncated, but the target also has rows of other tables. Give each table a pipeline and a target of its own, or delete its rows yourself and set "onTruncate: ignore"`,
   );
 
-/** `truncation` is the record as the topic has it, before any transform. */
+/** Finds each partition's first offset after a truncation, which is given as its record before any transform. */
 export async function offsetsAfter(truncation: SinkRecord, deps: Deps): Promise<PartitionOffsets> {
   const { relevo, signal } = deps;
   const { topic, partition, offset, timestamp } = truncation;
@@ -79,7 +79,7 @@ async function lastBefore(
   return last;
 }
 
-/** LSNs begin anew when a source moves to another server. So they are overruled where both times contradict them. */
+/** Whether a change precedes the truncation. LSNs restart on a new server, so both times together overrule them. */
 function isBefore({ lsn, op, timesMs }: Origin, truncation: Origin): boolean {
   if (lsn === truncation.lsn) return op === 't';
   const changed = Math.sign(timesMs[0] - truncation.timesMs[0]);

@@ -22,7 +22,7 @@ const FINISH_MS = 10_000;
 const STATUS_INTERVAL_MS = 1_000;
 
 export interface RunOptions {
-  /** Commits, hands the work over, and ends the run. */
+  /** Aborting this signal commits, hands the work over, and ends the run. */
   readonly signal?: AbortSignal;
   /** The name of this machine, for sources that belong to one. Default: its host name. */
   readonly host?: string;
@@ -65,7 +65,7 @@ class Worker {
   readonly #signal: AbortSignal | undefined;
   readonly #deps: TaskDeps;
   readonly #status: StatusWriter;
-  /** With their ends. */
+  /** The running tasks, each with a promise that resolves when it ends. */
   readonly #tasks = new Map<Task, Promise<void>>();
   readonly #closed = deferred<void>();
   #failure: { readonly error: unknown } | undefined;
@@ -113,7 +113,7 @@ class Worker {
       for (const task of this.#tasks.keys())
         if (member.mayRead() && task.partition.isOpen) this.#status.write(task);
     }, STATUS_INTERVAL_MS);
-    // A failure closes the member.
+    // The rejection is ignored here: a failure closes the member, and `onClosed` reports it.
     member.start().catch(() => undefined);
     await this.#closed.promise;
     clearInterval(reporting);
@@ -148,7 +148,7 @@ class Worker {
       );
       task.report.state = task.finishing.aborted ? 'stopped' : 'done';
       if (task.report.state === 'done') void this.#deps.member.close();
-      // The status of a lost partition is its next owner's.
+      // An aborted task writes no status, because the partition's next owner does.
       if (!task.isAborted) this.#status.write(task);
     } catch (error) {
       this.#fail(error, task);
@@ -176,7 +176,7 @@ class Worker {
   }
 }
 
-/** A connector that hangs does not hold up the group. */
+/** Waits up to FINISH_MS for the tasks to end, so that a connector that hangs does not block the group. */
 const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
   Promise.race([
     Promise.all(tasks.map(([, ended]) => ended)),

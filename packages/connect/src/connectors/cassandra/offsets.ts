@@ -12,7 +12,7 @@ import type { PartitionOffsets } from '../../table-sink.ts';
 export const OFFSETS = 'relevo_offsets';
 export const OFFSETS_COLUMNS =
   '(pipeline text, topic_id text, part int, next_offset bigint, clock bigint, PRIMARY KEY (pipeline, topic_id, part))';
-/** The other partitions go on reserving timestamps while a truncation chooses its own. */
+/** A truncation's timestamp lies this far ahead, because other partitions keep reserving timestamps meanwhile. */
 const REWIND_MARGIN_US = 1_000_000;
 
 export interface StoredOffset {
@@ -92,7 +92,7 @@ export async function openOffset(
   };
 }
 
-/** With conditions too, because a plain deletion would go by this machine's clock. */
+/** Deletes a pipeline's offsets with IF EXISTS, because a plain DELETE takes its timestamp from our clock. */
 export async function deleteOffsets(
   client: Client,
   table: string,

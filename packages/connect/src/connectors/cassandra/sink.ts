@@ -45,7 +45,7 @@ const SETTINGS = z
   })
   .refine(({ username, password }) => !username === !password, 'set both username and password');
 
-/** The driver's own waits grow to ten minutes. */
+/** The delay between reconnections is fixed, because the driver's default backoff grows to ten minutes. */
 const RECONNECT_MS = 1_000;
 
 export const create: ConnectorFactory<TableSink> = (given, context) => {
@@ -61,7 +61,7 @@ export const create: ConnectorFactory<TableSink> = (given, context) => {
     socketOptions: { connectTimeout: timeout, readTimeout: timeout },
     policies: {
       reconnection: new policies.reconnection.ConstantReconnectionPolicy(RECONNECT_MS),
-      // A repeat needs a new timestamp.
+      // The driver must not retry, because a repeated write needs a new timestamp.
       retry: new policies.retry.FallthroughRetryPolicy(),
     },
     queryOptions: {

@@ -45,7 +45,7 @@ export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"
 export const insertInto = (table: string): string =>
   `INSERT INTO ${table} JSON ? DEFAULT UNSET USING TIMESTAMP ?`;
 
-/** `table`: its name in CQL. Throws a RefusedError. */
+/** Builds the CQL statements that apply the changes to `table`, a name in CQL. Throws a RefusedError. */
 export function statementsOf(
   table: string,
   { columns, partitionKeys, clusteringKeys }: metadata.TableMetadata,
@@ -87,13 +87,13 @@ export function statementsOf(
 function withKeyFor(record: SinkRecord, keys: readonly Column[]): SinkRecord {
   const key = decode(record.key);
   if (isObject(key)) return { ...record, key: encode(renamed(key, keys)) };
-  // Bytes that happen to be text are not base64.
+  // A raw key for a blob column is encoded here, or a key that is text would be read as base64.
   const isBlob = keys.length === 1 && keys[0]?.type.code === TYPE.blob;
   const base64 = isBlob && record.key && encode(bufferOf(record.key).toString('base64'));
   return base64 ? { ...record, key: base64 } : record;
 }
 
-/** CQL has made the column `userid` of an unquoted `userId`. */
+/** Lowercases the field names that match no column, because CQL folds an unquoted `userId` to `userid`. */
 const renamed = (
   fields: Record<string, unknown>,
   columns: readonly Column[],
@@ -122,7 +122,7 @@ function valueOf(value: unknown, { code, info }: Type, name: string): unknown {
   if (code === TYPE.blob) return `0x${hexOf(value, name)}`;
   if (value instanceof Uint8Array)
     throw new RefusedError(`its key is binary, but "${name}" is no blob`);
-  // Cassandra would store a value without bytes.
+  // Cassandra would accept "" for a non-text column, and store a zero-length value.
   if (value === '' && !TEXT_TYPES.has(code))
     throw new RefusedError(`"${name}" is empty, but no text; use null`);
   if (code === TYPE.timestamp && typeof value === 'string') return timestampOf(value, name);
@@ -152,7 +152,7 @@ function hexOf(value: unknown, name: string): string {
   throw new RefusedError(`"${name}" is a blob; use base64, or \\x and hexadecimal digits`);
 }
 
-/** Without a zone, Cassandra would take that of the node. */
+/** Normalizes a timestamp. A missing zone becomes UTC, because Cassandra would use the node's zone. */
 function timestampOf(text: string, name: string): string {
   if (/^-?\d+$/.test(text)) return text;
   const [, day, time, ms = '', finer = '', zone = 'Z'] =

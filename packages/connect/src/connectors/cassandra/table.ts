@@ -1,4 +1,4 @@
-/** Writes to one table. Rows go side by side, because their timestamps give the order: see `offsets.ts`. */
+/** Writes to one table. Rows are sent concurrently, because their timestamps order them: see `offsets.ts`. */
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { ClientLogger } from '@relevo/client';
@@ -21,14 +21,14 @@ interface Settings {
   readonly username?: string | undefined;
 }
 
-/** All partitions share this limit. A connection takes 2,048. */
+/** The limit of requests in flight, shared by all partitions. One connection allows 2,048. */
 const REQUESTS_MAX = 256;
 const COUNTER_TYPE: number = 5;
 const ERROR = { functionFailure: 0x1400, unauthorized: 0x2100, invalid: 0x2200 };
-/** A table that is missing or a disk that is full is "invalid" too, but not the record's fault. */
+/** Matches the "invalid" errors that a record causes. A missing table or a full disk has the same code. */
 const BAD_ROW =
   /JSON (value|string)|^Key (may not|length)|^Invalid (null|empty)|oversized|too (large|long|big)|longer than/;
-/** Other guardrails concern the pipeline's settings, or a full disk, which may pass. */
+/** Matches the guardrails that a row can violate. The others concern settings, or a disk that is full for now. */
 const ROW_GUARDRAIL =
   /^Guardrail (column_\w*value_size|collection_\w*size|items_per_collection|sai_\w+_term_size) violated/;
 const LASTING_GUARDRAIL = /^Guardrail (?!\w*disk_usage)\w+ violated/;
@@ -93,7 +93,7 @@ export class Table {
   async check(): Promise<string[]> {
     await this.#refresh();
     const { partitionKeys, clusteringKeys } = await this.#schema();
-    // Cassandra checks the rights first, and then finds that a row has no key, or that the table exists.
+    // Probes write nothing: Cassandra checks rights, then sees a keyless row or an existing table.
     const probe = (cql: string, ...values: unknown[]): Promise<unknown> =>
       this.#client.execute(cql, values).catch((error: unknown) => {
         if (codeOf(error) !== ERROR.invalid || LASTING_GUARDRAIL.test(messageOf(error)))
@@ -127,7 +127,7 @@ export class Table {
       await deleteOffsets(this.#client, this.#offsets, this.#settings.pipeline);
   }
 
-  /** Throws a FatalError if only the user can put it right. */
+  /** Rethrows a driver error, as a FatalError with advice if only the user can fix it. */
   readonly explain = (error: unknown): never => {
     // The driver puts whole stacks into its messages.
     const [why = ''] = messageOf(error).split('\n');
@@ -139,7 +139,7 @@ export class Table {
       throw new FatalError(
         `${why}; change the sink's settings, or that guardrail in cassandra.yaml`,
       );
-    // It also says "unauthorized" if too few nodes are up to look the rights up.
+    // Cassandra also answers "unauthorized" if too few nodes are up to look up the rights.
     if (codeOf(error) !== ERROR.unauthorized || !why.includes(' has no '))
       throw new Error(why, { cause: error });
     const user = quoted(this.#settings.username ?? '');
@@ -158,7 +158,7 @@ export class Table {
     return `CREATE TABLE IF NOT EXISTS ${this.#offsets} ${OFFSETS_COLUMNS}`;
   }
 
-  /** CQL's TRUNCATE has no timestamp, so one from a frozen worker would also remove newer rows. */
+  /** Deletes all rows as of `timestamp`. A frozen worker's TRUNCATE, which has none, would remove newer rows too. */
   async #deleteAll(timestamp: number, signal: AbortSignal): Promise<void> {
     const names = (await this.#schema()).partitionKeys.map(({ name }) => quoted(name));
     const select = `SELECT DISTINCT ${names.map((name, at) => `toJson(${name}) AS k${at}`).join()} FROM ${this.#name}`;

@@ -1,4 +1,4 @@
-/** Files that are open to see whose lines they have. They stay open between scans, so that an archive is unpacked once. */
+/** Keeps rotated files open between scans while they are identified, so that an archive is unpacked only once. */
 import { defined } from '@relevo/base/assert';
 import { openContent } from './content.ts';
 import type { Content } from './content.ts';
@@ -8,7 +8,7 @@ export class Candidates {
   readonly #opened = new Map<string, Content | undefined>();
   readonly #used = new Set<string>();
 
-  /** `onError` hears once of each version of a file that cannot be read. Rejects if the file has gone. */
+  /** Opens a file, and rejects if it is gone. `onError` is called once for each unreadable version of it. */
   async open(file: Listed, onError: (error: Error) => void): Promise<Content | undefined> {
     const key = keyOf(file);
     this.#used.add(key);
@@ -21,14 +21,14 @@ export class Candidates {
     return content;
   }
 
-  /** The caller must close it. */
+  /** Removes an open file from the cache and returns it. The caller must close it. */
   take(file: Listed): Content {
     const content = defined(this.#opened.get(keyOf(file)), 'an open file');
     this.#opened.delete(keyOf(file));
     return content;
   }
 
-  /** Closes those that nobody has asked for since the last call. */
+  /** Closes the files that nobody has asked for since the last sweep. */
   async sweep(): Promise<void> {
     for (const [key, content] of this.#opened)
       if (!this.#used.has(key) && this.#opened.delete(key)) await content?.close();

@@ -1,10 +1,10 @@
-/** Bytes of a file, as text in which an index still tells the byte. */
+/** A chunk of a file, viewed as a string whose indexes map directly to byte offsets. */
 import { Buffer, isAscii } from 'node:buffer';
 import { markedEncoding } from '@relevo/base/saved-text';
 import { textOf } from '../../values.ts';
 
 export class Chunk {
-  /** One character for each code unit: only ASCII is what it seems. */
+  /** The chunk with one character per code unit of its encoding. Only ASCII is sure to be decoded correctly. */
   readonly units: string;
   readonly unitBytes: number;
   readonly #bytes: Buffer;
@@ -22,13 +22,13 @@ export class Chunk {
     this.#decoder = encoding === 'utf-8' ? undefined : new TextDecoder(encoding);
   }
 
-  /** As they are in the file. */
+  /** Returns the raw bytes of a range of code units. */
   bytes(from: number, to: number): Uint8Array {
     const { buffer, byteOffset } = this.#bytes;
     return new Uint8Array(buffer, byteOffset + from * this.unitBytes, (to - from) * this.unitBytes);
   }
 
-  /** Undefined: it is not UTF-8. */
+  /** Decodes a range of code units. Returns undefined for invalid UTF-8. */
   text(from: number, to: number): string | undefined {
     if (this.#isDecoded) return this.units.slice(from, to);
     // Without `stream`, some versions of Node.js take windows-1252 for Latin-1.
@@ -37,13 +37,13 @@ export class Chunk {
     );
   }
 
-  /** A file that is taken for UTF-8 keeps its bytes, whether or not they are valid. */
+  /** Returns a range as a record's value. UTF-8 stays raw bytes, valid or not; other encodings are decoded. */
   value(from: number, to: number): Uint8Array | string {
     return (this.#decoder && this.text(from, to)) ?? this.bytes(from, to);
   }
 }
 
-/** From the first bytes of a file. Without a byte order mark, UTF-16 shows by the zeros of ASCII characters. */
+/** Detects the encoding from a file's first bytes. Without a byte order mark, zero bytes reveal UTF-16. */
 export function encodingOf(
   head: Buffer,
   given: string | undefined,

@@ -30,12 +30,12 @@ export interface FileState {
   readonly size: number;
   readonly allocatedBytes: number;
   readonly modifiedMs: number;
-  /** It differs after every change, even one that keeps the size and restores the time. */
+  /** A token that changes with every write to the file, even one that keeps the size and restores the mtime. */
   readonly version: string;
   readonly isDeleted: boolean;
 }
 
-/** Rejects with ENOENT also if another file has taken its place. `knownSize` saves unpacking a gzip file. */
+/** Opens a listed file. Rejects with ENOENT if it is gone or replaced. `knownSize` avoids unpacking a gzip file. */
 export async function openContent(file: Listed, knownSize?: number): Promise<Content> {
   const handle = await open(file.path);
   try {
@@ -100,10 +100,10 @@ export class Content {
     return { from: checksum.from, to, value };
   }
 
-  /** A writer without O_APPEND goes on at its offset after a truncation, which leaves a hole of any size. */
+  /** Counts the zeros at the file's start. After a truncation, a writer without O_APPEND leaves such a hole. */
   async leadingZeros({ size, allocatedBytes }: FileState): Promise<number> {
     if (!isZero(await this.read(0, 1))) return 0;
-    // The data is no longer than its blocks, unless the file system compresses them.
+    // The allocated blocks bound the size of the data, unless the file system compresses them.
     let dataBytes = isZero(await this.read(0, BLOCK_BYTES)) ? allocatedBytes + BLOCK_BYTES : size;
     while (dataBytes < size && !isZero(await this.read(size - dataBytes, BLOCK_BYTES)))
       dataBytes *= 2;
@@ -125,14 +125,14 @@ export class Content {
 
 const isZero = (bytes: Buffer): boolean => bytes.equals(ZEROS.subarray(0, bytes.length));
 
-/** Reading forwards continues the stream, and reading backwards begins it again. */
+/** The decompressed content of a gzip file. Reading backwards restarts the decompression. */
 class GzipContent extends Content {
   override readonly isPacked = true;
   readonly #marks = new Map<number, Mark>();
   #size = 0;
   #stream: { blocks: AsyncIterator<Buffer>; offset: number; kept: Buffer } | undefined;
 
-  /** Rejects if the file is not complete. */
+  /** Finds the decompressed size, unless it is given. Rejects if the gzip file is incomplete. */
   async measured(knownSize: number | undefined): Promise<this> {
     this.#size = knownSize ?? 0;
     if (knownSize !== undefined) return this;

@@ -5,12 +5,12 @@ const DELIMITERS = [',', '|', ';', '\t'];
 
 export interface Row {
   readonly fields: readonly string[];
-  /** Where its line end begins, or the chunk ends. */
+  /** The index of the row's line ending, or the end of the chunk. */
   readonly end: number;
   readonly error: string | undefined;
 }
 
-/** The most frequent one in the row at `from`. A comma yields in a tie, and before a space, as in `Article;Price, EUR`. */
+/** Picks the most frequent delimiter in the row at `from`. A comma loses ties, and does not count before a space. */
 export function delimiterOf(units: string, from: number): string {
   const [row = ''] = units
     .slice(from)
@@ -22,7 +22,7 @@ export function delimiterOf(units: string, from: number): string {
   );
 }
 
-/** `isSpaced`: spaces at the start of a field are not part of it. */
+/** Parses the row that starts at `from`. With `isSpaced`, the leading spaces of each field are dropped. */
 export function readRow(chunk: Chunk, from: number, delimiter: string, isSpaced = false): Row {
   const { units } = chunk;
   const fields: string[] = [];
@@ -62,7 +62,7 @@ function closingQuote(units: string, open: number): number {
   return at;
 }
 
-/** The function throws if a row does not fit. Spreadsheets add empty columns without a name, which it leaves out. */
+/** Returns a row-to-JSON function, which throws for a bad row. It skips spreadsheets' empty, unnamed columns. */
 export function objectWriter(columns: readonly string[]): (fields: readonly string[]) => string {
   const names = columns.map((name) => name && `${JSON.stringify(name)}:`);
   const needed = columns.findLastIndex(Boolean) + 1;

@@ -5,11 +5,11 @@ import type { Chunk } from './chunk.ts';
 import { delimiterOf, objectWriter, readRow } from './csv.ts';
 import type { Settings } from './settings.ts';
 
-/** What the earlier chunks of a file have left for the next one. */
+/** The parser's state, carried from one chunk of a file to the next. */
 export interface ParserState {
-  /** The line ends so far. */
+  /** The number of line endings read so far. */
   lines: number;
-  /** The last record ended in the middle of a line, and why. */
+  /** Why the last record ended in the middle of a line, if it did. */
   cut?: 'unended' | 'too large' | undefined;
   delimiter?: string;
   columns?: readonly string[];
@@ -18,16 +18,15 @@ export interface ParserState {
   headerError?: string | undefined;
 }
 
-/** What the end of the chunk ends too: nothing, an entry of whole lines, or also a line. */
+/** What counts as complete at the chunk's end: nothing, an entry of whole lines, or even an unterminated line. */
 export type Flush = 'nothing' | 'entry' | 'line';
 
 export class Entries {
   readonly records: SourceRecord[] = [];
-  /** The units that are used up. */
+  /** The number of the chunk's code units that have been consumed. */
   at: number;
-  /** Where the last entry begins. */
   lastStart = 0;
-  /** A line that was taken for complete has gone on. */
+  /** Whether a line that was already sent as complete turned out to continue. */
   hasSplitLine = false;
   /** Only a header without a line end is left. */
   isAtHeader = false;
@@ -38,7 +37,7 @@ export class Entries {
   readonly #flush: Flush;
   #objectOf: ReturnType<typeof objectWriter> | undefined;
 
-  /** Changes `state`. The first `sent` units are a line that was taken for complete. */
+  /** Parses the chunk and updates `state`. The first `sent` code units are a line already sent as complete. */
   constructor(
     chunk: Chunk,
     state: ParserState,
@@ -60,7 +59,7 @@ export class Entries {
     }
   }
 
-  /** For a chunk of the largest size in which no entry ends. */
+  /** Refuses the whole chunk as too large. Call it when no entry ends within a chunk of the maximum size. */
   refuseAll(): void {
     this.#refuse(this.#chunk.units.length, TOO_LARGE);
     this.#pass(this.#chunk.units.length);
@@ -72,7 +71,7 @@ export class Entries {
     else this.#takeLines();
   }
 
-  /** A line to skip, or the rest of one that was cut. */
+  /** Consumes a line that `skipLines` covers, or the rest of a line that was cut short. */
   #takeRest(): void {
     const end = this.#lineEnd(this.at);
     if (end < 0) return;
@@ -83,7 +82,7 @@ export class Entries {
     this.#pass(end);
   }
 
-  /** A row is sent again as a whole, so that it replaces the one that was cut short. */
+  /** Handles the rest of a line that was sent too early. A row is resent whole, to replace the partial one. */
   #takeSplitLine(end: number): void {
     const { format, skipLines } = this.#settings;
     const rest = this.#chunk.value(this.at, this.#withoutReturn(end));
@@ -142,7 +141,7 @@ export class Entries {
     // A header gives no record, so it loses nothing by waiting for its end.
     this.isAtHeader = end === units.length && columns === undefined && error === undefined;
     if (this.isAtHeader) return;
-    // Excel's way to name the delimiter.
+    // Excel names the delimiter in a first line such as `sep=;`.
     const named =
       state.lines === 0 ? /^"?sep=(.)"?$/i.exec(units.slice(this.at, end))?.[1] : undefined;
     if (named !== undefined) state.delimiter = named;
@@ -164,7 +163,7 @@ export class Entries {
     this.#pass(units.startsWith('\r\n', end) ? end + 1 : end);
   }
 
-  /** -1: it has not ended. */
+  /** Returns the index at which the line that starts at `from` ends, or -1 if it has not ended yet. */
   #lineEnd(from: number): number {
     const { units } = this.#chunk;
     let end = units.indexOf('\n', from);
@@ -189,7 +188,7 @@ export class Entries {
     return end > this.at && this.#chunk.units[end - 1] === '\r' ? end - 1 : end;
   }
 
-  /** Moves behind the line end at `end`. */
+  /** Advances past the line ending at `end`, and counts the lines on the way. */
   #pass(end: number): void {
     const { units } = this.#chunk;
     for (let at = this.at; (at = units.indexOf('\n', at) + 1) > 0 && at <= end;)
@@ -210,7 +209,7 @@ export class Entries {
   }
 }
 
-/** Unlike a number, an object or array shows where it ends. */
+/** Whether the text is a complete JSON object or array. A number does not count, because it might continue. */
 export function isWholeJson(text: string): boolean {
   try {
     return typeof JSON.parse(text) === 'object';

@@ -37,7 +37,7 @@ interface Listing {
   readonly matches: readonly Listed[];
   /** The rotated files of known logs, and all files in the folders of those that have left the globs. */
   readonly neighbours: readonly Listed[];
-  /** By the path of the file or folder. */
+  /** The errors of the listing, by the path of the file or folder. */
   readonly errors: ReadonlyMap<string, Error>;
 }
 
@@ -46,7 +46,7 @@ export class FileSet {
   readonly #context: ConnectorContext;
   readonly #known: KnownFiles;
   #lastListing = '';
-  /** The paths that have had their warning. */
+  /** The unreadable paths that have already been logged. */
   #skipped = new Set<string>();
   #isResumed = true;
   readonly #candidates = new Candidates();
@@ -79,11 +79,11 @@ export class FileSet {
     throw new Error('files are replaced faster than they can be opened');
   }
 
-  /** A chunk of each file that has one. A file waits for the older ones of its name. */
+  /** Reads a chunk from each file with new data. A file waits for the older files of the same log. */
   async *read(): AsyncIterable<SourceBatch<Position>> {
     const tails = [...this.#known.tails.values()].sort(bySequence);
     const [successors, oldest] = [new Map<Tail, Tail | undefined>(), new Map<string, Tail>()];
-    // A writer finishes the old file before it begins the new one, so looking in this order keeps that of the lines.
+    // Stat the newest file first to keep the line order, as writers finish the old file first.
     for (const tail of tails.toReversed()) {
       await tail.look();
       successors.set(tail, oldest.get(tail.position.path));
@@ -134,7 +134,7 @@ export class FileSet {
     const inodes = new Set([...this.#known.unclaimed.values()].map(({ inode }) => inode));
     for (const file of all.filter(({ inode }) => inodes.has(inode)))
       await this.#known.claim(file).catch((error: Error) => skip(file.path, error));
-    // The copy of a truncated file is certain to be listed only after the truncation was seen.
+    // List again: only a listing made after a truncation is sure to include the file's copy.
     if (overwritten() > overwrittenBefore) return this.#scanOnce();
     const byPath = new Map(all.map((file) => [file.path, file]));
     const members = await this.#known.members(byPath, [...skipped]);
@@ -170,7 +170,7 @@ export class FileSet {
     await this.#known.forget(new Set(all.map(({ id }) => id)), [...skipped]);
   }
 
-  /** A listing can miss a file that is renamed meanwhile, so it counts when it equals the one before. */
+  /** Lists the files until two listings in a row agree, because one can miss a file that is being renamed. */
   async #steadyListing(): Promise<Listing> {
     for (let attempt = 1; ; attempt++) {
       const errors = new Map<string, Error>();
@@ -253,7 +253,7 @@ export class FileSet {
     }
   }
 
-  /** Where each file of a log has a name of its own, one may have come and been compressed before anybody saw it. */
+  /** Opens the archives of files that were compressed before a scan saw them, in logs that name each file anew. */
   async #openStrays(archives: readonly Listed[]): Promise<void> {
     if (archives.length === 0) return;
     const { paths, exclude } = this.#settings;
@@ -295,16 +295,16 @@ export class FileSet {
     const paths = new Set([...matches, ...this.#known.positions()].map(({ path }) => path));
     const nameOf = ({ path }: Listed): string =>
       paths.has(beforeRotation(path)) ? beforeRotation(path) : path;
-    // A rotated file comes before the current one, even if it was written to later.
+    // Rotated files sort before the current file, even if they were modified later.
     const rank = (file: Listed): number => Number(nameOf(file) === file.path);
-    // For a new log, the next listing shows which rotated files it has.
+    // A new log has no entry here: the next listing shows which rotated files it has.
     const latest = new Map<string, number>();
     for (const each of this.#known.positions())
       if (each.knownUntilMs !== undefined)
         latest.set(each.path, Math.max(latestMs(each), latest.get(each.path) ?? 0));
     const unknown = matches.filter(({ id }) => !this.#known.tails.has(id));
     for (const file of unknown.sort((a, b) => rank(a) - rank(b) || oldestFirst(a, b))) {
-      // An empty copy would come between a later copy and the file that continues it.
+      // Skip an empty rotated file, or it would separate a later copy from its continuation.
       if (this.#known.tails.has(file.id) || (file.size === 0 && rank(file) === 0)) continue;
       try {
         if (COMPRESSED.test(file.path)) throw new Error('it is compressed');

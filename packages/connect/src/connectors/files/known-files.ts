@@ -13,18 +13,18 @@ import type { Settings } from './settings.ts';
 import { Tail } from './tail.ts';
 import { Writers } from './writers.ts';
 
-/** A missing file may come back, as when a disk is mounted late. */
+/** How long a missing file's position is kept. The file may come back, as when a disk is mounted late. */
 const FORGET_MS = 3_600_000;
 
 export class KnownFiles {
-  /** By id. */
+  /** The open files, by their id (device and inode). */
   readonly tails: Map<string, Tail> = new Map();
   /** Stored positions whose files are not found yet, by sequence. */
   readonly unclaimed: Map<number, Position> = new Map();
   readonly #settings: Settings;
   readonly #logger: ClientLogger;
   readonly #writers = new Writers();
-  /** By sequence, for the next batch. */
+  /** The changed positions that the next batch will store, by sequence number. */
   #changes: Record<string, Position | null> = {};
   #sequence = 0;
 
@@ -77,7 +77,7 @@ export class KnownFiles {
     return logs;
   }
 
-  /** Inodes are used again. Without times of birth, only the content tells. */
+  /** Matches a file to a stored position. Inodes are reused, so the birth time, or else the content, must match. */
   async claim(file: Listed): Promise<void> {
     for (const position of this.unclaimed.values()) {
       const { inode, bornMs, cursor, sequence, size } = position;
@@ -169,7 +169,7 @@ export class KnownFiles {
         this.update(tail, { missingSinceMs: undefined });
       if (listed.has(tail.id) || isHidden(tail.position, unreadable)) tail.aliveAtMs = nowMs;
       else if (tail.isDrained && nowMs - tail.aliveAtMs > FORGET_MS) {
-        // It may have grown since it was read.
+        // Check the size again, because the file may have grown since it was read.
         const { size } = await tail.content.state();
         if (size === tail.unreadBytes + offsetOf(tail.position))
           await this.drop(tail.position, tail);
@@ -181,6 +181,6 @@ export class KnownFiles {
 export const bySequence = (a: { position: Position }, b: { position: Position }): number =>
   a.position.sequence - b.position.sequence;
 
-/** Such a file may still be there. Without its position, it would be sent again. */
+/** Whether a file is under an unreadable path. It may still exist, and would be resent without its position. */
 const isHidden = ({ path, realPath }: Position, unreadable: readonly string[]): boolean =>
   unreadable.some((each) => [path, realPath].some((own) => (own + sep).startsWith(each + sep)));

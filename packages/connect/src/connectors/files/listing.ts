@@ -9,23 +9,23 @@ import type { Settings } from './settings.ts';
 
 export interface Listed {
   readonly path: string;
-  /** Unique while the file is open. The device in it may have another number after a reboot. */
+  /** The device and inode, unique while the file is open. The device number may change at a reboot. */
   readonly id: string;
   readonly inode: string;
-  /** 0: the file system does not tell. */
+  /** The file's birth time, or 0 if the file system does not report it. */
   readonly bornMs: number;
   readonly modifiedMs: number;
   readonly size: number;
 }
 
-/** Gets each file or folder that cannot be looked at, unless it is simply not there. */
+/** Called for each file or folder that cannot be accessed, unless it simply does not exist. */
 type OnError = (path: string, error: Error) => void;
 
 export const modifiedMsOf = ({ mtimeNs }: BigIntStats): number => Number(mtimeNs / 1000n) / 1000;
 export const idOf = ({ dev, ino }: BigIntStats): string => `${dev}:${ino}`;
 export const createdMs = (file: Listed): number => file.bornMs || file.modifiedMs;
 
-/** Times are coarse. If they are equal, app.log.2 is older than app.log.1. */
+/** Sorts files by age. Timestamps are coarse, so in a tie app.log.2 counts as older than app.log.1. */
 export const oldestFirst = (a: Listed, b: Listed): number =>
   a.modifiedMs - b.modifiedMs ||
   a.bornMs - b.bornMs ||
@@ -37,13 +37,13 @@ export async function listMatches(
   onError: OnError,
 ): Promise<Listed[]> {
   const isWanted = (path: string): boolean => !exclude.some((pattern) => pattern.test(path));
-  // A plain name needs no right to list its folder.
+  // Only patterns are globbed, so that a plain path needs no permission to list its folder.
   const globs = paths.filter((path) => isDynamicPattern(path) || path.includes('\\'));
   const fs = reportingFileSystem((folder, error) => {
     if (isWanted(folder) && isWanted(`${folder}/`)) onError(folder, error);
   });
   const found = await glob(globs, { cwd, fs, absolute: true, expandDirectories: false });
-  // "orders (1).csv" is a name, although it looks like a glob.
+  // Each path is also tried literally: "orders (1).csv" only looks like a glob.
   const all = [...found, ...paths].map((path) => resolve(cwd, path));
   return described(all.filter(isWanted), (path, error) => {
     if (!globs.some((each) => resolve(cwd, each) === path)) onError(path, error);
@@ -65,7 +65,7 @@ const reporting =
     if (error.code !== 'ENOENT' && error.code !== 'ENOTDIR') onError(resolve(path), error);
   };
 
-/** `glob` drops all errors. A link that cannot be followed passes as a folder here, so it is reported if it could lead to a match. */
+/** Reports the errors that `glob` swallows. A broken link poses as a folder, to be reported if it could match. */
 const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
   ({
     readdir: callbackify(
@@ -77,7 +77,7 @@ const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
   }) as unknown as FileSystemAdapter;
 
 async function described(paths: readonly string[], onError: OnError): Promise<Listed[]> {
-  // Where Node.js cannot ask for the time of birth, it answers with that of the last change.
+  // Where Node.js cannot get birth times, it returns the ctime. The root folder reveals that.
   const root = await stat('/');
   const files: Listed[] = [];
   for (const path of [...new Set(paths)].sort()) {

@@ -7,7 +7,7 @@ import type { Position } from './position.ts';
 
 export type Named = Listed & Pick<Origin, 'form'>;
 
-/** The path of each log, by that path and by the one without symbolic links. */
+/** Maps each log's path, with and without its symbolic links resolved, to the path that names the log. */
 export const logPaths = (positions: readonly Position[]): Map<string, string> =>
   new Map(
     positions.flatMap(({ path, realPath }) => [[realPath, path] as const, [path, path] as const]),

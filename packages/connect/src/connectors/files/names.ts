@@ -2,23 +2,23 @@
 
 export const GZIP: RegExp = /\.gz$/i;
 export const COMPRESSED: RegExp = /\.(gz|bz2|xz|zst|lz4|zip)$/i;
-/** As in app.log.1, app.log-20260131 and app-2026-01-31.log. */
+/** Matches the suffix of a rotated file, as in app.log.1, app.log-20260131 and app-2026-01-31.log. */
 const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
-/** As in app1.log and app.1.log. The log's own name may end with a digit too. */
+/** Match a rotation number of 1 to 3 digits, as in app1.log or app.1.log. The log's name may end in a digit too. */
 const NUMBERS = [1, 2, 3].map((digits) => new RegExp(`[._-]?\\d{${digits}}(?=(\\.\\w+)?$)`));
 /** Logback's name for a file that it is about to compress. */
 const TEMPORARY = /\d{6,}\.tmp$/;
 
 export interface Origin {
   readonly path: string;
-  /** A `numbered` name, such as worker2.log, may as well be that of another log. */
+  /** How the name derives from `path`. A `numbered` name, such as worker2.log, may also be a different log. */
   readonly form: 'same' | 'rotated' | 'numbered';
 }
 
 export const beforeRotation = (path: string): string => path.replace(ROTATION, '');
 export const beforeCompression = (path: string): string =>
   path.replace(COMPRESSED, '').replace(TEMPORARY, '');
-/** It is the same for the files of a log that takes a new name at each rotation. */
+/** Strips the digits from a file's name, to match the files of a log that takes a new name at each rotation. */
 export const withoutNumbers = (path: string): string => path.replace(/\d+(?=[^/\\]*$)/g, '');
 
 /** The paths that the file may have had before a rotation, the most likely one first. */

@@ -3,7 +3,7 @@ import type { Checksum, Mark } from './content.ts';
 import type { ParserState } from './entries.ts';
 
 export interface Position {
-  /** Before any rotation. The files with the same `path` make up a log. */
+  /** The file's path before any rotation. The files with the same `path` make up a log. */
   readonly path: string;
   /** `path` without symbolic links. Its rotated files are beside it. */
   readonly realPath: string;
@@ -15,24 +15,24 @@ export interface Position {
   /** The file's time and size when it was last read. A gzip file has its unpacked size. */
   readonly modifiedMs?: number;
   readonly size?: number;
-  /** In this version, the file is known to fit the cursor's checksum. */
+  /** The `FileState.version` at which the file is known to match the cursor's checksum. */
   readonly version?: string | undefined;
   /** Rotated files up to this time were read before this one, or are older than the pipeline. */
   readonly knownUntilMs?: number | undefined;
-  /** The writer knows nothing of this copy, so its last line and its header go on in the next file. */
+  /** Whether the file is a copy made by copytruncate. Its last line and its header carry over to the next file. */
   readonly isCopy?: boolean;
   readonly missingSinceMs?: number | undefined;
-  /** Undefined: at the start. */
+  /** How far the file has been read. Undefined means that nothing has been read. */
   readonly cursor?: Cursor | undefined;
 }
 
-/** At offset 0, it has what the file's earlier content has left. */
+/** A read offset with the parser's state. At offset 0, the state is that of the content before a truncation. */
 export interface Cursor extends Readonly<ParserState>, Mark {
   readonly encoding: string;
   readonly checksum?: Checksum | undefined;
   /** The start of an entry, which is parsed with the bytes at `offset`. With `cut`, it was sent already. */
   readonly carried?: { readonly base64: string; readonly before: number } | undefined;
-  /** Only leading zeros would show that the file continues its earlier content. */
+  /** If set, the file continues its content from before the truncation only if it starts with a hole of zeros. */
   readonly needsHole?: boolean | undefined;
   /** The size of the file when it was first read. */
   readonly firstSize?: number | undefined;

@@ -11,14 +11,14 @@ import type { Flush } from './entries.ts';
 import type { Cursor, Position } from './position.ts';
 import type { Settings } from './settings.ts';
 
-/** Carried bytes are part of a position, which must fit into a record. */
+/** The longest unfinished entry that a cursor can carry. It is stored in a position, which must fit in a record. */
 const CARRIED_BYTES_MAX = 256 * 1024;
 const HEADER_BYTES = 4096;
 const NO_HEADER = 'the file was truncated, and has lost its header; set "columns"';
 
 interface ChunkRead {
   readonly records: SourceRecord[];
-  /** Undefined: it has not moved. */
+  /** The new cursor, or undefined if it has not moved. */
   readonly cursor?: Cursor;
   /** The chunk reaches the end of the file. */
   readonly isLast: boolean;
@@ -26,7 +26,7 @@ interface ChunkRead {
   readonly hasSplitLine?: boolean;
 }
 
-/** Undefined: the bytes before the cursor are not the ones that were read. */
+/** Reads and parses the next chunk. Returns undefined if the bytes before the cursor have been overwritten. */
 export async function readChunk(
   content: Content,
   file: FileState,
@@ -65,7 +65,7 @@ export async function readChunk(
   const kept = isKept
     ? all.subarray(entries.lastStart * chunk.unitBytes, taken)
     : carried.subarray(taken);
-  // A table that is saved again and again without a last line end does not count as appended to.
+  // A file that is saved repeatedly without a final newline does not count as appended to.
   const firstSize = cursor.cut === 'unended' ? file.size : (cursor.firstSize ?? file.size);
   const moved: Cursor = {
     ...state,
@@ -113,7 +113,7 @@ export async function carriedOver(
   ];
 }
 
-/** It lies behind leading zeros and a byte order mark. It keeps the state of `earlier` if the file continues that content. */
+/** Returns a cursor past any leading zeros and BOM. It keeps the state of `earlier` if the file continues that. */
 async function firstCursor(
   content: Content,
   file: FileState,
@@ -144,7 +144,7 @@ async function firstCursor(
   };
 }
 
-/** A table may have been saved again after a backup. Then it begins with a header, or the carried JSON is complete. */
+/** Whether a file was saved anew after a backup: it starts with a header, or the carried JSON is complete. */
 function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean {
   const chunk = new Chunk(head, earlier.encoding);
   if (settings.format === 'jsonl')
@@ -158,7 +158,7 @@ function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean 
 const firstFields = (chunk: Chunk, { delimiter }: Settings): readonly string[] =>
   readRow(chunk, 0, delimiter ?? delimiterOf(chunk.units, 0)).fields;
 
-/** An earlier version may have moved the cursor away from them. */
+/** Returns the cursor's unfinished entry, or no bytes if an older release has moved the cursor past it. */
 const carriedOf = ({ carried, offset }: Cursor): Buffer =>
   Buffer.from(carried?.before === offset ? carried.base64 : '', 'base64');
 

@@ -25,13 +25,13 @@ export interface Member {
   readonly position: Position;
   /** `deleted` is still being read, and `finished` was read to its end. `lost` has gone while no worker ran. */
   readonly status: 'current' | 'truncated' | 'renamed' | 'deleted' | 'finished' | 'lost';
-  /** A lost file has neither. */
+  /** The open file's id. Like `content`, it is missing if the status is `lost`. */
   readonly id?: string;
   readonly content?: Content;
 }
 
 export interface Log {
-  /** Both lists begin with the oldest. */
+  /** The known files of the log. This list and `rotated` are sorted oldest first. */
   readonly members: readonly Member[];
   readonly rotated: readonly Rotated[];
   /** The file that has the log's name now. */
@@ -47,7 +47,7 @@ export interface Rotation {
   readonly isByCopy: boolean;
 }
 
-/** Undefined: it cannot be read, or it is still being compressed. */
+/** Opens a file. Resolves to undefined if it is unreadable or still being compressed. */
 type Open = (file: Listed) => Promise<Content | undefined>;
 
 export const isInPlace = ({ status }: Member): boolean =>
@@ -87,7 +87,7 @@ export class RotationFinder {
     const { position, status } = member;
     const { cursor, knownUntilMs, createdMs, modifiedMs = createdMs } = position;
     const offset = offsetOf(position);
-    // All files of a log may begin with the same header.
+    // Content identifies a file only past the header, which all files of a log may share.
     const isDistinct = offset > 0 && (cursor?.lines ?? 0) > this.#settings.skipLines + 1;
     if (status === 'renamed' || status === 'deleted') return undefined;
     if (status === 'current' && (isDistinct || knownUntilMs === undefined)) return undefined;
@@ -95,7 +95,7 @@ export class RotationFinder {
       return undefined;
     let shorter: Rotated | undefined;
     for (const file of this.#unexplained()) {
-      // Its own archive may have been there already when it was first listed.
+      // The file's own archive may already have existed when the file was first listed.
       const isSame =
         !isInPlace(member) &&
         (file.form === 'same' ? file.modifiedMs >= modifiedMs : file.modifiedMs === modifiedMs);
@@ -120,7 +120,7 @@ export class RotationFinder {
   async #findMissed(newest: Member): Promise<void> {
     const { position, status, content } = newest;
     const heir = this.#heirs.get(newest);
-    // Earlier versions did not store the time, and have read the copies and archives of earlier rotations.
+    // Older releases stored no `modifiedMs`, and have already read the earlier rotations.
     const ownMs = position.modifiedMs ?? (heir ?? (await content?.state()))?.modifiedMs ?? 0;
     const sinceMs = Math.max(latestMs(position), ownMs, heir?.modifiedMs ?? 0);
     const hasRotated = heir !== undefined || status !== 'current';
@@ -143,7 +143,7 @@ export class RotationFinder {
     );
   }
 
-  /** A name like app2.log counts once a file of the log has got such a name, or has vanished in favour of an archive. */
+  /** Whether a rotated file is this log's. app2.log counts only once the log used such a name, or was archived. */
   #belongs(file: Rotated, member: Member): boolean {
     const own = [...this.#log.rotated.filter((each) => each.isFollowed), ...this.#heirs.values()];
     if (file.form !== 'numbered' || own.some(({ form }) => form === 'numbered')) return true;
@@ -151,7 +151,7 @@ export class RotationFinder {
     return hasVanished && !member.position.missingSinceMs && COMPRESSED.test(file.path);
   }
 
-  /** A plain copy of the current file may still be growing. */
+  /** Whether `file` duplicates a file that is read anyway. An uncompressed copy may still be growing. */
   async #isCopy(file: Rotated, seeker?: Member): Promise<boolean> {
     const { current, members } = this.#log;
     const content = await this.#open(file);
@@ -170,13 +170,13 @@ export class RotationFinder {
       originals.push({ content: await this.#open(other) });
     for (const { content: original, status } of originals) {
       if (original === undefined || original.isPacked || !(await original.has(end))) continue;
-      // A writer may have gone on with the deleted file.
+      // A deleted original may be longer than its archive, if the writer kept appending.
       if (status === 'deleted' || (await original.state()).size === end.offset) return true;
     }
     return false;
   }
 
-  /** An empty archive is kept for the empty file that it replaces, which would otherwise take that of a later file. */
+  /** Whether an empty rotated file exists. It needs the empty archive, or it would match a later file's archive. */
   async #hasEmptyOriginal(): Promise<boolean> {
     const originals = this.#log.members
       .filter(({ status }) => status === 'renamed' || status === 'deleted')
@@ -207,7 +207,7 @@ export class RotationFinder {
           modifiedMs > latestMs(position) || (hasRest && modifiedMs === position.modifiedMs),
       );
     } else if (isNewest && content && !isInPlace(member)) {
-      // The first of them has the lines of the file that is still open.
+      // Unless the open file was only renamed, the first later archive is a copy of it.
       const { modifiedMs } = await content.state();
       const later = archives.filter((file) => file.modifiedMs >= modifiedMs);
       unread = later.slice(status === 'renamed' ? 0 : 1);

@@ -18,7 +18,7 @@ export interface Settings {
   readonly columns?: readonly string[] | undefined;
   readonly flushAfter: number;
   readonly lineEndTimeout?: number | undefined;
-  /** Without `lineEndTimeout`, these pauses end the last line of a closed file that was written at once, or piece by piece. */
+  /** The defaults of `lineEndTimeout`, for a closed file that was saved at once and for one that was appended to. */
   readonly lineEndDefaults: { readonly saved: number; readonly appended: number };
   readonly maxEntrySize: number;
 }
@@ -47,7 +47,7 @@ const WILDCARDS: Readonly<Record<string, string>> = {
   '?': '[^/]',
 };
 
-/** Not from the pipeline's folder, so that `*.gz` also holds for files elsewhere. */
+/** An `exclude` pattern. It matches the end of a path, so `*.gz` also applies outside the pipeline's folder. */
 const pathEnd = z
   .string()
   .regex(/^(?!\.\.?\/)[^[{]+$/, 'use the end of a path, with *, ** and ?, such as "*.gz"')
@@ -89,7 +89,7 @@ export const SETTINGS: z.ZodType<Settings> = z
     for (const [name, format] of Object.entries(NEEDED_FORMATS))
       if (name in settings && settings.format !== format)
         context.addIssue(`${name} needs "format: ${format}"`);
-    // A program that buffers its log pauses in the middle of a line. A table is saved at once.
+    // A buffered log may pause in mid-line for long, whereas a CSV file is saved at once.
     const { flushAfter, format } = settings;
     const appended = Math.max(flushAfter ?? 0, 300_000);
     const saved = format === 'csv' ? (flushAfter ?? 30_000) : appended;

@@ -11,9 +11,9 @@ import type { Settings } from './settings.ts';
 import type { Writers } from './writers.ts';
 
 const CHUNK_BYTES = 120 * 1024;
-/** A file that grows is compared with its checksum at every change up to the first size, and only in pauses above the second. */
+/** A growing file's checksum is verified at each change up to SMALL_BYTES, and only when idle above LARGE_BYTES. */
 const [SMALL_BYTES, LARGE_BYTES] = [1024 * 1024, 64 * 1024 * 1024];
-/** Unless the file is small, the next comparison waits this many times as long as the last one took. */
+/** Unless a file is small, the next check of its checksum waits this many times as long as the last one took. */
 const COMPARISON_FACTOR = 50;
 
 export interface TailDeps {
@@ -25,35 +25,35 @@ interface Seen extends FileState {
   readonly sinceMs: number;
   readonly hasGrown: boolean;
   quietMs: number;
-  /** With it, this version of the file has given nothing more. */
+  /** The flush mode in which reading this version of the file last found nothing new. */
   fruitless?: Flush | undefined;
   isCompared?: boolean;
-  /** Its last line waits for a writer that has the file open. */
+  /** Whether the unterminated last line is held back because a writer has the file open. */
   isHeld?: boolean;
 }
 
 export class Tail {
   position: Position;
-  /** As of the last `read`. */
+  /** The bytes that were left to read after the last `read`. */
   unreadBytes = 0;
   /** No character is left to read. */
   isDrained = false;
-  /** What was read is no longer in the file. It gives no more records. */
+  /** Whether the bytes already read were truncated or overwritten. If so, this tail returns no more records. */
   isOverwritten = false;
-  /** It was listed under another name than its own, or not at all. */
+  /** Whether the last listing had the file under another path, or not at all. */
   isRenamed = false;
-  /** When it was last listed, or gave records. */
+  /** When the file was last listed or last produced records. */
   aliveAtMs: number = Date.now();
   readonly id: string;
   readonly content: Content;
   readonly #settings: Settings;
   readonly #deps: TailDeps;
-  /** Since when it is rotated, and always has the start of an entry left. */
+  /** Since when this rotated file has continuously ended in an incomplete entry. */
   #heldSinceMs: number | undefined;
   #seen: Seen | undefined;
   #pinned: Mark | undefined;
   #nextComparisonMs = 0;
-  /** Whether a writer had it open when it first grew. */
+  /** Whether a writer had the file open when it first grew. */
   #wasKeptOpen: boolean | undefined;
   #hasWarned = false;
 
@@ -71,34 +71,34 @@ export class Tail {
     this.#deps = deps;
   }
 
-  /** Whether newer files of its name must wait. A writer that stays with this one does not hold them up for ever. */
+  /** Whether the log's newer files must wait for this one. A writer that stays on it cannot block them for ever. */
   get comesFirst(): boolean {
     const writtenOnMs = (this.#seen?.sinceMs ?? 0) - (this.#heldSinceMs ?? Infinity);
     return !this.isDrained && !this.#seen?.isHeld && writtenOnMs < this.#settings.flushAfter;
   }
 
-  /** It gives no records before the next listing. */
+  /** Whether the folder must be listed again before this file can produce records. */
   get needsListing(): boolean {
     return this.isOverwritten || (offsetOf(this.position) === 0 && this.#pinned === undefined);
   }
 
-  /** Deleted, read to its end, and nobody seems to write to it. */
+  /** Whether the file is deleted, fully read, and apparently no longer written to. */
   async isAbandoned(): Promise<boolean> {
     const seen = this.#seen;
     if (!seen?.isDeleted || seen.quietMs < this.#settings.flushAfter) return false;
     return this.isDrained && (await this.content.state()).version === seen.version;
   }
 
-  /** Call it before each listing. A file without a cursor could else be copied and truncated unnoticed after the listing. */
+  /** Fingerprints an unread file before each listing, so that a copytruncate after the listing is noticed. */
   async pin(): Promise<void> {
     if (offsetOf(this.position) === 0) this.#pinned = await this.content.end();
   }
 
-  /** Fixes how far the next `read` goes. */
+  /** Takes note of the file's current size and state, which bound the next `read`. */
   async look(): Promise<void> {
     const [before, nowMs] = [this.#seen, Date.now()];
     const state = await this.content.state();
-    // The file's clock may differ from ours, so it counts only for what we have not watched.
+    // The mtime may come from another clock, so it is used only the first time we see the file.
     const sinceMs = Math.min(Date.now(), before ? Infinity : state.modifiedMs);
     const hasGrown = state.size > (before?.size ?? Infinity);
     const seen =
@@ -107,7 +107,7 @@ export class Tail {
     this.#seen = seen;
   }
 
-  /** The next records, if the position has moved. `next` is the newer file of its name, whose position may change too. */
+  /** Returns the next records if the position moved. `next`, the log's next file, may get a new position too. */
   async read(next: Tail | undefined): Promise<SourceRecord[] | undefined> {
     const seen = defined(this.#seen, 'the state of a file');
     const isRotated = next !== undefined && this.isRenamed;
@@ -169,7 +169,7 @@ export class Tail {
     return [];
   }
 
-  /** The bytes do not tell a finished file from a writer's pause. */
+  /** Guesses whether an unterminated last line is complete, from the idle time and from open writers. */
   async #hasLineEnded(seen: Seen, isRotated: boolean): Promise<boolean> {
     const { flushAfter, lineEndTimeout, lineEndDefaults, follow } = this.#settings;
     const { firstSize = seen.size } = this.position.cursor ?? {};
@@ -192,7 +192,7 @@ export class Tail {
     return this.#deps.writers.has(this.id, this.position.realPath, sinceMs);
   }
 
-  /** Reads again what was sent, to find a change that lies before the fingerprint. */
+  /** Verifies the checksum of the bytes already sent, to detect a change before the fingerprinted range. */
   async #compare(seen: Seen): Promise<void> {
     const { cursor, version } = this.position;
     seen.isCompared ||=
@@ -209,7 +209,7 @@ export class Tail {
       (await this.content.extended(empty, checksum.to)).value !== checksum.value;
     this.#nextComparisonMs = startedMs + COMPARISON_FACTOR * (performance.now() - startedMs);
     if (this.isOverwritten || checksum.to === cursor.offset) return;
-    // An earlier version has moved the cursor without the checksum.
+    // An older release moved the cursor without extending the checksum, so extend it now.
     const whole = await this.content.extended(checksum, cursor.offset);
     this.position = { ...this.position, cursor: { ...cursor, checksum: whole } };
   }

@@ -7,15 +7,15 @@ import { lstat, readdir, readlink, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { idOf } from './listing.ts';
 
-/** An answer is used again for this many times as long as it took. */
+/** A scan of /proc is cached for this many times as long as it took. */
 const REUSE_FACTOR = 20;
-/** The process has ended or closed the file, or it belongs to another user. */
+/** Errors in /proc that mean that the process has exited, has closed the file, or belongs to another user. */
 const INVISIBLE = new Set(['ENOENT', 'ESRCH', 'EACCES', 'EPERM', 'ESTALE']);
 
 export class Writers {
   #last: { startedMs: number; expiresMs: number; links: Map<string, string[]> } | undefined;
 
-  /** The file with this id had `path` before any rotation, and was last seen to change at `changedMs`. */
+  /** Whether the file is open for writing. `path` is its path before rotation, `changedMs` its last seen change. */
   async has(id: string, path: string, changedMs: number): Promise<boolean> {
     if (await this.#isListed(id, path)) return true;
     const startedMs = Date.now();
@@ -27,7 +27,7 @@ export class Writers {
     return this.#isListed(id, path);
   }
 
-  /** Other links are not followed, because they may lead to a network disk that hangs. */
+  /** Looks for a writer in the last scan. Only links that resemble `path` are followed: a network disk may hang. */
   async #isListed(id: string, path: string): Promise<boolean> {
     for (const link of partsOf(path).flatMap((part) => this.#last?.links.get(part) ?? [])) {
       const stats = await visible(stat(link, { bigint: true }));
@@ -37,7 +37,7 @@ export class Writers {
   }
 }
 
-/** A rotation keeps the folder, and a container that mounts it elsewhere keeps the name. */
+/** The keys to find a file by: its folder survives a rotation, and its name a different mount in a container. */
 const partsOf = (path: string): string[] => [dirname(path), basename(path)];
 
 async function linksByPart(): Promise<Map<string, string[]>> {

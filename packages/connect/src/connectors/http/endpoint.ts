@@ -44,14 +44,14 @@ const ADVICE = new Map([
 const ANSWER_CHARACTERS_MAX = 64 * 1024;
 const EXCERPT_CHARACTERS = 200;
 const RETRY_AFTER_MS_MAX = 3_600_000;
-/** Longer waits are left to the worker, which can stop or hand over the partition meanwhile. */
+/** The longest `Retry-After` to sleep through. Longer waits go to the worker, which can stop or rebalance. */
 const SLEEP_MS_MAX = 2_000;
 
 export class Endpoint {
   readonly #settings: Settings;
   readonly #url: URL;
   readonly #agent: http.Agent;
-  /** From `Retry-After`. It holds for all partitions. */
+  /** The earliest time for the next request of any partition, set by `Retry-After`. */
   #notBeforeMs = 0;
 
   constructor(settings: Settings) {
@@ -63,7 +63,7 @@ export class Endpoint {
     this.#agent = new (isSecure ? https : http).Agent({ keepAlive: true, timeout, ...tls });
   }
 
-  /** Resolves with a status that means delivered. */
+  /** Sends a request. Resolves with the HTTP status if it counts as delivered, and rejects otherwise. */
   async send(message: Message, signal: AbortSignal): Promise<number> {
     for (let waitMs; (waitMs = this.#notBeforeMs - Date.now()) > 0;) {
       if (waitMs > SLEEP_MS_MAX)
@@ -83,7 +83,7 @@ export class Endpoint {
     throw answer.status === 403 ? new Error(this.#describe(answer)) : this.#errorOf(answer);
   }
 
-  /** Many receivers know no HEAD, so most statuses prove nothing. */
+  /** Probes the URL with HEAD. Many receivers do not support HEAD, so most error statuses are only warnings. */
   async check(signal: AbortSignal): Promise<string | CheckWarning> {
     const answer = await this.#request('HEAD', { headers: {}, body: '' }, signal);
     if ([301, 308, 401].includes(answer.status)) throw this.#errorOf(answer);
@@ -136,7 +136,7 @@ export class Endpoint {
     );
   }
 
-  /** An answer may quote the request. */
+  /** Describes a response for a message. Secrets are masked, because the response may quote the request. */
   #describe({ status, text }: Answer): string {
     const { origin, pathname, search } = this.#url;
     const excerpt = [pathname, search, ...Object.values(this.#settings.headers)]

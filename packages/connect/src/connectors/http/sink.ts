@@ -81,7 +81,7 @@ async function sendBatch(
 ): Promise<void> {
   const status = await endpoint.send(several(records, idOf), signal);
   if (status < 400 || records.length === 1) return;
-  // A repeat may be cut elsewhere, so a conflict may concern only some of its records.
+  // A retry may be batched differently, so a conflict may cover only some records: resend halves.
   const half = records.length >> 1;
   await sendBatch(endpoint, records.slice(0, half), idOf, signal);
   await sendBatch(endpoint, records.slice(half), idOf, signal);
@@ -113,7 +113,7 @@ function several(records: readonly SinkRecord[], idOf: IdOf): Message {
     ...field('key', key),
     ...field('value', value),
   }));
-  // A repeat may be cut elsewhere. With the same key, the receiver would drop the records that it has gained.
+  // The key hashes all ids, or the receiver would drop the records that a retried batch gained.
   const hash = createHash('sha256').update(items.map(({ id }) => id).join());
   return { body: jsonOf(items), headers: { 'idempotency-key': hash.digest('hex') } };
 }

@@ -9,13 +9,13 @@ import type { CollationOptions } from 'mongodb';
 import { doubleOf } from './from-bson.ts';
 
 type NumberType = 'Int' | 'Long' | 'Double' | 'Decimal';
-/** By the number's place in the id and by its range, because drivers choose types by range. */
+/** The canonical BSON type for each position in an `_id` and each numeric range, as drivers pick types by range. */
 export type NumberTypes = Readonly<Record<string, NumberType>>;
 
-/** Later numbers of an id share the last place. */
+/** How many numbers in one `_id` get their own canonical type. Further numbers share the last one. */
 const PLACES_MAX = 16;
 const STRING = String.raw`"[^"\\]*(?:\\.[^"\\]*)*"`;
-/** ObjectIds, binary data, dates and the names of fields match without a group, and stay as they are. */
+/** Tokenizes an id. ObjectIds, binary data, dates and field names match no group, and so stay unchanged. */
 const TOKEN = new RegExp(
   [
     String.raw`\{"\$(?:oid|binary|date|timestamp)":[^}]*\}`,
@@ -29,7 +29,7 @@ const TOKEN = new RegExp(
 );
 
 export class CanonicalIds {
-  /** It is replaced when it grows, and must be stored with the records that made it grow. */
+  /** The types seen so far. A new entry replaces the object, and must be stored with the records that caused it. */
   numberTypes: NumberTypes;
   readonly #collation: CollationOptions | undefined;
 
@@ -38,7 +38,7 @@ export class CanonicalIds {
     this.#collation = collation;
   }
 
-  /** `id` is the text that BsonReader gives. */
+  /** Returns the canonical text of an `_id`, given as the Extended JSON that BsonReader produces. */
   of(id: string): string {
     if (id.startsWith('{"$oid"')) return id;
     let place = 0;
@@ -71,11 +71,11 @@ function folded(
   json: string,
   { strength = 3, alternate, numericOrdering }: CollationOptions,
 ): string {
-  // Each language has its own rules for these, such as "ø" for "o" or "ae" for "ä". So all strings share a partition.
+  // Such collations equate letters by language ("ae" and "ä"), so all strings share a partition.
   if (strength === 1 || alternate === 'shifted') return '""';
   let text = (JSON.parse(json) as string).normalize('NFKC').replace(/[\p{Cc}\p{DI}\u0640]/gu, '');
   if (numericOrdering) text = text.replace(/(?<!\d)0+(?=\d)/g, '');
-  // Outside ASCII, more than case is ignored: the kinds of kana, for example.
+  // Strength 2 ignores more than case outside ASCII (the kinds of kana), so keep only ASCII.
   if (strength === 2)
     text = text
       .toLowerCase()

@@ -20,21 +20,21 @@ import { BsonReader } from './from-bson.ts';
 import { DUPLICATE_ID, ShardLookup } from './shard-lookup.ts';
 import { parseInOrder, toBson } from './to-bson.ts';
 
-/** Stored under `STREAM`. */
+/** The position in the change stream, stored under the name `STREAM`. */
 interface StreamPosition {
   readonly token?: ResumeToken | undefined;
   /** The collections that the last event names. A stream resumes only if its filter lets that event through. */
   readonly last?: readonly string[];
 }
 
-/** Stored under the name of the collection. */
+/** The progress of a collection's initial copy, stored under the collection's name. */
 interface CopyPosition {
   readonly uuid?: string;
   readonly isCopied?: boolean;
   readonly done?: number;
   /** The last `_id`, as Extended JSON. */
   readonly id?: string | undefined;
-  /** It is missing if a version without canonical ids has begun the topic. */
+  /** The state of `CanonicalIds`. It is missing if a release without canonical ids began the topic. */
   readonly numberTypes?: NumberTypes;
 }
 
@@ -56,13 +56,13 @@ interface Settings {
   readonly logger: ClientLogger;
 }
 
-/** No collection can have this name. */
+/** The name of the change stream's position. No collection can have this name. */
 const STREAM = '$stream';
 const BATCH_BYTES = 1024 * 1024;
 const CURSOR_DOCUMENTS = 2_000;
 /** A position is stored after this many records at the latest, which matters with a slow transform. */
 const BATCH_RECORDS = 500;
-/** By the server's error code. */
+/** The reasons why a change stream cannot resume, by MongoDB's error code. */
 const CANNOT_RESUME = new Map([
   [47, 'MongoDB no longer has the image of a changed document'],
   [260, 'MongoDB does not take the resume token'],
@@ -91,7 +91,7 @@ export class Capture {
     for (const name of this.#settings.collections)
       this.#collections.set(name, await this.#open(name, stored.get(name), topics));
     const copies = [...this.#collections].map(([name, { position }]) => [name, position] as const);
-    // A collection that is no longer named misses changes, so it needs a new copy if it comes back.
+    // Forget collections that left the settings: they miss changes, and would need a new copy.
     const forgotten = Object.fromEntries([...stored.keys()].map((name) => [name, null]));
     yield {
       records: [],
@@ -171,13 +171,13 @@ export class Capture {
       bytes += copied.record.value?.length ?? 0;
       if (bytes >= BATCH_BYTES || records.length >= BATCH_RECORDS) yield batch(false);
     }
-    // A cursor that was closed ends like one that is complete.
+    // An abort closes the cursor, which looks like the end of the collection.
     this.#signal.throwIfAborted();
     await session.endSession();
     yield batch(true);
   }
 
-  /** `$gt` would find only ids of the same type. An id that the driver cannot express makes the copy begin again. */
+  /** Resumes a copy at `id` with `min`, as `$gt` matches one type only. An id the driver cannot send restarts it. */
   #lowerBound(id: string | undefined): { min?: Document } {
     if (id === undefined) return {};
     const { mongodb } = this.#connection;
@@ -235,7 +235,7 @@ export class Capture {
     }
   }
 
-  /** `current` is a document that still exists, although the event says that it is gone. */
+  /** Turns an event into records. `current` is the document, if it exists although the event says it is gone. */
   #recordsOf(event: ChangeEvent, current: Buffer | undefined): SourceRecord[] {
     const envelopes = this.#collections.get(event.ns?.coll ?? '')?.envelopes;
     if (envelopes === undefined) return [];
@@ -276,7 +276,7 @@ export class Capture {
     );
   }
 
-  /** It does not wait, because the server may be frozen. */
+  /** Closes the change stream without waiting, because the server may be frozen. */
   #close(reader: ChangeReader): void {
     reader
       .close()
@@ -312,7 +312,7 @@ export class Capture {
     let position = stored ?? { uuid, isCopied: !this.#settings.copy, numberTypes: {} };
     if (position.uuid !== uuid) throw replaced(name);
     const topic = topicOf(this.#settings.name, db.databaseName, name);
-    // With one partition, canonical ids move no record.
+    // A topic with one partition can switch to canonical ids, as no key changes its partition.
     if (position.numberTypes === undefined && (await topics?.partitionCount(topic)) === 1)
       position = { ...position, numberTypes: {} };
     const collation = found.options?.['collation'] as CollationOptions | undefined;

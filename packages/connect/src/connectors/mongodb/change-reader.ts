@@ -14,7 +14,7 @@ interface Settings {
   readonly collections: readonly string[];
   readonly images: boolean;
   readonly timeout: number;
-  /** Undefined: it begins now. */
+  /** The token to resume after. Without one, the stream starts at the current time. */
   readonly token: ResumeToken | undefined;
 }
 
@@ -67,7 +67,7 @@ export class ChangeReader {
   /** The position after the last batch. It also advances without events, which keeps it within the oplog. */
   get token(): ResumeToken | undefined {
     const token = this.#stream.resumeToken as ResumeToken | null;
-    // An inner cursor advances its token only in empty batches. Tokens sort as text.
+    // An older driver's cursor advances its token only in empty batches. Tokens sort as text.
     return token && token._data > (this.#lastEvent?._data ?? '') ? token : this.#lastEvent;
   }
 
@@ -84,7 +84,7 @@ export class ChangeReader {
     return events;
   }
 
-  /** The stream is closed too, or the driver would connect again to resume it. */
+  /** Closes the client and also the stream, which the driver would otherwise reconnect to resume. */
   async close(): Promise<void> {
     await Promise.all([this.#cursor.close(), this.#client.close()]);
   }

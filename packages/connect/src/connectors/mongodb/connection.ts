@@ -49,12 +49,12 @@ export class Connection {
   readonly mongodb: Driver;
   readonly client: MongoClient;
   readonly db: Db;
-  /** It is known after `connect`. */
+  /** Whether the deployment is a sharded cluster. `connect` sets it. */
   isSharded = false;
   readonly #settings: Settings;
   readonly #role: string;
 
-  /** `role`: what the user needs on the database. */
+  /** `role` is the MongoDB role that the user needs on the database, for error messages. */
   constructor(mongodb: Driver, settings: Settings, role: 'read' | 'readWrite') {
     this.mongodb = mongodb;
     this.#role = role;
@@ -80,7 +80,7 @@ export class Connection {
     }
   }
 
-  /** Returns what it has reached. */
+  /** Connects, and returns a description of the deployment. Rejects for a standalone server. */
   async connect(): Promise<string> {
     await this.client.connect();
     const { setName, msg } = await this.db.command({ hello: 1 });
@@ -92,7 +92,7 @@ export class Connection {
     );
   }
 
-  /** With the read concern `majority`, its reads wait until they see all that was written before. */
+  /** Starts a session whose reads, with the read concern `majority`, see all earlier writes. */
   async startCausalSession(): Promise<ClientSession> {
     const session = this.client.startSession({ causalConsistency: true });
     await this.db.command({ ping: 1 }, { session });
@@ -105,7 +105,7 @@ export class Connection {
         'MongoDB refuses the login; check the user, the password and authSource in "url"',
       );
     if (codeOf(error) !== UNAUTHORIZED) throw error;
-    // The server's message quotes the whole command.
+    // The server's message is left out, because it quotes the whole command.
     const grant = `db.grantRolesToUser("USER", [{ role: "${this.#role}", db: "${this.db.databaseName}" }])`;
     throw new FatalError(`"url" has no user with the rights that are needed; run: ${grant}`);
   };

@@ -10,7 +10,7 @@ import { BsonReader } from './from-bson.ts';
 
 export interface ResumeToken {
   readonly _data: string;
-  /** Some types of `_id` need it. In a stored position, it has become base64. */
+  /** A part of the token that some types of `_id` need. A stored position has it as base64. */
   readonly _typeBits?: Binary | string;
 }
 
@@ -34,7 +34,7 @@ export interface ChangeEvent {
   ];
 }
 
-/** MongoDB allows 16 KiB more, which is room for the rest of an event. */
+/** The limit for all documents of an event together. MongoDB allows 16 KiB more, which fits the other fields. */
 const DOCUMENT_BYTES_MAX = 16 * 1024 * 1024;
 const [BEFORE, AFTER] = ['$fullDocumentBeforeChange', '$fullDocument'];
 
@@ -44,7 +44,7 @@ function ifItFits(path: string, ...others: string[]): object {
   return { $cond: [{ $and: [path, { $gt: [{ $sum: sizes }, DOCUMENT_BYTES_MAX] }] }, false, path] };
 }
 
-/** The driver can leave documents as bytes only if they are in an array. */
+/** Projects a change event. Its documents go into an array, the only place where the driver leaves them raw. */
 export const PROJECTION: object = {
   operationType: 1,
   ns: 1,
@@ -89,7 +89,6 @@ interface Settings {
 export const BEGIN_ANEW =
   'begin anew with "relevo connect reset", and empty its topics and their targets';
 
-/** For one collection. */
 export class Envelopes {
   readonly #read: (bytes: Buffer) => { json: string; id: string };
   readonly #topic: string;

@@ -89,7 +89,7 @@ export class BsonReader {
   #binary(): string {
     const length = this.#bytes.readInt32LE(this.#skip(4));
     const subType = this.#take(1).toString('hex');
-    // This old subtype repeats the length.
+    // The deprecated binary subtype 2 repeats the length in its first four bytes.
     const base64 = this.#take(length).toString('base64', subType === '02' ? 4 : 0);
     return `{"$binary":{"base64":"${base64}","subType":"${subType}"}}`;
   }
@@ -102,7 +102,7 @@ export class BsonReader {
     return this.#quoted(this.#bytes.indexOf(0, this.#at) + 1 - this.#at);
   }
 
-  /** `length` includes the zero at the end. */
+  /** Reads a string and returns it as JSON. `length` includes the terminating zero. */
   #quoted(length: number): string {
     return JSON.stringify(this.#bytes.toString('utf8', this.#skip(length), this.#at - 1));
   }
@@ -111,7 +111,7 @@ export class BsonReader {
     return this.#bytes.subarray(this.#skip(length), this.#at);
   }
 
-  /** Returns where it was. */
+  /** Advances by `length` bytes, and returns the previous position. */
   #skip(length: number): number {
     this.#at += length;
     return this.#at - length;

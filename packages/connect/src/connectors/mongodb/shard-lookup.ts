@@ -51,7 +51,7 @@ export class ShardLookup {
       const canonical = new Set(existing.map(({ id }) => ids.of(id)));
       for (const { id, event } of missing) if (canonical.has(ids.of(id))) moved.add(event);
       const inserted = own.filter(({ event }) => event.operationType === 'insert');
-      // A single query can see a document on both shards while it moves.
+      // Ask twice, because a single query can see a moving document on both shards.
       const suspects = await this.#occurring(collection, inserted, 2);
       const [twice] = await this.#occurring(collection, suspects, 2);
       if (twice !== undefined) this.#logger.warn(DUPLICATE_ID, { collection, id: twice.id });
@@ -66,7 +66,7 @@ export class ShardLookup {
     return (await collection.findOne<Buffer>(filter, this.#options)) ?? undefined;
   }
 
-  /** Those ids that at least `times` documents have. */
+  /** Returns the ids that occur in at least `times` documents. */
   async #occurring(
     collection: string,
     ids: readonly { id: string }[],

@@ -101,7 +101,7 @@ async function exists({ db }: Connection, name: string): Promise<boolean> {
 async function check(connection: Connection, collection: string | undefined): Promise<string[]> {
   const found = [await connection.connect()];
   for (const name of collection === undefined ? [OFFSETS] : [collection, OFFSETS]) {
-    // To explain a write takes the same rights as to do it.
+    // `explain` needs the same rights as the write, so it tests them without writing.
     for (const explain of [
       { update: name, updates: [{ q: { _id: 0 }, u: {}, upsert: true }] },
       { delete: name, deletes: [{ q: { _id: 0 }, limit: 1 }] },

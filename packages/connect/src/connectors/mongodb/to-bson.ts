@@ -1,20 +1,20 @@
-/** What `parseJson` returns, as values for the driver. Objects become Maps, in which no name means anything to it. */
+/** Converts results of `parseJson` to BSON values. Objects become Maps, so the driver interprets no field name. */
 import { LosslessNumber, compareNumber } from 'lossless-json';
 import { RefusedError } from '../../errors.ts';
 import { isObject, jsonOf, parseJson } from '../../values.ts';
 import type { Driver } from './connection.ts';
 
 const DEPTH_MAX = 100;
-/** All the names of an object that stands for a BSON type. With any other name, it is data. */
+/** Matches the joined field names of an Extended JSON wrapper. An object with any other field is plain data. */
 const WRAPPER =
   /^\$(oid|date|number(Int|Long|Double|Decimal)|binary|uuid|timestamp|regularExpression|symbol|(min|max)Key|undefined|code(,\$scope)?)$/;
 
 const NUMERIC_NAME = /([{,]\s*")(?=\d+"\s*:)/g;
 const MARKED_NAME = /"\\u0000#(?=\d+":)/g;
-/** No name in BSON has a zero byte, so this cannot be taken for data. */
+/** The prefix that `parseInOrder` gives numeric field names. No BSON name has a zero byte, so it cannot clash. */
 const MARK = '\0#';
 
-/** JavaScript moves names like whole numbers to the front of an object. This marks them to stay, and `toBson` removes the mark. */
+/** Parses JSON in field order. Integer-like names, which JavaScript would move, get a prefix that `toBson` removes. */
 export const parseInOrder = (text: string): unknown =>
   parseJson(text.replace(NUMERIC_NAME, '$1\\u0000#'));
 
@@ -47,7 +47,7 @@ export function toBson(mongodb: Driver, json: unknown, isExtended: boolean): unk
   return convert(json, 0);
 }
 
-/** The driver would turn what is out of range into another value. */
+/** Converts an Extended JSON wrapper. Refuses a value out of range, which the driver would silently change. */
 function unwrap({ BSON }: Driver, wrapper: Record<string, unknown>): unknown {
   const { $date, $numberInt, $numberLong } = wrapper;
   const value: unknown =

@@ -36,11 +36,11 @@ const REFUSALS = new Set(
     size: [10334, 17419, 17420],
   }).flat(),
 );
-/** The driver's own errors have no code. From 17 MiB on, it overruns its buffer. */
+/** Matches the driver's errors for a large document, which have no code. From 17 MiB on, it overruns its buffer. */
 const TOO_LARGE = /^RangeError|^MongoInvalidArgumentError: Document is larger/;
 const CONFLICT_RETRY = { initialMs: 10, maxMs: 500 };
 const CONFLICTS_MAX = 10;
-/** A refusal aborts the transaction, and so repeats the work for this many keys. */
+/** How many deferred keys one transaction tries. A refusal aborts it, and repeats the work for all of them. */
 const CHUNK_KEYS = 32;
 /** A transaction must be short, so a large collection is emptied in several. */
 const DELETIONS_MAX = 5_000;
@@ -53,11 +53,11 @@ interface StoredOffset {
   readonly offset: number;
   /** The session of the last writer. */
   readonly session: ClientSession['id'];
-  /** Each transaction raises it, because an update that changes nothing conflicts with no other transaction. */
+  /** A counter that each transaction raises, because a no-op update would not conflict with other transactions. */
   readonly writes: number;
 }
 
-/** It is in the collection of the offsets, so it needs no further rights. */
+/** A deferred record. It is stored in the offsets collection, so that it needs no further rights. */
 interface DeferredDocument extends Pick<StoredRecord, 'bytes'> {
   readonly _id: { pipeline: string; topicId: string; deferred: string };
 }
@@ -100,7 +100,7 @@ export class Writer implements TableWriter<Row> {
     apply: (groups, { vacate }) => this.#apply(groups, vacate),
   };
 
-  /** From now on, no earlier writer of the partition can commit. */
+  /** Takes the partition over and loads its offset. Afterwards, no earlier writer can commit. */
   async claim(): Promise<void> {
     const [_id, { topic, offset, signal }] = [this.#id, this.#partition];
     // The open transaction of a dead or frozen worker would keep its locks for a minute.
@@ -135,7 +135,7 @@ export class Writer implements TableWriter<Row> {
     return new Map(stored.map(({ _id, offset }) => [_id.partition, offset]));
   }
 
-  /** Only the transaction that deletes the last documents moves the offsets. */
+  /** Empties the collection, in several transactions if needed. Only the last one moves the offsets. */
   async truncate(offsets: PartitionOffsets): Promise<boolean> {
     const [session, { topic, partition: own }] = [this.#session, this.#partition];
     let isEmpty = false;
@@ -167,7 +167,7 @@ export class Writer implements TableWriter<Row> {
       while (!isEmpty) await this.#transact(this.offset, deleteSome);
     } catch (error) {
       if (codeOf(error) !== WRITE_CONFLICT) throw error;
-      // Busy writers leave no gap for the transaction. Without their claims they pause, and then begin again.
+      // Other partitions' writers keep conflicting. Fence them, so they back off and restart.
       const others = { ...this.#all('partition'), _id: { $ne: this.#id } };
       await this.#offsets.updateMany(others, { $unset: { session: 1 } });
       return false;
@@ -180,12 +180,12 @@ export class Writer implements TableWriter<Row> {
     return this.#session.endSession();
   }
 
-  /** MongoDB says which ids are equal, such as 1 and 1.0, or "Ann" and "ann" under the target's collation. */
+  /** Gives rows the same identity if MongoDB finds their ids equal: 1 and 1.0, or "Ann" and "ann" by collation. */
   async #identify(rows: readonly Row[]): Promise<(string | undefined)[]> {
     const filters = new Map(writesOf(rows).map(({ identity, filter }) => [identity, filter]));
     const identities = [...filters.keys()];
     const { collation } = await this.#target.options();
-    // Any one document can carry the ids, and the offsets have at least this writer's.
+    // The aggregation needs any one input document, and the offsets collection always has one.
     const stages = [
       { $limit: 1 },
       { $project: { id: { $literal: [...filters.values()].map(({ _id }) => _id.$eq) } } },
@@ -293,7 +293,7 @@ function classified(error: unknown): unknown {
   if (TOO_LARGE.test(String(error)))
     return new RefusedError('it is larger than the 16 MiB that MongoDB takes');
   if (codeOf(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
-  // Under a collation, a first copy can hold the id in a later spelling. A deletion then follows.
+  // Under a collation, the initial copy may have a newer spelling of the id. A deletion follows.
   if (codeOf(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
     return new ConflictError(messageOf(error));
   return REFUSALS.has(codeOf(error)) ? new RefusedError(messageOf(error)) : error;

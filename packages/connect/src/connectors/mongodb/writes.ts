@@ -8,17 +8,17 @@ import type { Driver } from './connection.ts';
 import { parseInOrder, toBson } from './to-bson.ts';
 
 export interface Write {
-  /** Writes with the same one are for the same document. */
+  /** The `_id` as text. Writes with the same identity are for the same document. */
   readonly identity: string;
-  /** It keeps the fields that it does not name. */
+  /** Whether the write keeps the document's fields that it does not name. */
   readonly isPartial: boolean;
   readonly filter: Document;
-  /** `null`: a deletion. */
+  /** The fields to write, or `null` for a deletion. */
   readonly fields: unknown;
 }
 
 export interface Row extends Change {
-  /** A truncation has none. */
+  /** The write for this change. A truncation has none. */
   readonly write?: Write;
 }
 
@@ -73,7 +73,7 @@ export function operationsOf(writes: readonly Write[]): AnyBulkWriteOperation[] 
     .sort((a, b) => Number('deleteOne' in b) - Number('deleteOne' in a));
 }
 
-/** A key with one field stands for its value. Debezium's key for MongoDB has JSON in the string `id`. */
+/** Derives `_id` from a key. A key with one field gives that field's value, which is JSON text in Debezium's `id`. */
 function idOf(key: unknown, isExtended: boolean): unknown {
   const [only, second] = isObject(key) ? Object.entries(key) : [];
   if (only === undefined || second !== undefined || only[0].startsWith('$')) return key;
@@ -81,7 +81,7 @@ function idOf(key: unknown, isExtended: boolean): unknown {
   return isExtended && name === 'id' && typeof value === 'string' ? parseInOrder(value) : value;
 }
 
-/** Looks for `text` first, so that few values are parsed twice. */
+/** Returns the record's Debezium envelope if its value contains `text`. That test avoids most parsing. */
 function envelopeWith(text: string, { value }: SinkRecord): Record<string, unknown> | undefined {
   const fields = value !== null && bufferOf(value).includes(text) && decode(value);
   return isObject(fields) && 'op' in fields && 'after' in fields ? fields : undefined;

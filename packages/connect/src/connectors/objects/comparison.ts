@@ -1,4 +1,4 @@
-/** Reads each partition beside its files. A file is open only between the offsets in its name. */
+/** Compares each partition with its files. A file is open only between the offsets in its name. */
 import { posix } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import type { DeliveredRange, SinkVerification } from '../../connector.ts';
@@ -10,7 +10,7 @@ import type { StoredFile } from './store.ts';
 import type { Target } from './writer.ts';
 
 type Published = StoredFile & FileName;
-/** A file's records from `timelineEnd` on are not those of the topic. */
+/** A file that this pipeline wrote. Its records from `timelineEnd` on are not in the topic. */
 type OwnFile = Published & { readonly timelineEnd: number };
 
 export async function compare(target: Target, verification: SinkVerification<Row>): Promise<void> {
@@ -44,7 +44,7 @@ export async function compare(target: Target, verification: SinkVerification<Row
   }
 }
 
-/** `waiting` ends with the first file. */
+/** Compares one partition with its files. `waiting` is sorted by descending first offset. */
 async function comparePartition(
   waiting: Reader[],
   range: DeliveredRange,
@@ -79,13 +79,13 @@ async function comparePartition(
 interface Line {
   readonly line: Buffer;
   readonly place: string;
-  /** NaN: it has none that belongs into this file. */
+  /** The record's offset, or NaN if the line has none within the file's range. */
   readonly offset: number;
 }
 
 class Reader {
   readonly file: OwnFile;
-  /** Lines without offsets are matched by counting, which needs all their records. */
+  /** Whether lines can be matched to records. Without offsets they are counted, so no record may have expired. */
   readonly isComparable: boolean;
   readonly #range: DeliveredRange;
   readonly #verification: SinkVerification<Row>;
@@ -116,7 +116,7 @@ class Reader {
     return posix.dirname(this.file.path) === posix.join(this.#range.topic, folder);
   }
 
-  /** The lines for this offset. Those before them are extra, unless the topic has dropped its start. */
+  /** Returns the lines for this offset. Skipped lines are reported as extra, unless their records have expired. */
   async take(offset: number): Promise<Line[]> {
     const found: Line[] = [];
     while (

@@ -12,9 +12,9 @@ export type ReadRange = (from: number, to: number) => Promise<Uint8Array>;
 
 export interface Format {
   readonly extension: string;
-  /** Without its end. */
+  /** Formats a record as one line, without the line ending. */
   line(record: SinkRecord): Uint8Array | string;
-  /** Each piece has whole lines. */
+  /** Turns lines into the content of a file. Each chunk of `lines` holds whole lines. */
   encode(lines: Bytes): Bytes;
   /** The lines of a file. */
   decode(size: number, read: ReadRange): AsyncIterableIterator<Buffer>;
@@ -55,13 +55,13 @@ export const JSON_LINES: Format = {
     `${member('key', key)},${member('value', value, oneLineJson)},"headers":${headersJson(headers)}}`,
 };
 
-/** A list, because names may repeat. */
+/** Formats headers as a JSON array rather than an object, because names may repeat. */
 export const headersJson = (headers: SinkRecord['headers']): string =>
   headers.length === 0
     ? '[]'
     : `[${headers.map(([name, value]) => `{"name":${JSON.stringify(name)},${member('value', value)}}`).join()}]`;
 
-/** Neighbouring records often have the same time. */
+/** Caches the last result of `textFor`, because neighbouring records often have the same time. */
 export function rememberingLast(textFor: (time: number) => string): (time: number) => string {
   let last = { time: NaN, text: '' };
   return (time) => (time === last.time ? last : (last = { time, text: textFor(time) })).text;
@@ -74,7 +74,7 @@ function member(name: string, bytes: Uint8Array | null, embed?: typeof oneLineJs
   return `"${name}":${embed?.(text) ?? JSON.stringify(text)}`;
 }
 
-/** The text itself, so that numbers keep their digits. Undefined: it is no JSON object or array. */
+/** Puts a JSON object or array on one line as text, so numbers keep their digits. Other text gives undefined. */
 function oneLineJson(text: string): string | undefined {
   const trimmed = text.trim();
   if (

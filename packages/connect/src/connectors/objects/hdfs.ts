@@ -65,7 +65,7 @@ class NotFoundError extends Error {}
 class HdfsStore implements Store {
   readonly name: string;
   readonly #settings: Settings;
-  /** The one that has answered last comes first. */
+  /** The URLs of the name nodes, beginning with the one that answered last. */
   #nameNodes: readonly string[];
 
   constructor(settings: Settings) {
@@ -84,7 +84,7 @@ class HdfsStore implements Store {
       const upload = request(Location, { method: 'PUT', headers, signal });
       try {
         const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-          // A stream reads ahead, so it needs copies.
+          // A stream reads ahead, so `joined` copies the chunks before they are overwritten.
           const body = Readable.from(joined(content, 1), { objectMode: false });
           pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
           body.on('data', progress);
@@ -136,7 +136,7 @@ class HdfsStore implements Store {
     );
   }
 
-  /** In the nearest folder that exists. Only a real file shows that a data node can be reached. */
+  /** Writes a test file in the nearest existing folder. Only a real write shows that a data node is reachable. */
   async check(signal: AbortSignal): Promise<void> {
     let folder = '.';
     while (posix.join(this.#settings.path, folder) !== '/' && !(await this.#exists(folder, signal)))
@@ -180,7 +180,7 @@ class HdfsStore implements Store {
         failures.push(error);
       }
     }
-    // The first may only be a standby, or down, and the second have the real reason.
+    // Report every name node's error: the first may be a standby or down, and hide the cause.
     if (failures.length === 1) throw failures[0];
     throw new Error(failures.map(messageOf).join('; '), { cause: failures[0] });
   }

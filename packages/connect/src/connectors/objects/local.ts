@@ -81,7 +81,7 @@ class LocalStore implements Store {
     await access(`${folder}/.`, constants.R_OK | constants.W_OK).catch(explain);
   }
 
-  /** A name is durable when its folder is synced, and those above it, which may be new too. */
+  /** Creates a file with `make`. Syncs its folder and the parents, which may be new, to make the name durable. */
   async #create(path: string, make: (file: string) => Promise<void>): Promise<void> {
     const file = join(this.name, path);
     const firstNew = await mkdir(dirname(file), { recursive: true }).catch(explain);

@@ -12,7 +12,7 @@ export interface FileName {
   readonly origin: string;
 }
 
-/** Tells apart two pipelines, and a topic from an earlier one of its name. */
+/** A hash for file names that tells pipelines apart, and a topic from an earlier one with the same name. */
 export const originOf = (pipeline: string, topicId: string): string =>
   createHash('sha256').update(`${pipeline} ${topicId}`).digest('hex').slice(0, 12);
 
@@ -33,7 +33,7 @@ export const SEAL_PREFIX = 'sealed-';
 export const stagingFolder = (origin: string, partition: number): string =>
   `_staging/${origin}-${partition}`;
 
-/** `target`: the path below the topic's folder. */
+/** Returns a file's name in the staging folder. `target` is its final path below the topic's folder. */
 export const stagedName = (checkpoint: string, target: string): string =>
   `${checkpoint}~${target.replaceAll('/', '~')}.tmp`;
 

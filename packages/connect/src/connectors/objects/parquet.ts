@@ -12,7 +12,7 @@ import type { Format, ReadRange } from './formats.ts';
 import { joined } from './store.ts';
 import type { Bytes } from './store.ts';
 
-/** Measured as spooled lines. A row group is built in memory, and nothing else runs meanwhile. */
+/** The size of a row group, in bytes of spooled lines. It is built in memory, and blocks the event loop. */
 const ROW_GROUP_BYTES = 2 * 1024 * 1024;
 const NUMBER = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 
@@ -26,7 +26,7 @@ const TYPES: Record<ColumnType, Omit<SchemaElement, 'name'>> = {
   boolean: { type: 'BOOLEAN' },
 };
 
-/** Undefined: the text is not of the type. */
+/** The parser for each column type. It returns undefined if the text is not of that type. */
 const CELLS: Record<ColumnType, (text: string) => Cell | undefined> = {
   string: (text) => (/\p{Surrogate}/u.test(text) ? undefined : text),
   int64: (text) =>
@@ -84,14 +84,14 @@ function textOrBase64(bytes: Uint8Array | null): Cell[] {
     : [text ?? null, null];
 }
 
-/** A change, and Kafka Connect's JSON with a schema, have the row's fields further down. The outer fields win. */
+/** Lifts the row's fields out of a Debezium or Kafka Connect envelope. In a clash, the outer fields win. */
 function withRowFields(value: unknown): unknown {
   if (!isObject(value)) return value;
   if (isObject(value['schema']) && isObject(value['payload']))
     return Object.assign({}, withRowFields(value['payload']), value);
   const envelope = envelopeOf(value);
   const given = envelope?.[envelope.op === 'd' ? 'before' : 'after'];
-  // For MongoDB, it is JSON in a string.
+  // In a MongoDB change event, the row is a string that holds JSON.
   const row = typeof given === 'string' ? decode(given) : given;
   if (!isObject(row)) return value;
   const known = Object.entries(row).filter(([, field]) => !isUnavailable(field));

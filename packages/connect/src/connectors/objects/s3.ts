@@ -11,9 +11,9 @@ import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
 import { timed } from './store.ts';
 import type { Bytes, Store, StoredFile } from './store.ts';
 
-/** The least that S3 takes. */
+/** The part size of multipart uploads, which is S3's minimum. */
 const PART_BYTES = 5 * 1024 * 1024;
-/** A copy answers at its end, so it gets `timeout` once for each such amount of `maxSize`. */
+/** S3 answers a copy only when it is done, so a copy gets one `timeout` per this many bytes of `maxSize`. */
 const COPY_BYTES = 256 * 1024 * 1024;
 const CLEAN_UP_MS = 5_000;
 
@@ -93,7 +93,7 @@ class S3Store implements Store {
   readonly name: string;
   readonly #s3: S3;
   readonly #settings: Settings;
-  /** Empty, or with "/" at its end. */
+  /** The prefix of all object keys. It is empty or ends with "/". */
   readonly #prefix: string;
 
   constructor(client: S3, settings: Settings) {
@@ -109,7 +109,7 @@ class S3Store implements Store {
     let UploadId: string | undefined;
     try {
       for await (const Body of partsOf(content)) {
-        // A bucket with Object Lock refuses uploads without it.
+        // A bucket with Object Lock refuses uploads without Content-MD5.
         const ContentMD5 = createHash('md5').update(Body).digest('base64');
         if (UploadId === undefined && Body.length < PART_BYTES) {
           await this.#call(signal, (options) =>
@@ -127,7 +127,7 @@ class S3Store implements Store {
       const upload = { ...object, UploadId, MultipartUpload: { Parts } };
       await this.#call(signal, (options) => s3.completeMultipartUpload(upload, options));
     } catch (error) {
-      // Also after `signal`, because S3 keeps and bills the parts.
+      // Abort the upload even if `signal` has fired, because S3 keeps and bills the parts.
       if (UploadId !== undefined)
         await this.#call(AbortSignal.timeout(CLEAN_UP_MS), (options) =>
           s3.abortMultipartUpload({ ...object, UploadId }, options),
@@ -189,7 +189,7 @@ class S3Store implements Store {
 
   async check(signal: AbortSignal): Promise<void> {
     const folder = `_staging/check-${randomUUID()}`;
-    // The rights to clean up come first.
+    // Test listing and deleting first, so that the test object can be cleaned up.
     await this.list(folder, signal)[Symbol.asyncIterator]().next();
     await this.remove(`${folder}/a.tmp`, signal);
     await this.put(`${folder}/a.tmp`, [Buffer.from('check')], signal);
@@ -208,7 +208,7 @@ class S3Store implements Store {
     return { Bucket: this.#settings.bucket, Key: this.#prefix + path };
   }
 
-  /** A copy does not inherit the encryption of its source, so it needs these too. */
+  /** The location and encryption of a new object. A copy needs them too, as it does not inherit encryption. */
   #newObject(
     path: string,
   ): Pick<CreateMultipartUploadRequest, 'Bucket' | 'Key' | 'ServerSideEncryption' | 'SSEKMSKeyId'> {

@@ -13,7 +13,7 @@ import type { Store } from './store.ts';
 import { FileWriter } from './writer.ts';
 import type { Target } from './writer.ts';
 
-/** With larger batches, more objects survive a collection, and V8 doubles its young generation. */
+/** Batches are small, or more objects would survive garbage collection and V8 would double its young generation. */
 const BATCH_RECORDS = 250;
 const UPLOADS_MAX = 2;
 /** S3 copies at most 5 GB in one call. */

@@ -10,7 +10,7 @@ const FOLDERS_MAX = 500;
 const EXTENTS_MAX = 20_000;
 /** Neighbouring extents are joined up to this size. */
 const EXTENT_BYTES = 256 * 1024;
-/** Buffers are used again, because V8 lets about 32 MiB of dead ones pile up before it collects them. */
+/** A reused buffer. V8 lets about 32 MiB of dead buffers pile up before it collects them. */
 const scratch = Buffer.allocUnsafe(EXTENT_BYTES);
 
 export interface Row {
@@ -20,13 +20,13 @@ export interface Row {
 }
 
 interface Spooled {
-  /** Offsets of records. */
+  /** The offsets of the first and the last record spooled for this folder. */
   readonly first: number;
   last: number;
   readonly extents: { readonly at: number; length: number }[];
 }
 
-/** Its calls are synchronous, so that only one partition at a time has a buffer. They seldom wait for the disk. */
+/** A temporary file of lines. Its I/O seldom blocks, and is synchronous so one partition at a time has a buffer. */
 export class Spool {
   readonly folders: Map<string, Spooled> = new Map();
   bytes = 0;
@@ -36,11 +36,11 @@ export class Spool {
   constructor() {
     const path = join(tmpdir(), `relevo-spool-${randomUUID()}`);
     this.#descriptor = openSync(path, 'wx+', 0o600);
-    // Without a name, it is gone even if the process is killed.
+    // Unlink the open file now, so that it disappears even if the process is killed.
     unlinkSync(path);
   }
 
-  /** Its index in memory should not grow further. */
+  /** Whether the spool's in-memory index has reached its limit. */
   get isFull(): boolean {
     return this.folders.size >= FOLDERS_MAX || this.#extents >= EXTENTS_MAX;
   }
@@ -72,13 +72,13 @@ export class Spool {
     }
   }
 
-  /** Each piece overwrites the one before. */
+  /** Yields a folder's lines in chunks. The chunks share a buffer, so each overwrites the previous one. */
   *read(folder: string): Iterable<Uint8Array> {
     let buffer = Buffer.alloc(0);
     for (const { at, length } of this.folders.get(folder)?.extents ?? []) {
       if (length > buffer.length) buffer = Buffer.allocUnsafe(Math.max(length, EXTENT_BYTES));
       const bytes = buffer.subarray(0, length);
-      // An upload that has failed may still ask, when the descriptor belongs to another file.
+      // A failed upload may still read after `close`, when the descriptor may have been reused.
       if (!this.folders.has(folder) || readSync(this.#descriptor, bytes, 0, length, at) < length)
         throw new Error('cannot read the temporary file');
       yield bytes;
@@ -91,7 +91,7 @@ export class Spool {
   }
 }
 
-/** The next call may overwrite the result. */
+/** Joins the lines, each with a newline. The next call may overwrite the returned buffer. */
 function withLineEnds(lines: readonly Row['line'][]): Buffer {
   if (lines.every((line) => typeof line === 'string')) return Buffer.from(`${lines.join('\n')}\n`);
   const parts = lines.map((line) => (typeof line === 'string' ? Buffer.from(line) : line));

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { onAbort } from '@relevo/client/internal';
 
-/** A piece is valid only until the next one is asked for. */
+/** A stream of byte chunks. A chunk is valid only until the next one is requested. */
 export type Bytes = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 export interface StoredFile {
@@ -11,18 +11,18 @@ export interface StoredFile {
 }
 
 export interface Store {
-  /** For people. */
+  /** The store's location, for messages. */
   readonly name: string;
   /** Creates a file and its folders. It is durable when this resolves. */
   put(path: string, content: Bytes, signal: AbortSignal): Promise<void>;
-  /** `to` appears whole or not at all. If `from` is gone, another worker has moved it, and nothing happens. */
+  /** Moves a file; `to` appears atomically. If `from` is gone, another worker has moved it, and nothing happens. */
   move(from: string, to: string, signal: AbortSignal): Promise<void>;
-  /** The file need not exist. */
+  /** Deletes a file if it exists. */
   remove(path: string, signal: AbortSignal): Promise<void>;
-  /** At any depth. The folder need not exist. */
+  /** Lists the files under a folder, recursively. The folder need not exist. */
   list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile>;
   read(path: string, from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
-  /** Throws if it cannot write. Leaves nothing behind. */
+  /** Throws if the store is not writable. Leaves nothing behind. */
   check(signal: AbortSignal): Promise<void>;
   close?(): void;
 }

@@ -31,12 +31,12 @@ export interface Target {
   readonly format: Format;
   readonly maxSize: number;
   readonly maxAge: number;
-  /** Limits the uploads of all partitions, and so their memory. */
+  /** Queues an upload, to limit the concurrent uploads of all partitions and so their memory. */
   readonly inTurn: (upload: () => Promise<void>) => Promise<void>;
 }
 
 export class FileWriter implements SinkWriter<Row> {
-  /** Only a sealed timeline has one, which is the mark of its seal. */
+  /** The mark that `seal` has stored for this timeline, or undefined if it is not sealed. */
   offset: number | undefined;
   readonly #target: Target;
   readonly #partition: SinkPartition;
@@ -82,7 +82,7 @@ export class FileWriter implements SinkWriter<Row> {
         await inTurn(() => store.put(path, format.encode(spool.read(folder)), signal));
       }
     } catch (error) {
-      // Otherwise the attempts would keep a full disk full.
+      // Remove the staged files, or repeated attempts would keep a full disk full.
       await Promise.allSettled(staged.map((path) => store.remove(path, signal)));
       throw error;
     }
@@ -102,7 +102,7 @@ export class FileWriter implements SinkWriter<Row> {
     const names = await this.#staged();
     const seal = names.find((name) => name.startsWith(SEAL_PREFIX));
     if (seal !== undefined) this.offset = parseInt(seal.slice(SEAL_PREFIX.length));
-    // Without a checkpoint, the offset is only where reading begins.
+    // Without a checkpoint, the offset proves no commit, so staged files must be left alone.
     if (seal !== undefined || committed === '') return;
     for (const name of names) {
       const { checkpoint, start, target } = parseStagedName(name);
@@ -112,7 +112,10 @@ export class FileWriter implements SinkWriter<Row> {
     }
   }
 
-  /** The group may have lost commits. One published file proves its checkpoint, so the rest of that is published too. */
+  /**
+   * Finds the next offset from the published files, because the group may have lost commits. One
+   * published file proves that its checkpoint was committed, so its other files are published too.
+   */
   async recover(): Promise<number> {
     const { topic, partition, offset, signal } = this.#partition;
     let newest = { last: offset - 1, path: '' };

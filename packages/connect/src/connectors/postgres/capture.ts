@@ -27,9 +27,9 @@ import type { Session } from './session.ts';
 import { shapesOf } from './shape.ts';
 import { BEGIN_ANEW, beginSnapshot, describeSlot, requireChangesFrom } from './slot.ts';
 
-/** Between status messages, and between positions without records. */
+/** The interval of status updates to PostgreSQL, and of position updates while no records arrive. */
 const STATUS_INTERVAL_MS = 500;
-/** Between looks at the catalog and at the end of the log. */
+/** How often the source inspects the catalog and looks up the end of the WAL. */
 const INSPECT_INTERVAL_MS = 2_000;
 
 type Batch = SourceBatch<Position>;
@@ -60,7 +60,7 @@ export class Capture {
     this.#deps = deps;
   }
 
-  /** It ends if a table was altered, so that another attempt must follow. */
+  /** Copies the tables and follows the WAL. Returns if a table was altered, and the caller must then restart. */
   async *run(): AsyncIterable<Batch> {
     const { slot: name, tables } = this.#options;
     const { session, positions, logger } = this.#deps;
@@ -82,7 +82,7 @@ export class Capture {
     yield* this.#follow();
   }
 
-  /** The position is committed before the slot exists, so a slot without a position is someone else's. */
+  /** Commits a position before the slot is created, so that a slot without a position must be someone else's. */
   async *#claim(): AsyncIterable<Batch> {
     const { slot } = this.#options;
     const { session, positions } = this.#deps;
@@ -99,7 +99,7 @@ export class Capture {
     const { session, snapshot, positions } = this.#deps;
     const tables = this.#options.tables.filter(({ sql }) => !positions.all.get(sql)?.isCopied);
     if (positions.get(LOG).lsn !== NO_LSN && tables.length === 0) return;
-    // It waits, because the aborted rows of this attempt would look like an earlier copy to the next one.
+    // Wait for this commit, or the next attempt could mistake aborted rows for an earlier copy.
     yield* this.#commit(await this.#beginCopy(tables));
     const wanted = copy ? tables : [];
     const estimate = await estimateRows(snapshot, wanted);
@@ -107,7 +107,7 @@ export class Capture {
     for (const { sql } of wanted) {
       const table = await describeTable(session, sql);
       const { lsn, lastKey: start = [] } = positions.get(sql);
-      // The key of an outbox says nothing about the order of its events.
+      // An outbox is not copied in key order, which need not be the order of its events.
       const isOutbox = sql === outbox?.sql;
       const after = table.key.length > 0 && !isOutbox ? start : undefined;
       const batches = copyTable(snapshot, table, formatOf(table), { lsn: parseLsn(lsn), after });
@@ -162,7 +162,7 @@ export class Capture {
     return records;
   }
 
-  /** After a reset, only the topic tells that there was an earlier copy. */
+  /** Whether the table's copy must replace earlier records. After a reset, only the topic can show that. */
   async #isStale(table: Table): Promise<boolean | undefined> {
     const { pipeline, outbox } = this.#options;
     const { positions, topics } = this.#deps;
@@ -229,7 +229,7 @@ export class Capture {
     throw new Error('PostgreSQL has ended the replication');
   }
 
-  /** A successor finds the connection by its name, and ends it. */
+  /** Sets the connection's timeouts, and the name by which the next worker finds and terminates it. */
   async #configure(connection: Session): Promise<void> {
     const { slot, timeout } = this.#options;
     await connection.query(
@@ -237,7 +237,7 @@ export class Capture {
     );
   }
 
-  /** Such a table would just look quiet. */
+  /** Throws if a table has left the publication, because it would otherwise just seem to have no changes. */
   async #requirePublished(): Promise<void> {
     const { slot } = this.#options;
     const entries = await entriesOf(this.#deps.session, slot);
@@ -248,7 +248,7 @@ export class Capture {
         );
   }
 
-  /** Warns of the tables that are partitioned by the texts of their keys, although equal keys may have different ones. */
+  /** Returns, with a warning, the tables whose equal keys may go to different partitions as their texts differ. */
   async #scatteredTables(): Promise<Set<Table>> {
     const { tables, outbox, pipeline } = this.#options;
     const { positions, topics, logger } = this.#deps;
@@ -266,7 +266,7 @@ export class Capture {
     return scattered;
   }
 
-  /** Ends when Relevo has the records and all positions. */
+  /** Yields a batch, and returns once Relevo has committed its records and all changed positions. */
   async *#commit(records: readonly SourceRecord[] = []): AsyncIterable<Batch> {
     const { positions, signal } = this.#deps;
     const stored = deferred<void>();

@@ -2,9 +2,9 @@
 import { FatalError } from '../../errors.ts';
 import type { Session } from './session.ts';
 
-/** A domain counts as its base type. */
+/** The type of a value. A domain is resolved to its base type. */
 export interface ValueType {
-  /** For an array, that of its elements. */
+  /** The name of the type or, for an array, of its element type. */
   readonly typeName: string;
   readonly isArray: boolean;
 }
@@ -12,16 +12,16 @@ export interface ValueType {
 export interface Column extends ValueType {
   readonly name: string;
   readonly attnum: number;
-  /** In SQL, as declared. */
+  /** The column's SQL type, as declared. */
   readonly type: string;
-  /** Without a length, to which a cast would silently cut a value. */
+  /** The SQL type for casts. It has no length, because a cast would silently cut a value to that length. */
   readonly baseType: string;
   readonly hasDefault: boolean;
   /** GENERATED ALWAYS AS IDENTITY: no update may set it. */
   readonly isFixed: boolean;
-  /** Only the server can tell whether two of its texts are equal values. */
+  /** Whether only PostgreSQL can tell if two different texts are equal values in this column. */
   readonly hasOpaqueEquality: boolean;
-  /** A COLLATE clause if its collation can find different texts equal, else empty. */
+  /** A COLLATE clause if the column's collation is nondeterministic, else an empty string. */
   readonly collate: string;
 }
 
@@ -32,19 +32,19 @@ export interface Table {
   readonly name: string;
   /** Schema and name, quoted where SQL needs it. */
   readonly sql: string;
-  /** For FROM: with its partitions, but without tables that inherit from it. */
+  /** The table's name for a FROM clause, which includes its partitions but not tables that inherit from it. */
   readonly from: string;
-  /** Without the generated ones. */
+  /** The table's columns, except the generated ones. */
   readonly columns: readonly Column[];
   readonly generated: readonly string[];
   /** The columns of the replica identity's index, else of the primary key. */
   readonly key: readonly string[];
-  /** The same columns, in the order of their index. */
+  /** The columns of `key`, in the order of their index. */
   readonly keyOrder: readonly string[];
   readonly hasDeferrableKey: boolean;
 }
 
-/** Follows domains, and one step from an array to its elements. */
+/** SQL that resolves a type through its domains, and through one level of array to the element type. */
 export const typeOf = (oid: string): string => `LATERAL (
   WITH RECURSIVE steps(type, base, is_array, depth) AS (
     SELECT ${oid}, ${oid}, false, 0
@@ -82,7 +82,7 @@ const TABLE = `
       AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) keyed
   WHERE c.oid = to_regclass($1) AND relkind IN ('r', 'p')`;
 
-/** `name` is written as in SQL. */
+/** Reads a table's columns and key from the catalog. `name` is written as in SQL. */
 export async function describeTable(session: Session, name: string): Promise<Table> {
   const [table] = await session.query<Table>(TABLE, name);
   if (table !== undefined) return table;

@@ -41,7 +41,7 @@ interface Known {
   readonly layout: Layout;
   readonly keyPlaces: readonly number[];
   readonly format: Format;
-  /** What commits before this LSN is in the table's copy. */
+  /** Transactions that commit before this LSN are already in the table's initial copy. */
   readonly since: bigint;
   readonly deferred: DeferredRows | undefined;
 }
@@ -56,9 +56,9 @@ export class ChangeReader {
   readonly #holding = new Set<Known>();
   readonly #records: SourceRecord[] = [];
   #transaction: { readonly atMs: number; readonly xid: number } | undefined;
-  /** Changes of this transaction. */
+  /** The number of changes seen in the current transaction. */
   #seen = 0;
-  /** The relation that was described since the last change. Before the first row of a partition, it is that partition. */
+  /** The latest Relation message since the last change. Before a partition's first row, it names that partition. */
   #described: Relation | undefined;
   #visibleXid: number | undefined;
 
@@ -69,7 +69,7 @@ export class ChangeReader {
     [this.lsn, this.count] = [parseLsn(lsn), count];
   }
 
-  /** The position fits at each batch. The last batch may be empty. */
+  /** Yields the messages' records in batches, with `lsn` and `count` up to date at each. The last may be empty. */
   async *read(messages: readonly Message[]): AsyncIterable<SourceRecord[]> {
     const records = this.#records;
     for (const message of messages) {
@@ -124,14 +124,14 @@ export class ChangeReader {
     if (lsn > this.lsn) [this.lsn, this.count] = [lsn, 0];
   }
 
-  /** Returns whether the change is beyond the position. */
+  /** Counts a change, and returns whether it is new rather than a replay from before the position. */
   #countChange(): boolean {
     if (++this.#seen <= this.count) return false;
     this.count = this.#seen;
     return true;
   }
 
-  /** Undefined: the change gives no record, because its table is not read or a copy has it. */
+  /** Returns a relation's state, or undefined to skip a change whose table is not read or that a copy covers. */
   #knownOf(oid: number): Known | undefined {
     const known = this.#relations.get(oid);
     return known && this.lsn >= known.since && !this.#deps.positions.get(known.table.sql).isStale
@@ -149,7 +149,7 @@ export class ChangeReader {
     }
   }
 
-  /** A change that is not new only restores the held rows. */
+  /** Emits a change, or holds it back until the commit. A replayed change only rebuilds the held rows. */
   #pass(known: Known, change: RowChange, isNew: boolean): void {
     const { table, deferred } = known;
     const cause = isNew && change.before !== null && this.#hazardOf(known, change);
@@ -187,12 +187,12 @@ export class ChangeReader {
     this.#holding.clear();
   }
 
-  /** A transaction may have begun before the snapshot. Sinks would take its lower LSNs to be before the copy's truncation. */
+  /** Emits a change with at least the snapshot's LSN, or sinks would order it before the copy's truncation. */
   #write({ format, since }: Known, change: RowChange): void {
     format(change.lsn < since ? { ...change, lsn: since } : change, this.#origin(), this.#records);
   }
 
-  /** PostgreSQL describes a table before its first change, and again after each alteration. */
+  /** Handles a Relation message, which precedes a table's first change and follows each alteration. */
   async #learn(relation: Relation): Promise<void> {
     const { oid, isFull, columns } = relation;
     const { session, positions, inspector } = this.#deps;
@@ -207,7 +207,7 @@ export class ChangeReader {
     const earlier = this.#relations.get(oid);
     if (earlier !== undefined) {
       if (isDeepStrictEqual(earlier.relation, relation)) return;
-      // PostgreSQL refuses to alter a table while rows share a key.
+      // Held rows can be released: PostgreSQL refuses to alter a table while rows share a key.
       for (const change of earlier.deferred?.release() ?? [])
         if (this.#seen >= this.count) this.#write(earlier, change);
     }
@@ -251,7 +251,7 @@ export class ChangeReader {
     return { ...change, isGone: true };
   }
 
-  /** A commit is in the log shortly before other connections see it. */
+  /** Waits until other connections see the current transaction, which is shortly after its commit is in the WAL. */
   async #untilVisible(): Promise<void> {
     const { xid } = this.#origin();
     if (xid === this.#visibleXid || this.#deps.inspector.hasSeen(xid)) return;

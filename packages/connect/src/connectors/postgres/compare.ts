@@ -18,11 +18,11 @@ interface Finding {
   /** How many rows have the key. */
   readonly expected: number;
   readonly actual: number;
-  /** The places of the columns that differ. */
+  /** The indexes of the columns that differ. */
   readonly differing: readonly number[];
 }
 
-/** Returns the columns that no edit has, so that they were not compared. */
+/** Reports how the table differs from the edits. Returns the columns that no edit has, which are not compared. */
 export async function compare(
   session: Session,
   table: Table,
@@ -84,7 +84,7 @@ const expectedSql = (columns: readonly Column[]): string =>
 const actualSql = (columns: readonly Column[]): string =>
   `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
 
-/** For each key in its last spelling, the last value of each column since the last deletion. */
+/** SQL that compares rows by key, with each key's last spelling and last values since its last deletion. */
 function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
   const differing = columns.map(
     (column, at) => `CASE WHEN t.ctid IS NOT NULL AND e.fields ? '${column.attnum}' THEN
@@ -100,7 +100,7 @@ function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
     FROM e FULL JOIN ${from} t ON e.key = ${actualSql(key)}`;
 }
 
-/** Without a key, equal rows are counted. */
+/** SQL that compares a table without a key, by counting the equal rows on both sides. */
 const byCountSql = ({ from }: Table, columns: readonly Column[]): string =>
   `SELECT left(whole, 200) AS key, sum(expected)::int AS expected, sum(actual)::int AS actual, '{}'::int[] AS differing FROM (
      SELECT ${expectedSql(columns)}, CASE WHEN is_deletion THEN -1 ELSE 1 END, 0 FROM relevo_edits e

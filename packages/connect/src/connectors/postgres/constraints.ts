@@ -11,7 +11,7 @@ import type { Session } from './session.ts';
 
 /** One statement tries this many keys, which keeps it well below the timeout. */
 export const CHUNK_KEYS = 1_000;
-/** A row can make room for one that was tried before it. */
+/** How many times refused rows are tried, because writing one row can resolve an earlier row's conflict. */
 const PASSES_MAX = 3;
 
 /** The edits of one key. */
@@ -23,12 +23,12 @@ interface ForeignKey {
   readonly isOwn: boolean;
   /** Deleting a row deletes or changes the rows that refer to it. */
   readonly cascades: boolean;
-  /** These are lists in SQL, with the aliases `child` and `t`. */
+  /** The referring columns as an SQL list, with the alias `child`. `referenced` uses the alias `t`. */
   readonly columns: string;
   readonly referenced: string;
 }
 
-/** Returns the refusals by the index of their group. If there are any, the caller must roll back. */
+/** Writes the groups of edits, and returns the refusals by group index. After any, the caller must roll back. */
 export async function applyGroups(
   session: Session,
   table: Table,
@@ -43,7 +43,7 @@ export async function applyGroups(
   };
   const writeAll = (): Promise<unknown> =>
     attempt(session, () => upsertAll(session, table, groups.flat(), options));
-  // One statement is enough for foreign keys and deferrable constraints.
+  // Try all groups at once first, which satisfies foreign keys and deferrable constraints.
   let error = await writeAll();
   if (error !== undefined && vacate) {
     if ((await foreignKeysTo(session, table)).length > 0)
@@ -127,7 +127,7 @@ export async function cascadeChecks(
   };
 }
 
-/** It never cascades, because the rows of another table may be newer than the truncation. */
+/** Empties the table without cascading, because the rows of another table may be newer than the truncation. */
 export async function emptyTable(session: Session, table: Table): Promise<void> {
   const keys = (await foreignKeysTo(session, table)).filter(({ isOwn }) => !isOwn);
   if (keys.length > 0) await session.query(`LOCK ${table.from} IN EXCLUSIVE MODE`);
@@ -177,7 +177,7 @@ async function setPlaceholders(
     const edits = groups.flat().filter((edit) => edit.isDeletion || edit.texts[at] !== undefined);
     const column = quoted(name);
     const [random, highest] = ['md5(random()::text)', `(SELECT max(${column}) FROM ${table.from})`];
-    // The first one that fits the column's type and checks is used.
+    // Use the first placeholder that fits the column's type and constraints.
     for (const value of [
       'NULL',
       `t.${column} AND false`,
@@ -194,7 +194,7 @@ async function setPlaceholders(
   }
 }
 
-/** Returns the refusal, or an error with an `expected` SQLSTATE, after undoing the work. */
+/** Runs `work` in a savepoint. After a refusal or an `expected` SQLSTATE, rolls back and returns the error. */
 async function attempt(
   session: Session,
   work: () => Promise<unknown>,

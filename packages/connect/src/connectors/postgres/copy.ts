@@ -7,7 +7,7 @@ import type { Tuple } from './pgoutput.ts';
 import { literal, quoted } from './session.ts';
 import type { Session } from './session.ts';
 
-/** A batch is committed as a whole, so a slow transform must get through it soon. */
+/** Batches are small, because each is committed as a whole and a transform may be slow. */
 export const BATCH_RECORDS = 250;
 const COUNTED_ROWS_MAX = 10_000;
 const ESCAPES: Record<string, string> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' };
@@ -15,7 +15,7 @@ const ESCAPES: Record<string, string> = { b: '\b', f: '\f', n: '\n', r: '\r', t:
 interface CopyOptions {
   readonly lsn?: bigint;
   readonly limit?: number;
-  /** Reads in the order of the key, after this one. Empty: from the start. It needs a transaction. */
+  /** If set, reads in key order after this key, or from the start if it is empty. That needs a transaction. */
   readonly after?: readonly string[] | undefined;
 }
 
@@ -54,7 +54,7 @@ async function prepareOrder(
   after: readonly string[],
 ): Promise<string> {
   const key = keyOrder.map(quoted).join();
-  // The sort of a large table would give no row within the timeout.
+  // Force an index scan, because sorting a large table would return no row within the timeout.
   await session.query('SET LOCAL enable_sort = off');
   if (after.length === 0) return `ORDER BY ${key}`;
   // Without its schema in the path, a type such as citext is sorted by its own rules, but compared as text.
@@ -69,7 +69,7 @@ async function prepareOrder(
   return `WHERE (${key}) > (${values.join()}) ORDER BY ${key}`;
 }
 
-/** A table that ALTER TABLE rewrites after a snapshot looks empty in it. */
+/** Locks a table for its copy. Throws if it was rewritten after the snapshot, in which it would look empty. */
 export async function holdTable(snapshot: Session, { oid, from, sql }: Table): Promise<void> {
   await snapshot.query(`LOCK ${from} IN ACCESS SHARE MODE`);
   const rewritten =

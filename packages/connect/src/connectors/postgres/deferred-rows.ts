@@ -9,7 +9,6 @@ const HELD_BYTES_MAX = 128 * 1024 * 1024;
 /** The approximate memory that a row takes besides its texts. */
 const ROW_BYTES = 400;
 
-/** The held rows of one table. */
 export class DeferredRows {
   /** Rows were passed on before the commit, so a later update or deletion in this transaction may hit the wrong one. */
   isAmbiguous = false;
@@ -21,7 +20,7 @@ export class DeferredRows {
     this.#keyPlaces = keyPlaces;
   }
 
-  /** Returns what can be passed on now. */
+  /** Takes a change, and returns the changes that can be emitted now. A row that takes a key is held back. */
   pass(change: RowChange): RowChange[] {
     const { op, before, after } = change;
     if (op === 't') return [...this.release(), change];
@@ -38,7 +37,7 @@ export class DeferredRows {
     return passed.concat(released);
   }
 
-  /** To be called when each key has one row. */
+  /** Returns and forgets all held rows. Call it when no two rows share a key, as at the commit. */
   release(): RowChange[] {
     const rows = [...this.#held.values()].flat();
     this.#held.clear();

@@ -12,14 +12,14 @@ export class DeferredTable {
   readonly #own: string;
   readonly #scope: readonly unknown[];
 
-  /** Without `topicId`, it covers all topics of the pipeline. */
+  /** Without `topicId`, the instance covers all topics of the pipeline. */
   constructor(scope: { offsetsTable: string; pipeline: string; topicId?: string }) {
     this.#table = `${scope.offsetsTable}_deferred`;
     this.#own = `FROM ${this.#table} WHERE pipeline = $1 AND ($2::text IS NULL OR topic_id = $2)`;
     this.#scope = [scope.pipeline, scope.topicId];
   }
 
-  /** Call it outside a transaction. */
+  /** Creates the table if it is missing. Call it outside a transaction. */
   async prepare(session: Session): Promise<void> {
     if (await this.#isUsable(session)) return;
     const { role } = await session.one<{ role: string }>(
@@ -60,7 +60,7 @@ export class DeferredTable {
     );
   }
 
-  /** Returns whether all of them were still there. */
+  /** Deletes the deferred records with these ids, and returns whether all of them still existed. */
   async remove(session: Session, ids: readonly string[]): Promise<boolean> {
     const sql = `DELETE ${this.#own} AND id = ANY ($3) RETURNING 1`;
     return (await session.query(sql, ...this.#scope, ids)).length === ids.length;

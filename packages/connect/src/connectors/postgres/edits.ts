@@ -8,15 +8,15 @@ import { inputOf } from './types.ts';
 
 export interface Edit {
   readonly isDeletion: boolean;
-  /** It is a change that a source database has made. */
+  /** Whether the edit comes from a change event of a source database. */
   readonly isCaptured?: boolean;
-  /** The record's key and LSN, if the target has another key. With `mustOwn`, the key in `texts` is in doubt. */
+  /** The source row's key hash and LSN, if the target has another key. With `mustOwn`, `texts` may be a placeholder. */
   readonly owner?: { readonly key: string; readonly lsn: bigint; readonly mustOwn: boolean };
-  /** For each column of the table. Undefined: it keeps its value, or gets its default. */
+  /** The value of each of the table's columns. With undefined, a column keeps its value or gets its default. */
   readonly texts: readonly (string | null | undefined)[];
 }
 
-/** `sql` reads these columns of the edits from `given`. */
+/** A statement whose `sql` reads the `columns` of the `edits` from a CTE named `given`. */
 export interface Statement {
   readonly sql: string;
   readonly columns: readonly Column[];
@@ -44,14 +44,14 @@ export async function insertAll(
   }
 }
 
-/** Numbers the keys. Only the server knows which texts are the same key, such as a UUID in capitals. */
+/** Gives edits with equal keys the same number. Only the server knows which are equal, such as a UUID in capitals. */
 export async function identify(
   session: Session,
   table: Table,
   edits: readonly Edit[],
 ): Promise<number[]> {
   const key = keyColumns(table);
-  // The empty branch gives the values the collations of their columns.
+  // The `WHERE false` branch of the UNION gives the values the collations of their columns.
   const { ids } = await session.one<{ ids: number[] | null }>(
     `${givenSql(key)} SELECT json_agg(id ORDER BY n) AS ids
      FROM (SELECT n, rank() OVER (ORDER BY ${key.map((_, at) => `k${at}`).join()}) AS id FROM (
@@ -242,7 +242,7 @@ function onConflictSql(table: Table, changed: readonly Column[]): string {
   return `ON CONFLICT (${list(keyColumns(table), (name) => name)}) DO ${action}`;
 }
 
-/** The columns that are left out get their defaults. */
+/** An upsert that replaces the whole row, so that omitted columns get their defaults. */
 const replaceSql = (table: Table, columns: readonly Column[]): string =>
   `${insertSql(table, columns)} ${onConflictSql(table, changeable(table, table.columns))}`;
 

@@ -5,10 +5,10 @@ import type { Table, ValueType } from './catalog.ts';
 import type { RowChange, Tuple } from './pgoutput.ts';
 import { jsonWriter } from './types.ts';
 
-/** A transaction, or a copy. */
+/** Where a change comes from: a transaction, or a table's initial copy. */
 export interface Origin {
   readonly atMs: number;
-  /** `null`: a copy. */
+  /** The transaction's id, or `null` for a row of the initial copy. */
   readonly xid: number | null;
 }
 
@@ -27,7 +27,7 @@ export type Format = (
 export const topicOf = (pipeline: string, { schema, name }: Layout): string =>
   `${pipeline}.${schema}.${name}`.replace(/[^\w.-]/g, '_');
 
-/** `normalForms` gives the texts of key columns by which partitions are chosen. */
+/** Returns a table's formatter. `normalForms` normalizes the key columns for choosing the partition. */
 export function envelopeFormat(
   pipeline: string,
   table: Layout,

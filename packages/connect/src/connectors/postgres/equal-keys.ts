@@ -10,7 +10,7 @@ const withoutSignOfZero: Normalize = (text) => (text === '-0' ? '0' : text);
 const constant: Normalize = () => '';
 
 const NORMAL_FORMS = new Map<string, Normalize>([
-  // The server's locale decides about letters such as ß and İ, so this unites what any locale does.
+  // Folding ß or İ depends on the server's locale, so this folds all that any locale would.
   ['citext', (text) => text.toLowerCase().toUpperCase().toLowerCase().replaceAll('\u0307', '')],
   ['numeric', (text) => (text.includes('.') ? text.replace(/\.?0*$/, '') : text)],
   ['character', (text) => text.trimEnd()],
@@ -18,7 +18,7 @@ const NORMAL_FORMS = new Map<string, Normalize>([
   ['double precision', withoutSignOfZero],
 ]);
 
-/** The key's columns whose equal values may have different texts, by name. */
+/** Returns a normalizer for each key column whose equal values may have different texts, by column name. */
 export function normalFormsOf({ columns, key }: Table): Map<string, Normalize> {
   return new Map(
     columns.flatMap((column) => {

@@ -34,7 +34,7 @@ interface Pending extends Alteration {
 export class Inspector {
   /** The tables must be described again, and some may need a copy. */
   needsRestart = false;
-  /** Each was made before its LSN. */
+  /** The alterations that the WAL may still explain, by table. Each happened before its `lsn`. */
   readonly pending: Map<Table, Pending> = new Map();
   readonly #selection: Selection;
   readonly #deps: InspectorDeps;
@@ -81,7 +81,7 @@ export class Inspector {
     }
   }
 
-  /** The log's next change has this layout. If it follows a widening that changed values, it must not join the earlier records. */
+  /** Checks the layout of the WAL's next change. After a type widening that changed values, `onAlter` applies. */
   async described(table: Table, { columns }: Layout, xid: number): Promise<void> {
     const { session, positions } = this.#deps;
     const widened = this.pending.get(table)?.widened;
@@ -99,7 +99,7 @@ export class Inspector {
     return any !== undefined && ((xid - any.horizon) | 0) < 0;
   }
 
-  /** The log has a truncation of the whole table. */
+  /** Handles a truncation of the whole table in the WAL, which may explain a pending alteration. */
   async truncated(table: Table, xid: number): Promise<void> {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
@@ -108,7 +108,7 @@ export class Inspector {
     await this.#compare(table);
   }
 
-  /** The log has a row of this partition, which may have come and gone between two inspections. */
+  /** Checks a table partition that has a row in the WAL. It may have come and gone between two inspections. */
   async requirePartition(table: Table, root: Relation, partition: Relation): Promise<void> {
     const shape = this.#shapes.get(table.oid);
     if (shape === undefined) return;
@@ -124,18 +124,18 @@ export class Inspector {
     );
   }
 
-  /** All before `lsn` has been read, so what was pending until then has no explanation. */
+  /** Acts on the pending alterations that the WAL, now read up to `lsn`, has not explained. */
   async reached(lsn: bigint): Promise<void> {
     for (const [table, alteration] of this.pending) {
       if (lsn < alteration.lsn) continue;
-      // A truncation that is not committed yet would come after the new copy, but with a lower LSN.
+      // Wait for any uncommitted truncation, which would follow the new copy with a lower LSN.
       await this.#deps.session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE; COMMIT`);
       await this.inspect();
       if (this.pending.get(table) === alteration) await this.#decide(table, alteration, lsn);
     }
   }
 
-  /** A sampled row may differ because it has just been written. So it only counts if the log up to now does not change it. */
+  /** Judges a pending alteration. A sampled row may be newly written, so it must still differ once the WAL is read. */
   async #decide(table: Table, alteration: Pending, lsn: bigint): Promise<void> {
     const { session, positions, logger } = this.#deps;
     const { widened, differing: earlier } = alteration;
@@ -166,7 +166,7 @@ export class Inspector {
     return parseLsn(lsn);
   }
 
-  /** With `lsn`, a copy that only adds to the records may begin there. */
+  /** Applies `onAlter`. With `lsn`, data that is only missing may be copied from there, without a truncation. */
   react(table: Table, { cause, effect }: Alteration, lsn?: bigint): void {
     const { positions, logger } = this.#deps;
     const { onAlter, copy } = this.#selection;
@@ -204,7 +204,7 @@ export class Inspector {
           'its key has changed to a wider type, and a wider schema for "encode" moves keys to other partitions',
       });
     const lsn = await this.#logEnd();
-    // A partition may have brought rows that were updated, and are gone by now.
+    // A newly attached partition may have brought rows that have since been updated and deleted.
     if (now.leaves.length > shape.leaves.length && this.#selection.onAlter !== 'ignore')
       await this.expectUnknownRows(table);
     if (alteration === undefined) this.#accept(table);

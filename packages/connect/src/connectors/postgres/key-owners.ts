@@ -23,14 +23,14 @@ import type { Session } from './session.ts';
 
 const COLUMNS =
   'pipeline text, topic_id text, key text, spelling text NOT NULL, owner text NOT NULL, lsn numeric NOT NULL, n bigint, PRIMARY KEY (pipeline, topic_id, key, n)';
-/** That is 132 bits. */
+/** The length of a stored hash in base64 characters, which is 132 bits. */
 const HASH_LENGTH = 22;
 
 const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
 /** A row of the table. `spelling` is a JSON array of texts. */
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
-/** Undefined: the record's partition orders all changes of the target's key, or the record has no LSN. */
+/** Identifies a change's source row. Returns undefined without an LSN, or if one partition orders the target key. */
 export function ownerOf({ key }: Table, change: Change): Edit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
@@ -44,10 +44,10 @@ export class KeyOwners {
   readonly #scope: readonly unknown[];
   readonly #logger: ClientLogger;
   readonly #unhashableTypes = new Set<string>();
-  /** What to do about a table that the user may not create or use. */
+  /** The advice to show if the user may not create or use the table of owners. */
   #advice: string | undefined;
 
-  /** Without `topicId`, it covers all topics of the pipeline, and can only be cleared. */
+  /** Without `topicId`, the instance covers all topics of the pipeline, and supports only `clear`. */
   constructor(
     scope: { offsetsTable: string; pipeline: string; topicId?: string },
     logger: ClientLogger,
@@ -84,7 +84,7 @@ export class KeyOwners {
     this.#advice = advice;
   }
 
-  /** Without the table, a deletion could hit the row of a new owner. So it is refused, and an update leaves its old row. */
+  /** Without an owners table, refuses deletions, which could hit a new owner's row. Updates leave their old rows. */
   feasible(edits: Edit[]): Edit[] {
     const advice = this.#advice;
     if (advice === undefined) return edits;
@@ -138,7 +138,7 @@ export class KeyOwners {
       if (isForeign && (isDeletion || BigInt(entry.lsn) < BigInt(last.lsn))) return [];
       if (isDeletion) owners.delete(id);
       else owners.set(id, entry);
-      // No update can give a row the identity column of its new owner.
+      // An UPDATE cannot set an identity column, so a new owner deletes and reinserts the row.
       const replaces = isForeign && table.columns.some(({ isFixed }, at) => isFixed && texts[at]);
       return replaces ? [{ ...edit, isDeletion: true }, edit] : [edit];
     };
@@ -151,7 +151,7 @@ export class KeyOwners {
     return result;
   }
 
-  /** The table may belong to the pipelines of another user. */
+  /** Deletes the pipeline's entries if this user may. The table may belong to another user's pipelines. */
   async clear(session: Session): Promise<void> {
     const usable = await session.query(
       `SELECT WHERE has_table_privilege(to_regclass($1), 'DELETE')`,
@@ -220,7 +220,7 @@ async function idsOf(
   return new Map(entries.map((entry, at) => [entry, `${entry.key} ${ranks[at] ?? 0}`]));
 }
 
-/** Undefined: the statement has failed with this SQLSTATE, and the transaction goes on. */
+/** Runs a statement in a savepoint. Returns undefined if it fails with the SQLSTATE `state`. */
 async function attempt<Row extends object>(
   session: Session,
   state: string,

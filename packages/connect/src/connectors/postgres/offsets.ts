@@ -14,7 +14,7 @@ const COLUMNS =
   'pipeline text, topic_id text, partition int, topic text NOT NULL, next_offset bigint NOT NULL, writer uuid NOT NULL, PRIMARY KEY (pipeline, topic_id, partition)';
 
 export interface Claim {
-  /** The next one that the target needs. */
+  /** The next offset that the target needs. */
   readonly offset: number;
   /** Commits `work` and the offset together. */
   advance(session: Session, nextOffset: number, work: () => Promise<void>): Promise<void>;
@@ -38,7 +38,7 @@ export class Offsets {
     if (await this.#exists(session))
       return requireRights(session, this.#table, ['SELECT', 'INSERT', 'UPDATE']);
     const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
-    // If two workers created it at once, one would fail in spite of IF NOT EXISTS.
+    // Without the lock, a concurrent CREATE TABLE would fail in spite of IF NOT EXISTS.
     await session
       .query(`BEGIN; SELECT pg_advisory_xact_lock(hashtext('relevo_offsets')); ${create}; ${end}`)
       .catch((error: unknown) => {
@@ -49,7 +49,7 @@ export class Offsets {
       });
   }
 
-  /** From now on, no earlier writer of the partition can commit. */
+  /** Takes the partition over and loads its offset. Afterwards, no earlier writer can commit. */
   async claim(
     session: Session,
     { topic, topicId, partition, offset: first }: SinkPartition,

@@ -38,7 +38,7 @@ export type Message =
 
 const OPS = { I: 'c', U: 'u', D: 'd' } as const;
 const EPOCH_MS = Date.UTC(2000, 0);
-/** A tag, two LSNs and a time. */
+/** The size of the XLogData header: a tag, two LSNs and a time. */
 const HEADER_BYTES = 25;
 
 export function parseLsn(text: string): bigint {
@@ -49,7 +49,7 @@ export function parseLsn(text: string): bigint {
 export const lsnText = (lsn: bigint): string =>
   `${(lsn >> 32n).toString(16)}/${(lsn & 0xffff_ffffn).toString(16)}`.toUpperCase();
 
-/** Lets the server forget what commits before `lsn`, and asks for a keepalive. One byte more could drop the next transaction. */
+/** Confirms the commits before `lsn`, and asks for a keepalive. One byte more could drop the next transaction. */
 export function statusUpdate(lsn: bigint): Buffer {
   const bytes = Buffer.alloc(34);
   let at = bytes.write('r');

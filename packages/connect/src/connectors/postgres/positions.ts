@@ -10,7 +10,7 @@ export interface Position {
   readonly lsn: string;
   /** The changes that are read at that LSN, or the rows that an interrupted copy has written. */
   readonly count?: number;
-  /** The horizon (see Shape) of the last inspection that found all tables in order. */
+  /** The `Shape.horizon` of the last catalog inspection that left no alteration pending. */
   readonly horizon?: number;
   /** The id of the table's entry in the publication. */
   readonly entry?: number | undefined;

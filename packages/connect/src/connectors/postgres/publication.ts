@@ -8,7 +8,7 @@ import type { Session } from './session.ts';
 
 const NAMED_PARTITIONS_MAX = 50;
 
-/** Once a table without a replica identity is published, PostgreSQL refuses the application's updates and deletes. */
+/** Throws if the table cannot be published. Without a replica identity, that would block updates and deletes. */
 export async function requirePublishable(
   session: Session,
   { oid, sql, key, generated }: Table,
@@ -32,7 +32,7 @@ export async function requirePublishable(
     );
 }
 
-/** A partition does not inherit the replica identity, and PostgreSQL sends the columns that it has not logged as NULL. */
+/** Warns of partitions without the table's replica identity, which is not inherited. Unlogged columns come as NULL. */
 export async function identityWarning(
   session: Session,
   { oid, sql, key }: Table,
@@ -53,7 +53,7 @@ export async function identityWarning(
   return `these partitions lack the replica identity of ${sql}, so "before" is incomplete: ${names.join(', ')}${rest}. Run: ${statements.join('; ')}`;
 }
 
-/** A query of a table shows the rows of its children by INHERITS, but their changes come under their own names. */
+/** Throws if a table's INHERITS children are not read. Queries show their rows, but their changes come separately. */
 export async function requireChildren(
   session: Session,
   { tables, childless }: Pick<Selection, 'tables' | 'childless'>,
@@ -72,7 +72,7 @@ export async function requireChildren(
   );
 }
 
-/** By the name of each table, the id of its entry. That changes if it was left out for a while. Undefined: no publication. */
+/** Maps tables to their publication entry ids, which change on re-adding. Returns undefined without a publication. */
 export async function entriesOf(
   session: Session,
   name: string,
@@ -123,7 +123,7 @@ export async function publish(
   });
 }
 
-/** One that an administrator has made stays. */
+/** Drops the publication if this user owns it. One that an administrator has created is kept. */
 export async function dropPublication(session: Session, name: string): Promise<void> {
   const owned = await session.query(
     'SELECT FROM pg_publication WHERE pubname = $1 AND pg_get_userbyid(pubowner) = current_user',

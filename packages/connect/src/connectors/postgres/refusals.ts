@@ -14,7 +14,7 @@ const RECORD_AT_FAULT = /^(2[123]|5400[01]|P0001|42601)/;
 /** SQLSTATEs for foreign keys, unique indexes and exclusion constraints. */
 const CONFLICT = /^23(001|503|505|P01)/;
 
-/** A DO block has no parameters and no result, so a setting of the transaction carries both. */
+/** Tries each group of statements. A DO block has no parameters or result, so a local setting carries both. */
 const LOOP = `DO $$
   DECLARE steps jsonb; step jsonb; matches bigint; outcomes json[] := '{}';
   BEGIN

@@ -1,4 +1,4 @@
-/** What a source's topic says about a table, as edits since its last truncation. */
+/** Replays a source's topic as the edits of one table since its last truncation. */
 import { rowOf } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { bufferOf, decode, isObject } from '../../values.ts';
@@ -31,7 +31,7 @@ export async function* replay(
   }
 }
 
-/** Several tables may share a topic. */
+/** Yields the changes of this table only, because several tables may share a topic. */
 function* changesOf(
   { schema, name }: Table,
   records: readonly SinkRecord[],

@@ -44,7 +44,7 @@ export function sampler(
   };
 }
 
-/** The table may be ahead of the position. The changes in between then end at the same hashes. */
+/** Hashes a few rows. If the table is ahead of the position, the changes in between lead to the same hashes. */
 export async function takeSample(session: Session, name: string): Promise<RowSample> {
   const table = await describeTable(session, name);
   const sample = emptySample(table);
@@ -106,7 +106,7 @@ function keyReader(layout: Layout, key: readonly string[]): (row: Tuple) => stri
   return (row) => JSON.stringify(places.map((at) => row[at]));
 }
 
-/** Undefined: the row lacks one of the columns, such as an unchanged large value. */
+/** Hashes these columns of a row. Returns undefined if the row lacks one, such as an unchanged large value. */
 function hashOf(layout: Layout, columns: readonly string[], row: Tuple): string | undefined {
   const texts = placesOf(layout, columns).map((at) => row[at]);
   if (texts.includes(undefined)) return undefined;

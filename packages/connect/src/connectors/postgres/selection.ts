@@ -3,7 +3,7 @@ import type { Format, Layout } from './envelope.ts';
 
 /** What a pipeline reads, and how. */
 export interface Selection {
-  /** The outbox is one of them. */
+  /** The tables to read, including the outbox. */
   readonly tables: readonly Table[];
   /** The tables that were named with ONLY, which leaves their children out. */
   readonly childless: readonly Table[];
@@ -12,6 +12,6 @@ export interface Selection {
   readonly copy: boolean;
   readonly encodesKeys: boolean;
   readonly onAlter: 'stop' | 'copy' | 'ignore';
-  /** `layout` has the columns at the time of a change. */
+  /** Returns the formatter of a table's records. `layout` has the columns at the time of a change. */
   readonly formatOf: (table: Table, layout?: Layout) => Format;
 }

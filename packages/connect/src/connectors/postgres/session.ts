@@ -18,20 +18,20 @@ export const CONNECTION: { url: z.ZodType<string>; timeout: z.ZodType<number> } 
 export interface SessionOptions {
   readonly url: string;
   readonly timeout: number;
-  /** It then takes the commands of logical replication, but no parameters. */
+  /** Opens a replication connection, which accepts logical replication commands but no query parameters. */
   readonly replication?: 'database';
 }
 
-/** The text of a value must not depend on the server's settings. */
+/** Fixes the output formats, so that the text of a value does not depend on the server's settings. */
 const FORMATS = `SET DateStyle = ISO; SET TimeZone = UTC; SET IntervalStyle = postgres;
   SET extra_float_digits = 3; SET bytea_output = hex`;
-/** SQLSTATEs for login, rights and missing objects; not for an object that another worker has just created. */
+/** SQLSTATEs that only the user can fix: login, rights, missing objects. "Already exists" may be a workers' race. */
 const NEEDS_USER = /^(0A|28|3D|3F|42(?!710|P07))/;
-/** With this much unread, the server waits. */
+/** The socket is paused when this many streamed bytes are unread. */
 const STREAM_BYTES_MAX = 128 * 1024;
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
-/** For statements that take no parameters. */
+/** Quotes a string as an SQL literal, for statements that take no parameters. */
 export const literal = (text: string): string => `E'${text.replace(/['\\]/g, '$&$&')}'`;
 
 export const STATE = {
@@ -59,7 +59,7 @@ export class Session {
   constructor({ url, timeout, replication }: SessionOptions, context: ConnectorContext) {
     const config = { connectionString: url, fallback_application_name: 'relevo', replication };
     this.#client = new (driver('pg', context).Client)(config);
-    // Queries get the error too.
+    // The error needs no reporting here, because running queries reject with it too.
     this.#client.on('error', () => this.close());
     this.#timeoutMs = timeout;
   }
@@ -72,7 +72,6 @@ export class Session {
     return (await this.#answer(client.query<Row>(text, values))).rows;
   }
 
-  /** For a query that always has one row. */
   async one<Row extends object>(text: string, ...values: unknown[]): Promise<Row> {
     const [row] = await this.query<Row>(text, ...values);
     if (row === undefined) throw new Error(`PostgreSQL has no row for: ${text}`);
@@ -120,7 +119,7 @@ export class Session {
     ).sendCopyFromChunk(bytes);
   }
 
-  /** Closes it after `work`, or when `signal` is aborted. */
+  /** Runs `work`, and closes the session afterwards or when `signal` is aborted. */
   async use<Result>(
     signal: AbortSignal | undefined,
     work: (session: Session) => Promise<Result>,
@@ -135,7 +134,7 @@ export class Session {
     }
   }
 
-  /** Running calls fail, and an open transaction is rolled back. */
+  /** Destroys the connection. Running calls fail, and an open transaction is rolled back. */
   close(error?: Error): void {
     this.isClosed = true;
     this.#client.connection.stream.destroy(error);
@@ -158,7 +157,7 @@ export class Session {
   }
 }
 
-/** Ends this user's connections with the name. Those of a frozen worker would keep their slot and their locks. */
+/** Terminates this user's other connections with this name, so that a frozen worker loses its slot and locks. */
 export async function evict(session: Session, applicationName: string): Promise<void> {
   await session.query(
     `SELECT pg_terminate_backend(pid, 1000) FROM pg_stat_activity

@@ -6,28 +6,28 @@ import { typeOf } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import type { Session } from './session.ts';
 
-/** How many rows are searched for one that is older than a new file. */
+/** How many rows to search for an old xmin, which shows that a table's new file is not from ALTER or TRUNCATE. */
 const SAMPLE_ROWS = 10_000;
 
 export interface Shape {
-  /** All transactions with a lower id had ended. */
+  /** The snapshot's xmin: all transactions with a lower id had ended when the catalog was read. */
   readonly horizon: number;
-  /** All that decides the bytes and the equality of keys. */
+  /** A signature of the key's columns, with all that affects the bytes and the equality of keys. */
   readonly key: string | null;
-  /** The same without the columns' types. Shapes that older versions have stored lack it, and each column's `type`. */
+  /** `key` without the columns' types. Shapes stored by older releases lack it, and each column's `type`. */
   readonly untypedKey?: string | null;
-  /** Dropped and generated columns count too. */
+  /** The number of columns, including dropped and generated ones. */
   readonly columnCount: number;
-  /** A dropped column stays, because targets still have its values. */
+  /** The table's columns. A dropped column stays in the list, because targets still have its values. */
   readonly columns: readonly {
     readonly name: string;
     readonly attnum: number;
     readonly xmin: string;
-    /** In SQL, with its length. A domain counts as its base type. */
+    /** The SQL type with its length. A domain is resolved to its base type. */
     readonly type?: string;
     readonly hasDefault: boolean;
   }[];
-  /** The labels of its enums, by their ids. */
+  /** The labels of the enum types that the table uses, by their oids. */
   readonly labels: Readonly<Record<string, string>>;
   readonly leaves: readonly Leaf[];
 }
@@ -36,12 +36,12 @@ export interface Shape {
 interface Leaf {
   readonly oid: number;
   readonly name: string;
-  /** It equals `oid` until the first rewrite or truncation. */
+  /** The relfilenode, which equals `oid` until the first rewrite or truncation. */
   readonly file: number;
-  /** The transactions that attached it and its parents. */
+  /** The ids of the transactions that attached this partition and its parents. */
   readonly attachedBy: readonly string[];
   readonly createdBy: string;
-  /** The transactions that last altered it and its indexes. None came before its file. */
+  /** The ids of the transactions that last altered the relation and its indexes. None is older than `file`. */
   readonly alteredBy: readonly string[];
 }
 
@@ -56,7 +56,7 @@ export interface Alteration {
   readonly widened?: Shape['columns'][number];
 }
 
-/** From the first type to the second, each value keeps its text and its JSON. */
+/** The type changes, as "OLD to NEW", in which each value keeps its text and its JSON. */
 const WIDENINGS = [
   /^smallint(\[\])? to (integer|bigint)\1$/,
   /^integer(\[\])? to bigint\1$/,
@@ -64,7 +64,7 @@ const WIDENINGS = [
   /^numeric\(\d+,(\d+)\) to numeric\(\d+,\1\)$/,
 ];
 
-/** It takes no locks on the tables, and no parameters, so that it also runs in a snapshot. */
+/** The query for the tables' shapes. It takes no table locks and no parameters, so it also runs in a snapshot. */
 const shapesSql = (oids: readonly number[]): string => `
   WITH RECURSIVE tree(root, member, attached) AS (
     SELECT oid, oid, '{}'::text[] FROM pg_class WHERE oid = ANY ('{${oids.join()}}')
@@ -107,7 +107,7 @@ export async function shapesOf(
   return new Map(rows.map(({ oid, ...shape }) => [oid, shape]));
 }
 
-/** The gravest change of rows between two shapes. Where the traces allow two readings, it assumes the worse one. */
+/** Returns the most severe change of rows between two shapes. If the catalog is ambiguous, it assumes the worse. */
 export async function alterationOf(
   session: Session,
   table: Table,
@@ -184,7 +184,7 @@ export async function alterationOf(
       cause: `the column "${filled.name}" was renamed, or added with values`,
     };
   for (const leaf of now.leaves.filter(({ oid }) => !leavesThen.has(oid))) {
-    // If it was created in place, only that transaction can have filled it unseen.
+    // If the partition was created attached, only that transaction can have added unseen rows.
     const isInPlace = leaf.attachedBy.every((xid) => xid === leaf.createdBy);
     if (await hasRow(leaf, isInPlace ? `xmin = '${leaf.createdBy}'` : 'true'))
       return {

@@ -98,7 +98,7 @@ class PostgresSink implements TableSink {
 
   async open(partition: SinkPartition): Promise<TableWriter> {
     const { signal } = partition;
-    // It has a connection of its own, because those of the pool may all wait for the locks of the writer that it replaces.
+    // Open on a separate connection: the main pool may all be waiting for the old writer's locks.
     const claim = await this.#openers.use(signal, async (session) => {
       await this.#requireWritable(session);
       await this.#offsets.prepare(session, 'COMMIT');
@@ -184,7 +184,7 @@ class PostgresSink implements TableSink {
     };
   }
 
-  /** An update that changes the target's key joins its two keys, so that the records of both keep their order. */
+  /** Gives rows with equal target keys the same id. A key change unites both keys, so their records stay in order. */
   async #identify(session: Session, rows: readonly Row[]): Promise<unknown[]> {
     const described = await this.#describe(session);
     const table = { ...described, columns: keyColumns(described) };
@@ -273,7 +273,7 @@ class PostgresSink implements TableSink {
     return new Session({ ...this.#settings, timeout }, this.#context);
   }
 
-  /** The table is described each time, so that a change of its columns needs no restart. */
+  /** Writes the rows. The table is described each time, so that a change of its columns needs no restart. */
   async #write(session: Session, rows: readonly Row[], owners: KeyOwners): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);

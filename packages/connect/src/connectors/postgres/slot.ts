@@ -9,7 +9,7 @@ export const BEGIN_ANEW =
   'To begin with a new copy, run "relevo connect reset". Sinks need onTruncate: apply, to remove the rows that went meanwhile';
 
 export interface Slot {
-  /** `null` while it is being created. */
+  /** The slot's confirmed LSN, or `null` while the slot is being created. */
   readonly confirmed: string | null;
   readonly isLost: boolean;
   readonly logEnd: string;
@@ -42,7 +42,7 @@ export async function describeSlot(session: Session, name: string): Promise<Slot
   );
 }
 
-/** Asked for changes that it no longer has, PostgreSQL would silently begin with later ones. */
+/** Throws unless the slot has all changes from `lsn` on. PostgreSQL would silently begin with later ones. */
 export function requireChangesFrom(lsn: string, name: string, slot: Slot | undefined): void {
   const lost = (why: string, more = ''): Error =>
     new FatalError(
@@ -61,7 +61,7 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
     throw lost('is in an older copy of the database', ifRestored);
 }
 
-/** Begins a transaction that sees exactly the commits before the returned LSN. With a name, a slot stays there. */
+/** Begins a transaction that sees exactly the commits before the returned LSN. With `name`, keeps a slot at it. */
 export async function beginSnapshot(
   replication: Session,
   name: string | undefined,

@@ -200,7 +200,7 @@ class PostgresSource implements Source<Position> {
   verify(verification: SourceVerification): Promise<void> {
     const { tables, timeout } = this.#settings;
     if (tables.length === 0) throw new FatalError('an outbox keeps no rows to compare');
-    // The table is right here, so what it has too much is what the topic lacks.
+    // For a source, the table is the truth: an extra row there is a row that the topic lacks.
     const kinds = {
       missing: 'extra',
       extra: 'missing',

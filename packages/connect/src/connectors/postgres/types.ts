@@ -17,7 +17,7 @@ export function jsonWriter({ typeName, isArray }: ValueType): ToJson {
     if (inQuotes !== undefined) return scalar(inQuotes.replace(/\\(.)/gs, '$1'));
     return text === '{' ? '[' : text === '}' ? ']' : text === 'NULL' ? 'null' : scalar(text);
   };
-  // JSON has no place for bounds, as in [0:1]={1,2}.
+  // An array with explicit bounds, such as [0:1]={1,2}, has no JSON form and stays a string.
   return (text) => (text.startsWith('{') ? text.replace(ARRAY_TOKEN, token) : JSON.stringify(text));
 }
 
