@@ -5,7 +5,7 @@ import type { Duration } from './durations.ts';
 import type { JoinWindow, SessionWindows, TimeWindows } from './windows.ts';
 
 export type KeyInput = string | number | bigint | boolean | null | undefined;
-/** Keys are text. */
+/** The type of a key after its conversion to a string. All keys in a topology are strings or null. */
 export type KeyOf<Input extends KeyInput> = Input extends string
   ? Input
   : Input extends null | undefined
@@ -17,7 +17,7 @@ export type KeyText<Key> = Key extends KeyInput ? NonNullable<KeyOf<Key>> : stri
 
 export interface RecordInfo<Key = string | null> {
   readonly key: Key;
-  /** Ms since 1970 UTC. */
+  /** The event time, in ms since 1970 UTC. */
   readonly timestamp: number;
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
 }
@@ -26,7 +26,7 @@ export type Handler<Value, Key, Result> = (value: Value, record: RecordInfo<Key>
 
 type Awaitable<Result> = Result | PromiseLike<Result>;
 
-/** It is not called for a missing key or value. */
+/** Turns the bytes of a key or value into data. It is not called for a missing key or value. */
 interface Deserializer<Data> {
   deserialize(bytes: Buffer | null): Awaitable<Data>;
   /** The test driver writes its records with this. */
@@ -40,11 +40,11 @@ export interface StateSerializer<Value> {
 }
 
 export interface SourceOptions<Value> {
-  /** Default: UTF-8 text. */
+  /** The deserializer for keys. Default: UTF-8 text. */
   readonly key?: Deserializer<KeyInput>;
-  /** Default: JSON. The type is not checked. */
+  /** The deserializer for values. Default: JSON, whose type is not checked. */
   readonly value?: Deserializer<Value | null>;
-  /** As the step `storedAs`. Default: instances of classes are stored as the bytes of their records, if `value` is synchronous. */
+  /** Works as the step `storedAs`. Default: class instances are stored as record bytes, if `value` is synchronous. */
   readonly storedAs?: StateSerializer<Value>;
   /** When the event happened, in ms since 1970 UTC. Default: the record's timestamp. */
   readonly timestamp?: (value: Value) => number | Date;
@@ -60,47 +60,50 @@ export interface StreamOptions<Value> extends SourceOptions<Value> {
 }
 
 export interface TableOptions<Value> extends SourceOptions<Value> {
-  /** Of its store. Default: the topic's name. */
+  /** The name of the table's store. Default: the topic's name. */
   readonly name?: string;
 }
 
 export type GlobalTableOptions<Value> = Omit<TableOptions<Value>, 'timestamp' | 'repartition'>;
 
-/** A defined topic says itself how it is read and written. */
+/** The options for a topic from `defineTopic`, which has its own serializers. */
 export type WithoutSerializers<Options> = Omit<Options, 'key' | 'value'>;
 
 /** A defined topic that accepts these keys and values. */
 type Accepting<Key, Value> = Topic<unknown, unknown, Key, Value>;
 
-/** `Deleted` is what functions get for a table's deleted row. */
+/** How `to` writes records. `Deleted` is the value that the functions get for a table's deleted row. */
 export interface SinkOptions<Value, Key, Deleted = null> {
-  /** Default: UTF-8 text. */
+  /** The serializer for keys. Default: UTF-8 text. */
   readonly key?: {
     readonly serialize: (key: NonNullable<Key>) => Awaitable<Uint8Array | string | null>;
   };
-  /** Default: bytes as they are, and else JSON, with sets as arrays, maps as objects and bigints as text. Null is always a tombstone. */
+  /**
+   * The serializer for values. Default: bytes as they are, and else JSON, with sets as arrays, maps
+   * as objects and bigints as text. Null is always a tombstone.
+   */
   readonly value?: {
     readonly serialize: (value: NonNullable<Value>) => Awaitable<Uint8Array | string | null>;
   };
-  /** They replace the record's own. */
+  /** Headers that replace the record's own. */
   readonly headers?: RecordHeaders | Handler<Value | Deleted, Key, RecordHeaders>;
-  /** In ms since 1970 UTC. Default: the record's own. */
+  /** Returns the output's timestamp, in ms since 1970 UTC. Default: the record's own. */
   readonly timestamp?: Handler<Value | Deleted, Key, number | Date>;
 }
 
 export interface AsyncOptions {
-  /** Calls at a time in an instance, up to 10,000. Default: 16. */
+  /** The maximum number of concurrent calls in an instance, up to 10,000. Default: 16. */
   readonly concurrency?: number;
   /** An attempt that takes longer fails with a `TimeoutError`; 1 ms to 1 d. Default: no limit. */
   readonly timeout?: Duration;
-  /** Only the last failure follows `onError`. Default: one attempt. */
+  /** How a failed call is retried. `onError` applies only to the last failure. Default: one attempt. */
   readonly retry?: RetryOptions;
 }
 
 export interface AsyncCall {
-  /** It is aborted when the result does not count any more: at the timeout, or when the instance has given the record up. */
+  /** Aborted when the result is no longer needed: at the timeout, or when the instance gives the record up. */
   readonly signal: AbortSignal;
-  /** It counts from 1. */
+  /** The number of this attempt, starting at 1. */
   readonly attempt: number;
 }
 
@@ -113,24 +116,24 @@ type SameKeys<Left, Right> = [NonNullable<Left>] extends [Right]
 
 /** The forms of a stream's `join` and `leftJoin`. */
 interface Join<Value, Key extends string | null, Missing, ResultKey extends string | null> {
-  /** With the table's row for the key. `name`: of the repartition topic, if several joins with this table need one. */
+  /** Joins with the table's row for the key. `name` names the repartition topic, if several such joins need one. */
   <Row, RowKey extends string, Result>(
     table: Table<Row, RowKey> & SameKeys<Key, RowKey>,
     join: (value: Value, row: Row | Missing) => Result,
     options?: { readonly name?: string },
   ): Stream<Result, ResultKey>;
-  /** With the global table's current row for the record's key. */
+  /** Joins each record with the global table's current row for the record's key. */
   <Row, RowKey extends string, Result>(
     table: GlobalTable<Row, RowKey> & SameKeys<Key, RowKey>,
     join: (value: Value, row: Row | Missing) => Result,
   ): Stream<Result, ResultKey>;
-  /** With the global table's current row for any key. The result keeps the record's key. */
+  /** Joins each record with the global table's current row for `key`. The result keeps the record's key. */
   <Row, RowKey extends string, Result>(
     table: GlobalTable<Row, RowKey>,
     key: Handler<Value, Key, NoInfer<RowKey> | Exclude<KeyInput, string>>,
     join: (value: Value, row: Row | Missing) => Result,
   ): Stream<Result, Key>;
-  /** With each record of the other stream that has the same key, and is close in time. */
+  /** Joins each record with the other stream's records that have the same key and fall within the window. */
   <Other, OtherKey extends string | null, Result>(
     name: string,
     other: Stream<Other, OtherKey> & SameKeys<Key, OtherKey>,
@@ -139,10 +142,13 @@ interface Join<Value, Key extends string | null, Missing, ResultKey extends stri
   ): Stream<Result, ResultKey>;
 }
 
-/** Events. Several steps can follow one stream; each gets all its records. */
+/** A stream of events. Several steps can follow one stream; each gets all its records. */
 export interface Stream<out Value, out Key extends string | null = string | null> {
   map<Result>(map: Handler<Value, Key, Result>): Stream<Result, Key>;
-  /** An instance runs up to `concurrency` calls at a time (default: 16), and one for each key of a partition. The order stays. */
+  /**
+   * Maps records asynchronously, and keeps their order. An instance runs up to `concurrency` calls
+   * at a time (default: 16), but only one for each key of a partition.
+   */
   mapAsync<Result>(
     map: (value: Value, record: RecordInfo<Key> & AsyncCall) => PromiseLike<Result>,
     options?: AsyncOptions,
@@ -198,7 +204,7 @@ export interface Stream<out Value, out Key extends string | null = string | null
   to(topic: string, options?: SinkOptions<Value, Key, never>): void;
 }
 
-/** A row for each key. Functions can run again for each lookup, so they get only the row and its key. */
+/** A table with one row per key. Its functions can run again at each lookup, so they get only the row and its key. */
 export interface Table<out Value, out Key extends string = string> {
   map<Result>(
     map: (value: Value, row: { readonly key: Key }) => Result,
@@ -207,7 +213,7 @@ export interface Table<out Value, out Key extends string = string> {
   readonly join: TableJoin<Value, Key, never>;
   readonly leftJoin: TableJoin<Value, Key, undefined>;
   readonly outerJoin: TableJoin<Value | undefined, Key, undefined>;
-  /** Every change; null: the row is deleted. */
+  /** Returns the stream of the table's changes. A null value means that the row was deleted. */
   toStream(): Stream<Value | null, Key>;
   /** A deleted row is written as null, so the definition must allow tombstones. */
   to(
@@ -228,7 +234,7 @@ export interface Table<out Value, out Key extends string = string> {
 export interface GlobalTable<Value, Key extends string = string> extends Queryable<
   KeyValueStore<Value, Key>
 > {
-  /** Only for the compiler. */
+  /** Carries the key and value types for the compiler. It does not exist at run time. */
   readonly globalRowType: readonly [Key, Value];
 }
 
@@ -242,7 +248,7 @@ export type StoredTable<Value, Key extends string = string> = Table<Value, Key> 
 
 export interface Aggregator<Value, Key, Sum> {
   readonly initial: () => Sum;
-  /** It may change `sum`, and must return it. */
+  /** Adds a value to the aggregate `sum`, and returns the result. It may change `sum` in place. */
   readonly add: (sum: Sum, value: Value, record: RecordInfo<Key>) => Sum;
   readonly storedAs?: StateSerializer<NoInfer<Sum>>;
 }
@@ -250,7 +256,7 @@ export interface Aggregator<Value, Key, Sum> {
 export interface Grouped<Value, Key extends string> {
   count(name: string): StoredTable<number, Key>;
   reduce(name: string, reduce: (sum: Value, value: Value) => Value): StoredTable<Value, Key>;
-  /** A sum of null deletes the row. */
+  /** Aggregates the values of each key into a table. An aggregate of null deletes the row. */
   aggregate<Sum>(
     name: string,
     aggregator: Aggregator<Value, Key, Sum>,
@@ -278,7 +284,7 @@ export interface GroupedInSessions<Value, Key extends string> extends Omit<
 
 export interface Windowed<Value, Key = string> {
   readonly key: Key;
-  /** Ms since 1970 UTC. */
+  /** The start of the window, in ms since 1970 UTC. */
   readonly start: number;
   /** The first ms after the window; of a session, the last timestamp in it. */
   readonly end: number;
@@ -295,9 +301,9 @@ export interface KeyedProcessor<Value, Key, State, Result> {
   readonly onTimer?: (step: KeyedStep<Key, State, Result>) => void;
 }
 
-/** Valid during one call. `timestamp` is that of the record or the timer. */
+/** The context of one `onRecord` or `onTimer` call, valid only during it. `timestamp` is the record's or timer's. */
 export interface KeyedStep<Key, State, Result> extends RecordInfo<Key> {
-  /** Stored when the call returns; undefined: none. */
+  /** The key's state, which is stored when the call returns. Undefined means that it has none. */
   state: State | undefined;
   emit(value: Result): void;
   /** Calls `onTimer` when all partitions have reached this time. A key has one timer for each time. */
@@ -305,10 +311,10 @@ export interface KeyedStep<Key, State, Result> extends RecordInfo<Key> {
   clearTimer(timeMs: number): void;
 }
 
-/** What `app.store` takes. */
+/** A step whose store can be queried with `app.store`. */
 export interface Queryable<Store> {
   readonly storeName: string;
-  /** Only for the compiler. */
+  /** Carries the store's type for the compiler. It does not exist at run time. */
   readonly storeType?: Store;
 }
 
@@ -326,24 +332,24 @@ export interface KeyBounds {
   readonly prefix?: string;
 }
 
-/** In ms since 1970 UTC. `from` is included, and `to` is not. */
+/** A time range in ms since 1970 UTC. `from` is included, and `to` is not. */
 export interface TimeBounds {
   readonly from?: number | Date;
   readonly to?: number | Date;
 }
 
-/** Committed state. */
+/** Read access to the committed state of a store. */
 export interface KeyValueStore<Value, Key = string> {
   /** Rejects with NOT_LEADER_OR_FOLLOWER if this instance does not have the key, or is still restoring it. */
   get(key: Key): Promise<Value | undefined>;
-  /** Those of this instance, partition by partition. */
+  /** Yields all entries that this instance has, partition by partition. */
   entries(): AsyncIterable<readonly [key: Key, value: Value]>;
   /** The entries of this instance in a range, in the order of their keys. */
   range(keys: KeyBounds): AsyncIterable<readonly [key: Key, value: Value]>;
   locate(key: Key): Promise<KeyLocation>;
 }
 
-/** It has the open windows, and the closed ones for their `retention`. It rejects as a `KeyValueStore` does. */
+/** Read access to open windows, and to closed ones for their `retention`. It rejects as a `KeyValueStore` does. */
 export interface WindowStore<Value, Key = string> {
   /** The windows that a record with this timestamp would belong to. Default: now. */
   get(key: Key, time?: number | Date): Promise<Windowed<Value, Key>[]>;

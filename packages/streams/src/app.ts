@@ -60,7 +60,7 @@ export class StreamsApp {
     });
   }
 
-  /** For the test driver. Applications only get the type of this class, so they cannot call it. */
+  /** Gives the test driver an application's graph. Users get only this class's type, so they cannot call it. */
   static graphOf(app: StreamsApp): Graph {
     if (!(app instanceof StreamsApp))
       throw invalid('the application', 'the result of streams(…)', app);

@@ -11,9 +11,9 @@ import { fieldOf } from './output-format.ts';
 import { Serialized, hasInstances, isThenable } from './values.ts';
 
 export type Codec =
-  /** It is used for every value. */
+  /** A serializer from `storedAs`, which is used for every value. */
   | { readonly kind: 'storedAs'; readonly serializer: StateSerializer<unknown> }
-  /** The values are as a source has read them. Those with instances of classes are kept as the bytes of their records. */
+  /** The source's own serializer. Values that contain class instances are stored as the bytes of their records. */
   | {
       readonly kind: 'source';
       readonly serializer: NonNullable<SourceOptions<unknown>['value']>;
@@ -21,7 +21,7 @@ export type Codec =
     }
   | undefined;
 
-/** No record is to blame, so the application stops whatever its policy for errors. */
+/** A store's serializer is missing or unsuitable. No record is at fault, so `onError` does not apply. */
 export class CodecError extends TypeError {}
 
 const sourceBytes = new WeakMap<object, Buffer>();
@@ -59,13 +59,13 @@ export function unpack(codec: Codec, stored: unknown): unknown {
 
 type Carried = { readonly value: unknown; readonly read?: Readings | undefined };
 
-/** What the event's record holds, if a definition has converted that into the event's value. Otherwise it is the value. */
+/** Returns the event's value as it was before the topic's schema transformed it, or else the value itself. */
 export function unconverted({ value, read }: Carried): unknown {
   const reading = readingOf(value) ?? read?.value;
   return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
 }
 
-/** Like `pack`, but a converted number or string is also kept as its record has it. */
+/** Like `pack`, but also stores a number or string as it was before the topic's schema transformed it. */
 export function packEvent(codec: Codec, event: Carried): unknown {
   const { value } = event;
   const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;
@@ -73,7 +73,7 @@ export function packEvent(codec: Codec, event: Carried): unknown {
   return new Serialized(Buffer.from(JSON.stringify(unconverted(event))).toString('base64'));
 }
 
-/** What a definition has changed in a value that `unpack` has made of `stored`. */
+/** Returns the schema transforms that were applied when `unpack` turned `stored` into `value`. */
 export function readingsIn(codec: Codec, stored: unknown, value: unknown): Readings | undefined {
   if (typeof value === 'object') return readingOf(value) && { value: readingOf(value) };
   if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof Serialized)) return undefined;
@@ -83,7 +83,7 @@ export function readingsIn(codec: Codec, stored: unknown, value: unknown): Readi
 
 function immediate(result: unknown): unknown {
   if (!isThenable(result)) return result;
-  // The error below stands for its outcome.
+  // Ignore the promise's rejection, because the error below is reported instead.
   result.then(undefined, () => undefined);
   throw new CodecError(
     'the serializer of a store or repartition topic returned a promise; give storedAs a synchronous one',

@@ -1,7 +1,9 @@
 /**
- * Tells a constant from a copy. If an order of 500 euros is read and 500 is written, the number alone does not say whether
- * it is the amount in euros or a fee in cents. Only in that doubt, the steps run once more on the same record, with its
- * converted fields wrapped in objects. These compute like the fields, but can be recognized in the result.
+ * Decides whether an output field is a constant, or a copy of a field that the input's schema has
+ * transformed. If an order of 500 euros is read and 500 is written, that may be the amount in euros
+ * or a fee in cents. Only in such a case, the steps run again on the same record, with its
+ * transformed fields wrapped in objects. These compute like the fields, but can be recognized in
+ * the result.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { memberOf, readingOf } from '@relevo/client/internal';
@@ -12,23 +14,23 @@ import { isPlain } from './values.ts';
 
 type Step = (value: unknown) => unknown;
 
-/** The steps that have made a value of the one that was read. */
+/** Records the steps that turned the input record's value into `result`, so that they can be run again. */
 interface Derivation extends Readings {
   readonly result?: unknown;
   readonly steps?: readonly Step[];
 }
 
-/** The event after a synchronous step. */
+/** Applies a synchronous step to the event's value, and returns the new event. */
 export const mapped = (event: Event, step: Step): Event => derived(event, step, step(event.value));
 
-/** The same for a step that has run already, with this result. */
+/** Like `mapped`, for a step that has already run and returned `result`. */
 export function derived(event: Event, step: Step, result: unknown): Event {
   const next = remade(event, result);
   const read: Derivation | undefined = event.read;
   const reading = read?.value;
   if (!read || !reading?.keepsType || readingOf(result)) return next;
   const isContinued = read.steps !== undefined && isDeepStrictEqual(event.value, read.result);
-  // A step that cannot be repeated lies in between.
+  // An unrecorded step has changed the value, so the steps cannot be run again.
   if (!isContinued && !isDeepStrictEqual(event.value, reading.output)) return next;
   const steps = isContinued ? [...read.steps, step] : [step];
   const isConstant: Readings['isConstant'] = (value, path) =>
@@ -49,7 +51,7 @@ function staysTheSame(
       mayHideCopy = true;
       return field;
     };
-    // The next whole number leaves a tariff's comparison alone, and shows in a limit, a product or a rounding.
+    // An integer computes as n + 1, which passes thresholds but shows in clamps and arithmetic.
     return Object.defineProperties(Object(field), {
       [Symbol.toPrimitive]: {
         value: Number.isSafeInteger(field) ? () => Number(field) + 1 : unwrap,
@@ -60,15 +62,15 @@ function staysTheSame(
   };
   const run = (start: unknown): unknown => steps.reduce((value, step) => step(value), start);
   try {
-    // A bare number needs no wrapper. A limit that it has just reached shows on one side only.
+    // For a bare number, try both neighbours: a clamp at exactly its value shows on one side only.
     if (typeof output === 'number' && typeof result === 'number')
       return [output - 1, output + 1].every((other) => other !== output && run(other) === result);
     const again = run(wrapped(output, input, wrap));
     const [first, second] = [result, again].map((value) => path.reduce(memberOf, value));
-    // A wrapper in the result differs from the field that it stands for.
+    // If the field was copied, the second result holds its wrapper, and so differs from the first.
     return !mayHideCopy && isDeepStrictEqual(first, second);
   } catch {
-    // Classes, and steps that check types, do not work with wrappers. The caller then reports the doubt.
+    // Wrappers break classes, and steps that check types. The caller then reports the ambiguity.
     return false;
   }
 }

@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import { copyReading } from '@relevo/client/internal';
 import { isPlain } from './values.ts';
 
-/** Instances of other classes than Array, Map, Set and Date stay shared; `structuredClone` would drop their methods. */
+/** Deep-copies plain objects, arrays, Maps, Sets and Dates. Other instances stay shared, to keep their methods. */
 export function copyOf(value: unknown, copies?: Map<object, unknown>): unknown {
   if (typeof value !== 'object' || value === null) return value;
   copies ??= new Map();

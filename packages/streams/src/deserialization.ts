@@ -42,7 +42,7 @@ export class PartitionDeserializer {
   readonly #serializers: Serializers;
   readonly #task: TaskContext;
   readonly #warn: Warn;
-  /** By offset: what gives the outcome of an asynchronous call, once that has ended. */
+  /** The asynchronous calls by offset. Once a call ends, its entry is a function that returns or throws. */
   readonly #calls = new Map<number, (() => Fields) | undefined>();
 
   constructor(serializers: Serializers, task: TaskContext, warn: Warn) {
@@ -51,7 +51,7 @@ export class PartitionDeserializer {
     this.#warn = warn;
   }
 
-  /** Throws what a serializer throws. After `pending`, the task is woken, and must ask for the same record again. */
+  /** Deserializes a record, or throws. After `pending`, the task is woken and must ask for the same record again. */
   fieldsOf(record: RecordBytes): Fields | 'pending' {
     const { offset } = record;
     if (this.#calls.size > 0 && this.#calls.has(offset)) {

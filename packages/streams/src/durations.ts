@@ -12,7 +12,7 @@ const UNITS = [
   ['s', 1_000],
 ] as const;
 
-/** Throws INVALID_ARGUMENT. */
+/** Converts a duration to milliseconds. Throws INVALID_ARGUMENT if it is malformed or out of range. */
 export function msOf(
   name: string,
   duration: Duration,
@@ -28,7 +28,7 @@ export function msOf(
   );
 }
 
-/** Exact, and the same for equal durations: stored topologies are compared by it. */
+/** Formats a duration exactly and canonically, because stored topologies are compared by this text. */
 export function durationText(ms: number): string {
   const [unit, unitMs] = UNITS.find(([, size]) => ms > 0 && ms % size === 0) ?? ['ms', 1];
   return `${ms / unitMs}${unit}`;

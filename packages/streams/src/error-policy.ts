@@ -12,7 +12,7 @@ const ERROR_LENGTH_MAX = 2_000;
 export class Failure {
   /** The message of the cause. */
   readonly error: string;
-  /** The same, with the step and the record. */
+  /** The error's message, with the step and the record that failed. */
   readonly why: string;
   readonly #record: FailedRecord;
   readonly #cause: unknown;

@@ -6,9 +6,9 @@
 import { emitWarning } from '@relevo/client/internal';
 import type { Settings } from './options.ts';
 
-/** The keys of a map can have any number of different names. */
+/** How many sets of property names are remembered. Keys that are used as maps could have any number of them. */
 const ORDERS_MAX = 1_000;
-/** For each application: the first order of each set of names. */
+/** For each application, the order in which each set of property names was first seen. */
 const applications = new WeakMap<Settings, Map<string, string> | 'warned'>();
 
 export function checkKeyOrder(settings: Settings, key: string): void {

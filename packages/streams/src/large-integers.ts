@@ -6,7 +6,7 @@ import { outputOf } from './output-format.ts';
 
 const LARGE_DIGITS_MIN = 16;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Node 20's JSON functions have no access to a number's text, so it passes them as a string that begins with this. */
+/** Node 20's JSON functions cannot see a number's text, so a large integer passes as a string with this prefix. */
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, 'g');
 
@@ -47,7 +47,7 @@ function parseWithBigints(json: string): unknown {
 const isLarge = (token: string): boolean =>
   /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token));
 
-/** Each record is searched. It reads each candidate from its end, and so skips most characters. */
+/** Whether the text has 16 digits in a row. It runs for each record, so it scans runs backwards and skips ahead. */
 function hasManyDigits(text: string): boolean {
   let digits = 0;
   for (let at = LARGE_DIGITS_MIN - 1; at < text.length && digits < LARGE_DIGITS_MIN;) {

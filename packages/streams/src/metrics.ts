@@ -4,18 +4,18 @@ import type { PartitionTime } from '@relevo/domain/stream-times';
 
 /** What this instance has committed since it started. */
 export class Counters {
-  /** From input topics. */
+  /** The records that were read from input topics. */
   recordsRead = 0;
-  /** To all but internal topics. */
+  /** The records that were written, except to internal topics. */
   recordsWritten = 0;
   recordsLate = 0;
-  /** Skipped, or written as dead letters. */
+  /** The records that failed, and were skipped or written as dead letters. */
   recordsFailed = 0;
-  /** Left out by a step that needs a key. */
+  /** The records that a step dropped because it needs a key. */
   recordsWithoutKey = 0;
   /** Offsets that were skipped because their records had been deleted. */
   recordsExpired = 0;
-  /** A join found no row or partner for them. */
+  /** The records for which a join found no row or partner. */
   recordsUnmatched = 0;
   recordsRestored = 0;
   commits = 0;

@@ -8,10 +8,10 @@ export type ErrorPolicy = 'stop' | 'skip' | { readonly deadLetterTopic: string }
 
 /** What a step got when it failed. If a record cannot be deserialized, `value` is its bytes. */
 export interface FailedRecord extends RecordInfo {
-  /** The name of its store, or else its kind: `read`, `map`, `mapAsync`, `write`, … */
+  /** The name of the step's store, or else the step's kind: `read`, `map`, `mapAsync`, `write`, … */
   readonly step: string;
   readonly value: unknown;
-  /** Where the input record is. That is not known after a repartition topic, an aggregation or a timer. */
+  /** The input record's topic. It is unknown after a repartition topic, an aggregation or a timer. */
   readonly topic: string | undefined;
   readonly partition: number | undefined;
   readonly offset: number | undefined;
@@ -20,17 +20,17 @@ export interface FailedRecord extends RecordInfo {
 export interface StreamsOptions {
   /** Instances with the same id share the work. It names their group, and begins the names of internal topics. */
   readonly id: string;
-  /** For a record that cannot be decoded or written, or makes a function throw. Default: stop. */
+  /** What to do with a record that cannot be decoded or written, or that makes a function throw. Default: stop. */
   readonly onError?: ErrorPolicy | ((error: unknown, record: FailedRecord) => ErrorPolicy);
   /** The topics that a function in `onError` can choose from. They are created at the start. */
   readonly deadLetterTopics?: readonly string[];
-  /** For records that were deleted before they were read, if their topic feeds a store. Default: stop. */
+  /** What to do if records of a topic that feeds a store were deleted before they were read. Default: stop. */
   readonly onExpired?: 'stop' | 'skip';
-  /** Goes on after a failover or restore that was not one moment. The error at the start gives the value. */
+  /** Continues after a failover or restore that left the topics inconsistent. The startup error gives the value. */
   readonly acceptFork?: string;
   /** With `memory`, each start reads the whole changelog. Default: disk, or memory where LevelDB cannot be loaded. */
   readonly state?: 'disk' | 'memory';
-  /** Instances can share it. Default: `relevo-state` in the working directory. */
+  /** The folder for local state. Instances can share it. Default: `relevo-state` in the working directory. */
   readonly stateDir?: string;
   /** Results become visible this often, 1 ms to 1 h. Default: 100 ms. */
   readonly commitInterval?: Duration;
@@ -66,7 +66,7 @@ export interface Settings extends Required<
     | 'lateness'
   >
 > {
-  /** Whether the user has asked for the disk, so that memory is no substitute. */
+  /** Whether the user has set `state: 'disk'`, which forbids falling back to memory. */
   readonly needsDisk: boolean;
   readonly deadLetterTopics: readonly string[];
   readonly commitIntervalMs: number;
@@ -95,7 +95,7 @@ const NAMES: NamesOf<StreamsOptions> = {
 export const isErrorPolicy = (policy: ErrorPolicy): boolean =>
   policy === 'stop' || policy === 'skip' || typeof policy?.deadLetterTopic === 'string';
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates the options and fills in the defaults. Throws INVALID_ARGUMENT. */
 export function settingsOf(options: StreamsOptions): Settings {
   checkNames('stream application', options, NAMES);
   const { id, onError = 'stop', idle = '10s', address = '' } = options;

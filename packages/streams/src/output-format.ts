@@ -11,7 +11,7 @@ import { isAvroRecord, isJson, isPlain } from './values.ts';
 /** Throws if JSON would lose a part of the value. A bigint becomes a string that begins with `bigintPrefix`. */
 export function outputOf(value: unknown, bigintPrefix: string = ''): string | Uint8Array {
   if (isJson(value)) return JSON.stringify(value);
-  // The copy is safe from changes until the commit.
+  // Bytes are copied, because user code could change them before the commit.
   return (
     bytesOf(value)?.slice() ??
     JSON.stringify(value, function (this: Record<string, unknown>, name: string, item: unknown) {
@@ -21,7 +21,7 @@ export function outputOf(value: unknown, bigintPrefix: string = ''): string | Ui
   );
 }
 
-/** A dead letter must also take the value that an output has refused. That becomes text for people. */
+/** Serializes a dead letter's value. A value that JSON cannot hold is written as readable text instead. */
 export function deadLetterValue(value: unknown): string | Uint8Array {
   try {
     return outputOf(value);
@@ -43,14 +43,14 @@ function bytesOf(value: unknown): Uint8Array | undefined {
     : undefined;
 }
 
-/** It gets the result of `toJSON`; `this[name]` is the original. */
+/** The replacer for `JSON.stringify`. `value` is the result of `toJSON`, and `this[name]` is the original. */
 function replace(this: Record<string, unknown>, name: string, value: unknown): unknown {
   if (typeof value === 'object' && value !== null) return replaceObject(name, value);
   const isLost =
     typeof value === 'symbol' ||
     (typeof value === 'number' && !Number.isFinite(value)) ||
     (value === null && types.isDate(this[name])) ||
-    // In an instance of a class, a function is a method.
+    // A function in a class instance is a method, so omitting it loses no data.
     (typeof value === 'function' && (isPlain(this) || Array.isArray(this)));
   if (isLost) throw notJson(name, this[name]);
   return value;

@@ -16,7 +16,7 @@ export interface StoreHost {
   wallMs(): number;
   /** The partitions of the stage that this instance has, also those that it is restoring. */
   partitionsOf(stage: Stage): readonly number[];
-  /** Undefined: the partition is elsewhere, or not restored yet. */
+  /** Returns a partition's local store, or undefined if another instance has it or it is not restored yet. */
   currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined;
   globalStore(name: string): GlobalStore;
   locate(stage: Stage, partition: number): Promise<KeyLocation>;
@@ -28,7 +28,7 @@ export interface OpenStore {
   <Value = unknown>(name: string): KeyValueStore<Value>;
 }
 
-/** `host` rejects if the application does not run. */
+/** Creates the function behind `app.store`. `host` rejects if the application is not running. */
 export const storesOf =
   (graph: Graph, host: () => Promise<StoreHost>): OpenStore =>
   (wanted: Queryable<unknown> | string) => {

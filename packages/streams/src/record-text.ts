@@ -7,7 +7,7 @@ export function jsonTextOf(bytes: Buffer): string {
   return text[0] === '\ufeff' ? text.slice(1) : text;
 }
 
-/** Different bytes must not become the same text. */
+/** Decodes UTF-8. Throws for invalid bytes, because different bytes must not become the same text. */
 export function textOf(bytes: Buffer, option: string): string {
   const text = bytes.toString();
   if (!text.includes('\ufffd') || isUtf8(bytes)) return text;

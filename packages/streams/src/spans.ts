@@ -31,12 +31,12 @@ export class Spans {
     return (work) => this.#runIn(open, work);
   }
 
-  /** The result of a timer begins a new trace. */
+  /** Adds tracing to an output record. Without a current span, as for a timer's result, it starts a new trace. */
   traced(record: PreparedRecord): PreparedRecord {
     return this.#current?.span.prepared(record) ?? this.#tracing.preparedAsRoot(record);
   }
 
-  /** A record that cannot be deserialized has no span yet. */
+  /** Marks the current span as failed. A record that could not be deserialized gets a span here. */
   failed(record: TracedRecord | undefined, error: unknown): void {
     if (this.#current !== undefined) this.#current.span.fail(error);
     else if (record !== undefined) this.process(record, () => this.failed(record, error));

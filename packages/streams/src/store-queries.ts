@@ -71,7 +71,7 @@ export class RowQueries extends Queries<RowLayout> implements KeyValueStore<unkn
     let before = afterPrefix(base + prefix);
     if (to !== undefined && (before === undefined || base + to < before)) before = base + to;
     if (before !== undefined && before <= after) return;
-    // A scan leaves out its lower limit.
+    // Read the lower bound separately, because a scan excludes it.
     const first = read(partitions.store(partition), after);
     if (first !== undefined) yield [after.slice(base.length), unpack(codec, first)];
     const range = before === undefined ? { after } : { after, before };
@@ -115,7 +115,7 @@ export class WindowQueries extends Queries<WindowLayout> implements WindowStore<
       for await (const window of this.#scan(partitions, partition, period, key))
         if (window.key === key) found.push(window);
     }
-    // A window that closes meanwhile is found twice.
+    // Remove duplicates: a window that closes during the scan is found twice.
     return [...new Map(found.map((window) => [window.start, window])).values()]
       .filter((window) => this.#overlaps(window, period))
       .sort((a, b) => a.start - b.start)

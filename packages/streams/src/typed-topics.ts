@@ -21,10 +21,10 @@ import { decode, encode, keyText } from './values.ts';
 
 export const nameOf = (topic: string | Topic): string => (isTopic(topic) ? topic.name : topic);
 
-/** Only then is the partition of a record that of its key's text. */
+/** Whether the topic's keys are plain strings. Only then does hashing a key's text give its partition. */
 export const hasTextKeys = ({ key }: Topic): boolean => key.serializer === serializers.string;
 
-/** Throws `SchemaPending`, or why the record is invalid. The test driver has no registry. */
+/** Decodes a record. Throws `SchemaPending`, or why the record is invalid. The test driver has no registry. */
 export function decodeFields(
   topic: Topic,
   record: RecordBytes,

@@ -14,14 +14,14 @@ import { stringify, unflatten } from 'devalue';
 
 export const VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
 const KEY_LENGTH_MAX = 1024 * 1024;
-/** Deeper values may have a cycle, which devalue can store. */
+/** The deepest value that is stored as JSON. A deeper one may have a cycle, which the library devalue can store. */
 const JSON_DEPTH_MAX = 50;
 /** The last time that a Date can hold. */
 export const TIME_MAX_MS = 8.64e15;
 const STORABLE_TAG =
   / (Date|RegExp|URL|URLSearchParams|ArrayBuffer|Number|String|Boolean|BigInt|Temporal\.\w+)]/;
 
-/** What a serializer of the user has made of a value. */
+/** Wraps the bytes that a user's serializer has produced for a value. */
 export class Serialized {
   readonly base64: string;
 
@@ -33,7 +33,7 @@ export class Serialized {
 const REDUCERS = {
   Buffer: (value: unknown): string[] | false =>
     Buffer.isBuffer(value) && [value.toString('base64')],
-  // This is devalue's own form, which would otherwise hold all the memory that the array is a view of.
+  // Copy the bytes, because devalue would store the whole buffer that the array is a view of.
   Uint8Array: (value: unknown): ArrayBufferLike | false =>
     types.isUint8Array(value) && value.slice().buffer,
   Serialized: (value: unknown): string[] | false => value instanceof Serialized && [value.base64],
@@ -57,7 +57,7 @@ export function encode(value: unknown): string {
 export const decode = (text: string): unknown =>
   text === 'null' ? null : text[0] === '!' ? richValue(text.slice(1)) : JSON.parse(text);
 
-/** Also true of the plain objects of another realm, as in Jest. */
+/** Whether the value is a plain object, including one from another realm, as in Jest. */
 export function isPlain(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
@@ -137,7 +137,7 @@ function richText(value: unknown): string {
   }
 }
 
-/** A property that is undefined counts as missing. */
+/** Whether JSON can hold the value without loss. A property that is undefined counts as missing. */
 export function isJson(value: unknown, depth = 0): boolean {
   if (typeof value === 'number') return Number.isFinite(value);
   if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean';

@@ -18,7 +18,7 @@ export interface WindowOptions extends LatenessOptions {
 }
 
 interface AnyWindow {
-  /** Part of the stored topology. */
+  /** Describes the window, such as `tumbling 1m`. It is part of the stored topology. */
   readonly label: string;
   readonly graceMs: number;
   readonly lateTopic: string | undefined;

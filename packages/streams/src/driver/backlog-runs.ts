@@ -47,7 +47,7 @@ export async function compareWithBacklog(
   }
 }
 
-/** Equal counts of late records do not clear the rule: a record may have missed only some of its hopping windows. */
+/** Advice on `lateness`. It is given even for equal late counts, as a record may miss only some hopping windows. */
 function latenessAdvice(live: Simulation, other: Simulation): string {
   const { settings, steps } = live.plan.graph;
   const isRepeatable = settings.lateness === 'plain' && settings.idleMs === Infinity;

@@ -4,7 +4,7 @@ import type { LoggedRecord } from './memory-topics.ts';
 import type { Simulation } from './simulation.ts';
 
 const SHOWN_LENGTH_MAX = 500;
-/** No encoded value is this text. */
+/** The placeholder for a deleted entry. No encoded value equals this text. */
 const DELETED = 'no value';
 
 export class Comparison {
@@ -78,7 +78,7 @@ const shown = (record: LoggedRecord | undefined): string =>
     ? `${cut(String(record.value))} (key ${cut(String(record.key))}, timestamp ${record.timestamp})`
     : 'no record';
 
-/** The order is not compared: steps that write to the same topic can overtake each other. */
+/** Returns the first record that `others` lacks. Order is ignored, as steps with one output topic can interleave. */
 function firstNotIn(
   records: readonly LoggedRecord[],
   others: readonly LoggedRecord[],

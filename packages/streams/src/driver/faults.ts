@@ -40,7 +40,7 @@ export class Faults {
     return this.#total < 2;
   }
 
-  /** From 0, below `count`. */
+  /** Returns a pseudo-random integer from 0 to `count - 1`. */
   below(count: number): number {
     return (
       createHash('sha256')
@@ -50,7 +50,7 @@ export class Faults {
     );
   }
 
-  /** The fault at a checkpoint. The first ones have many, so that short tests see some; later ones fewer, as each costs a restore. */
+  /** Picks a checkpoint's fault. Faults start frequent, for short tests, and get rarer, as each costs a restore. */
   next(): Fault | undefined {
     const fault =
       FAULTS[this.isOpening ? this.#total : this.below(FAULTS.length + 1 + (this.#total >> 2))];

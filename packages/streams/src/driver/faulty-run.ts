@@ -16,7 +16,7 @@ export class FaultyRun {
     this.#seed = faults.seed;
   }
 
-  /** Call it after the clean run has done the same. */
+  /** Advances the run with faults and compares it. Call it after the clean run has advanced equally. */
   async run(elapsedMs: number): Promise<void> {
     try {
       await this.simulation.run(elapsedMs);

@@ -8,7 +8,7 @@ import { MemoryTopic } from './memory-topics.ts';
 export class GlobalTables {
   readonly #tables = new Map<string, { store: GlobalStore; topic: MemoryTopic; applied: number }>();
 
-  /** Adds the topics that `topics` lacks. */
+  /** Creates a store for each global table, and adds the table's topic to `topics` if it is missing. */
   constructor(
     { graph, globalPartitions }: Plan,
     topics: Map<string, MemoryTopic>,

@@ -22,7 +22,7 @@ export interface MemoryPartition {
 }
 
 export class MemoryTopic {
-  /** Of all partitions, in the order of writing. */
+  /** The records of all partitions, in the order in which they were written. */
   readonly records: LoggedRecord[] = [];
   readonly partitions: readonly MemoryPartition[];
   #keyless = 0;
@@ -45,7 +45,7 @@ export class MemoryTopic {
     return offset;
   }
 
-  /** Returns the offset. */
+  /** Appends the record to its partition, and returns its offset. */
   append({ key, value, headers, timestamp, ...given }: PreparedRecord): number {
     const count = this.partitions.length;
     const partition =

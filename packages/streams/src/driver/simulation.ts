@@ -24,7 +24,7 @@ import { MemorySource, MemoryTopic } from './memory-topics.ts';
 interface Slot {
   readonly stageIndex: number;
   readonly partition: number;
-  /** Of the instance that has the task, and of one that had it earlier. */
+  /** The local stores of the task's current instance. `earlierStorage` is that of its previous instance. */
   storage: MemoryStorage;
   earlierStorage: MemoryStorage;
   running?: Running | undefined;
@@ -40,7 +40,7 @@ const ROUNDS_MAX = 10_000;
 const UNEVEN_TURNS = 8;
 const WRITTEN_MAX = 2_000_000;
 const BYTES_MAX = 4 * 1024 * 1024;
-/** Limits with faults. They are small, so that checkpoints also fall between the timers of one watermark. */
+/** The limits in a run with faults. They are small, so that checkpoints also fall between one watermark's timers. */
 const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
 
 export class Simulation implements TaskHost, StoreHost {
@@ -55,7 +55,7 @@ export class Simulation implements TaskHost, StoreHost {
   readonly #slots: Slot[] = [];
   #startedMs: number;
   #wallMs: number;
-  /** What the process has built that started last. */
+  /** The plan of the latest simulated process. It is built again after each fault. */
   #currentPlan: Plan;
   #woken = deferred<void>();
 
@@ -136,7 +136,7 @@ export class Simulation implements TaskHost, StoreHost {
     this.#woken.resolve();
   }
 
-  /** Tests read the counters instead. */
+  /** Ignores warnings, because tests read the counters instead. */
   warn(): void {}
 
   partitionsOf({ partitions }: Stage): readonly number[] {
@@ -153,7 +153,7 @@ export class Simulation implements TaskHost, StoreHost {
     return { partition, isLocal: true, address: this.plan.graph.settings.address || undefined };
   }
 
-  /** True: it has committed something. `unfetched` says how much of a partition's lag stays for a later turn. */
+  /** Runs a task's turn, and returns whether it committed. `unfetched` gives the lag to leave for a later turn. */
   async #turn(slot: Slot, unfetched: (lag: number) => number = () => 0): Promise<boolean> {
     await this.#globals.catchUp();
     const { commits, recordsWritten } = this.counters;
@@ -178,7 +178,7 @@ export class Simulation implements TaskHost, StoreHost {
     return this.counters.commits > commits;
   }
 
-  /** Runs the task up to its next checkpoint. True: it has done all that it can. */
+  /** Runs the task up to its next checkpoint, and returns whether it has done all that it can. */
   async #work(task: Task): Promise<boolean> {
     let recordsLeft =
       this.#faults?.below(this.#faults.isOpening ? 1 : FAULTY.recordsMax) ?? Infinity;
@@ -214,7 +214,7 @@ export class Simulation implements TaskHost, StoreHost {
   }
 
   async #commit(slot: Slot, { task, sources }: Running, checkpoint: Checkpoint): Promise<void> {
-    // A new task repeats its watermark, which must not lead to the next fault for ever.
+    // Inject faults only after real work: a new task repeats its watermark, which would loop.
     const hasWorked =
       sources.some(({ log }) => (checkpoint.offsets.get(log.topic) ?? 0) > log.committedOffset) ||
       checkpoint.counters.recordsWritten > 0;
@@ -269,7 +269,7 @@ export class Simulation implements TaskHost, StoreHost {
   }
 }
 
-/** The stages with their indexes. A reader that ran before its writer would take that for caught up. */
+/** Sorts the stages, with their indexes, upstream first. A reader that ran first would think its writer caught up. */
 function writersFirst(plan: Plan): (readonly [number, Stage])[] {
   const depthOf = (stage: Stage): number => {
     const found = new Set([stage]);

@@ -37,7 +37,7 @@ import type { LoggedRecord } from './memory-topics.ts';
 import { Simulation } from './simulation.ts';
 
 export interface TestDriverOptions {
-  /** Of all input topics, or by topic. Default: 1. */
+  /** The partition count of all input topics, or of each topic by name. Default: 1. */
   readonly partitions?: number | Readonly<Record<string, number>>;
   /** Also runs the topology with faults, and compares the outputs and the stores. */
   readonly seed?: number;
@@ -84,7 +84,7 @@ export const testDriver = (
 
 export class TestDriver {
   readonly store: OpenStore;
-  /** Those of the run with a seed, so far. */
+  /** How many faults of each kind the run with a `seed` has had so far. */
   readonly faults: Readonly<FaultCounts>;
   readonly #clean: Simulation;
   readonly #faulty: FaultyRun | undefined;

@@ -34,16 +34,16 @@ export class AssignedTask {
   readonly stage: Stage;
   readonly partition: number;
   readonly sources: readonly OwnedPartition[];
-  /** Set while it is running or finishing. */
+  /** The task itself, which exists only in the states running and finishing. */
   task: Task | undefined;
   /** Settles when `open` does not write to the local stores any more. */
   opened: Promise<void> = Promise.resolve();
-  /** Since when its checkpoint has waited for asynchronous calls. */
+  /** Since when the task's checkpoint has been waiting for asynchronous calls. */
   blockedSinceMs: number | undefined;
-  /** The ends of its partitions by topic, as they were looked up while it was blocked. */
+  /** The end offsets of the task's partitions by topic, looked up while its checkpoint was blocked. */
   readonly endOffsets: Map<string, number> = new Map();
   readonly #committed = new Map<string, number | undefined>();
-  /** The topics from which it had taken events at its last checkpoint. */
+  /** The topics from which the task had processed events by its last checkpoint. */
   readonly #takenFrom = new Set<string>();
   readonly #abort = new AbortController();
   readonly #ended = deferred<void>();
@@ -62,7 +62,7 @@ export class AssignedTask {
     return this.#ended.promise;
   }
 
-  /** Does nothing more once the task has ended. */
+  /** Validates the offsets, restores the stores, and starts the task. Stops early if the task has ended. */
   async open(deps: TaskDeps): Promise<void> {
     const { plan, continuity, restorer, host } = deps;
     const { stage, partition, sources } = this;
@@ -100,7 +100,7 @@ export class AssignedTask {
     const checkpoint = task.checkpoint();
     this.blockedSinceMs = task.state.isDraining ? (this.blockedSinceMs ?? Date.now()) : undefined;
     if (checkpoint === undefined) return undefined;
-    // All its offsets, also unchanged ones: the group's coordinator fences a former owner by them.
+    // Commit unchanged offsets too, because the coordinator uses them to fence a former owner.
     const progress = sources.map((source) => {
       const metadata = checkpoint.metadata.get(source.topic) ?? '';
       return source.progress(
@@ -115,7 +115,7 @@ export class AssignedTask {
     for (const { offset } of progress) this.#committed.set(offset.topic, offset.offset);
   }
 
-  /** Counts from the committed offsets, because a record that was read may never be finished. */
+  /** Returns the lag from the committed offsets, because a record that was read may never be finished. */
   lag(): StreamsMetrics['lag'] {
     return this.sources.flatMap(({ topic, partition, position, lag, blocked = 0, isOpen }) => {
       if (!isOpen || position === undefined || lag === undefined) return [];
@@ -140,7 +140,7 @@ export class AssignedTask {
     await continuity.checkTopics(this.stage, read, signal);
     const problem = await continuity.offsetProblem(this.sources, signal);
     if (problem === undefined) return;
-    // This process may have stood still, while the next owner began to read.
+    // Confirm ownership first: this process may have been paused while a new owner began to read.
     await this.#until(() => member.mayRead());
     throw mistake(problem);
   }
@@ -149,7 +149,7 @@ export class AssignedTask {
     while (!condition()) await sleep(POLL_MS, undefined, { signal: this.#abort.signal });
   }
 
-  /** Waits for the cluster as long as a consumer does. */
+  /** Runs `work`, and retries through cluster outages without a time limit, as a consumer does. */
   async #retrying(host: TaskHost, work: () => Promise<void>): Promise<void> {
     const { signal } = this.#abort;
     for (;;) {

@@ -105,7 +105,7 @@ export class Continuity {
     return undefined;
   }
 
-  /** Says what to do if the application must not go on behind these offsets. */
+  /** Returns an error message if the application must stop at this gap in a partition's offsets. */
   gapProblem({ topic, partition, from, to }: Gap): string | undefined {
     const { graph, topics } = this.#plan;
     const isNeeded = this.#fedStores.has(topic) || topics.get(topic)?.role === 'repartition';
@@ -118,7 +118,7 @@ export class Continuity {
     return `${what}. To go on at offset ${to}, set onExpired: 'skip'. Or compute everything anew: relevo streams reset ${this.#id}`;
   }
 
-  /** Adds the names to the task's first checkpoint. */
+  /** Records the partitions that feed a store in the `streams-inputs` topic, with the task's first checkpoint. */
   markAsRead(sources: readonly OwnedPartition[], task: TaskState): void {
     for (const { topic, partition } of sources)
       if (this.#fedStores.has(topic)) this.#mark(partitionName(topic, partition), task);
@@ -148,7 +148,7 @@ export class Continuity {
   }
 }
 
-/** The metadata of an offset has too little room for whole names. */
+/** Hashes a store's name to four characters, because an offset's metadata has too little room for whole names. */
 const shortName = (store: string): string =>
   createHash('sha256').update(store).digest('base64url').slice(0, 4);
 

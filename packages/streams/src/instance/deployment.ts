@@ -15,14 +15,14 @@ import { historyProblems, leftBehindProblems } from './history.ts';
 
 export interface Deployment {
   readonly plan: Plan;
-  /** All that it reads or writes. */
+  /** All topics that the application reads or writes. */
   readonly topics: ReadonlyMap<string, DeployedTopic>;
   readonly topology: StoredTopology;
   /** The topology that was stored when this instance started. */
   readonly previous: StoredTopology | undefined;
 }
 
-/** Changes nothing if it finds a mistake. */
+/** Validates the topology, creates its topics, and stores it. Changes nothing if the validation fails. */
 export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> {
   const { id } = graph.settings;
   const existing = await listTopics(relevo);
@@ -49,14 +49,14 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   );
   const next = { ...described, internalTopics, topicIds, timelines };
   const topology = successor(previous ?? next, next);
-  // An older version may only stand by, so it is stored when it takes over.
+  // An older version may be just a standby, so its topology is stored only when it takes over.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
   if (!isOlder && JSON.stringify(topology) !== JSON.stringify(previous))
     await store(relevo, graph, topology);
   return { plan, topics, topology, previous };
 }
 
-/** Runs before an instance works on new partitions, because another version may have had them since its start. */
+/** Rechecks the stored topology before working on new partitions, which another version may have had meanwhile. */
 export async function takeOver(
   { plan, topology, previous }: Deployment,
   relevo: Relevo,
@@ -136,7 +136,7 @@ async function prepareTopics(
 const listTopics = async ({ admin }: Relevo): Promise<ReadonlyMap<string, ListedTopic>> =>
   new Map((await admin.listTopics()).map((listed) => [listed.topic, listed]));
 
-/** Offsets and state mean nothing in another topic of the same name. */
+/** The topics whose ids are stored, because offsets and state are invalid in a recreated topic of the same name. */
 const boundTopics = (plan: Plan): string[] => [
   ...inputTopicsOf(plan.graph.steps),
   ...plan.describe().internalTopics,
@@ -152,7 +152,7 @@ async function problemsOf(
   // Whether the stores of a known version have missed records is decided for each partition, by `Continuity`.
   const isKnown = knownVersion(stored, next) !== undefined;
   const problems = isKnown ? [] : conflicts(stored, next, plan.graph.settings.retired);
-  // Another instance may have created them a moment ago.
+  // If internal topics are missing, list again: another instance may have just created them.
   const present = stored.internalTopics.every((topic) => existing.has(topic))
     ? existing
     : await listTopics(relevo);

@@ -8,7 +8,7 @@ import type { GlobalSource, GlobalStoreDeps } from '../state/global-store.ts';
 
 interface ReaderDeps extends GlobalStoreDeps {
   readonly relevo: Relevo;
-  /** It is aborted when the instance has closed. */
+  /** Aborted when the instance has closed. */
   readonly signal: AbortSignal;
   fail(error: unknown): void;
 }
@@ -21,7 +21,7 @@ export class GlobalReader {
   readonly store: GlobalStore;
   readonly #deps: ReaderDeps;
   readonly #consumer: Consumer;
-  /** The consumer is past these records, but the store does not have all of them yet. */
+  /** Resolves when the store has applied the batch that the consumer's position already includes. */
   #applying: Promise<void> | undefined;
 
   constructor(source: GlobalSource, deps: ReaderDeps) {

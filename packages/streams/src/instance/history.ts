@@ -42,7 +42,7 @@ export function historyProblems(
   ];
 }
 
-/** Without a stored topology an application looks new. But its offsets may have come here without its own topics. */
+/** Detects an application that looks new because its offsets were mirrored or restored without its own topics. */
 export async function leftBehindProblems(plan: Plan, admin: Admin): Promise<string[]> {
   const { id, internalTopics } = plan.describe();
   if (internalTopics.length === 0) return [];

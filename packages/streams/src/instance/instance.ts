@@ -29,9 +29,9 @@ import { Restorer } from './restorer.ts';
 import { StandstillWatch } from './standstill.ts';
 import { purgeRepartitionTopics, watchQuietPartitions } from './upkeep.ts';
 
-/** After this, heartbeats and commits get the event loop. */
+/** How long tasks run before they yield the event loop to heartbeats and commits. */
 const TURN_MS = 10;
-/** The tasks share this much for what is not in a checkpoint yet. */
+/** The memory that all tasks share for outputs and state changes that are not in a checkpoint yet. */
 const UNCOMMITTED_BYTES = 12 * 1024 * 1024;
 const TASK_BYTES_MIN = 256 * 1024;
 const POLL_MS = 100;
@@ -48,10 +48,10 @@ export class Instance implements TaskHost, StoreHost {
   readonly #restorer: Restorer;
   readonly #globals: readonly GlobalReader[];
   readonly #counters = new Counters();
-  /** In the order of their next turns. */
+  /** The assigned tasks, in the order in which they will run next. */
   readonly #assigned = new Set<AssignedTask>();
   readonly #warnedMs = new Map<string, number>();
-  /** The end of each partition's last gap. A failed commit leads to the same gap again. */
+  /** The end of each partition's last gap of expired records, so that a retry does not count the gap twice. */
   readonly #gapEnds = new Map<string, number>();
   readonly #closed = new AbortController();
   #due = deferred<void>();
@@ -75,7 +75,7 @@ export class Instance implements TaskHost, StoreHost {
     const sources = plan.stages.flatMap((stage) => stage.sources);
     this.#member = memberFactoryOf(relevo)({
       group: id,
-      // After a restart it has the same place among the members, and so gets the partitions whose state it has.
+      // With a stable name, a restarted instance gets the partitions whose state it has on disk.
       name: memberName(storage.id, address, topology.epoch),
       topics: new Map(
         sources.map((source) => [
@@ -112,10 +112,10 @@ export class Instance implements TaskHost, StoreHost {
     );
   }
 
-  /** Resolves when it is closed, and does not use its storage any more. */
+  /** Runs the instance. Resolves when it is closed and no longer uses its storage. */
   async run(): Promise<void> {
     const { signal } = this.#closed;
-    // A failure closes the member.
+    // The rejection is ignored here: a failure closes the member, and `onClosed` reports it.
     this.#join().then(
       () => (this.#hasJoined = true),
       () => undefined,
@@ -135,7 +135,7 @@ export class Instance implements TaskHost, StoreHost {
       assigned: this.#assigned,
       warn: (event, fields) => this.warn(event, fields),
     });
-    // Not all that tasks wait for has an event: the end of a partition, for example.
+    // Poll too, because no event signals some of what tasks wait for, such as a partition's end.
     const poll = setInterval(() => this.wake(), POLL_MS);
     const interval = setInterval(
       () => this.#due.resolve(),
@@ -158,7 +158,7 @@ export class Instance implements TaskHost, StoreHost {
     return this.#member.close();
   }
 
-  /** Whether it has all partitions that the group has planned for it, and has restored them. */
+  /** Whether the instance has all partitions of its target assignment, and has restored their state. */
   async isReady(): Promise<boolean> {
     const isRestored = (): boolean =>
       this.#hasJoined &&
@@ -278,7 +278,7 @@ export class Instance implements TaskHost, StoreHost {
   }
 
   async #commit(): Promise<void> {
-    // The last instance would leave its announcements unread, and they would show as lag.
+    // A closing instance announces no watermarks. If it is the last, they would remain as lag.
     const isClosing = [...this.#assigned].every(({ isRevoked }) => isRevoked);
     const finished: AssignedTask[] = [];
     const taken = [...this.#assigned].flatMap((assigned) => {
@@ -315,7 +315,7 @@ export class Instance implements TaskHost, StoreHost {
 
   // ---------------------------------------------------------------------------------------- assignment
 
-  /** While it loads its global tables, the other instances keep all partitions. */
+  /** Loads the global tables, and only then joins the group, so other instances keep the partitions meanwhile. */
   async #join(): Promise<void> {
     await Promise.all(this.#globals.map((reader) => reader.start()));
     this.#closed.signal.throwIfAborted();
@@ -330,7 +330,7 @@ export class Instance implements TaskHost, StoreHost {
         takeOver(this.#deployment, this.#relevo),
       );
     } catch (error) {
-      // An instance that is closing has no use for the answer.
+      // Ignore the error if the instance has no partitions any more, as when it is closing.
       if (this.#member.assignment().length > 0) this.#fail(error);
     } finally {
       this.#takeOversRunning--;
@@ -349,7 +349,8 @@ export class Instance implements TaskHost, StoreHost {
       this.#gapEnds.set(name, to);
       return;
     }
-    // This process may have stood still while the next owner read those records. Asking then drops its partitions.
+    // Fail only if we still own the partition. This process may have been paused while a new owner
+    // read those records, and `mayRead` then drops its partitions.
     if (this.#member.mayRead() || this.#member.topicIdOf(gap) !== undefined)
       this.#fail(mistake(problem));
   }
@@ -399,7 +400,7 @@ export class Instance implements TaskHost, StoreHost {
     await Promise.all(revoked.map(({ ended }) => ended));
   }
 
-  /** Drops what the tasks have not committed. Those whose partitions are still here begin again. */
+  /** Ends tasks and drops their uncommitted work. A task whose partitions are still assigned restarts. */
   #end(tasks: readonly AssignedTask[]): void {
     const ended = tasks.filter((assigned) => this.#assigned.delete(assigned));
     if (ended.length === 0) return;

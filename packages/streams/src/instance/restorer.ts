@@ -14,7 +14,7 @@ import type { DeployedTopic } from './topic-settings.ts';
 
 const AT_ONCE_MAX = 4;
 const BUFFER_BYTES = 4 * 1024 * 1024;
-/** Of the changes in one write, with `CHANGE_BYTES` added for each. */
+/** The size of one write to the local store. Each change counts with an overhead of `CHANGE_BYTES`. */
 const WRITE_BYTES = 2 * 1024 * 1024;
 const CHANGE_BYTES = 100;
 
@@ -62,7 +62,8 @@ export class Restorer {
     assert(end !== undefined, 'the partition that was asked for has an end');
     const until = end.offset;
     let position = store.position();
-    // Compaction drops old tombstones. The last offset of a changelog is always the marker of a transaction.
+    // An old local store may have missed tombstones that compaction has dropped. The `+ 1` skips
+    // the transaction marker that ends every changelog.
     const mayMissDeletions = ({ offset, currentMs }: ChangelogPosition): boolean =>
       offset + 1 < until && startedMs - currentMs > this.#topic(topic).tombstoneRetentionMs / 2;
     if (position === undefined || position.offset > until || mayMissDeletions(position)) {
@@ -87,7 +88,7 @@ export class Restorer {
     }
   }
 
-  /** Returns the last changes, which are not written yet. */
+  /** Reads the changelog into the store. Returns the last changes, which the caller must still write. */
   async #read(restore: Restore, store: LocalStore, signal: AbortSignal): Promise<Change[]> {
     const {
       topic,

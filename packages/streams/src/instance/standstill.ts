@@ -21,7 +21,7 @@ export class StandstillWatch {
   readonly #stores: readonly StoredStore[];
   #timesReadMs = 0;
 
-  /** It watches until the signal is aborted. */
+  /** Starts the periodic checks, which run until `deps.signal` is aborted. */
   constructor(deps: StandstillDeps) {
     this.#deps = deps;
     this.#stores = deps.plan.describe().stores;
@@ -62,7 +62,7 @@ export class StandstillWatch {
         const last = before.get(partitionName(at.topic, at.partition));
         return { ...at, stillMs: last?.timeMs === at.timeMs ? last.stillMs + passedMs : 0 };
       });
-    // Before the first record, no window waits.
+    // Do not warn before the first record, because no window is waiting yet.
     if (all.every(({ timeMs }) => timeMs === null)) return;
     const { idleMs, commitIntervalMs } = plan.graph.settings;
     const limitMs = WARN_AFTER_MS + commitIntervalMs + (idleMs === Infinity ? 0 : idleMs);

@@ -9,7 +9,7 @@ import type { Plan } from '../topology/plan.ts';
 export interface DeployedTopic extends TopicLimits {
   readonly topicId: string;
   readonly timelineId: string;
-  /** It begins each key of a local store, so it is short. It changes with the timeline, because a store may be beyond the fork. */
+  /** A short prefix for local store keys. It changes with the timeline, because a store may be beyond the fork. */
   readonly id: string;
   readonly partitions: number;
   readonly tombstoneRetentionMs: number;
@@ -24,7 +24,7 @@ const INTERNAL = { 'segment.bytes': 64 * 1024 * 1024, 'max.message.bytes': BATCH
 const CONFIGS = {
   bookkeeping: COMPACT,
   changelog: { ...INTERNAL, ...COMPACT },
-  // Its readers delete what they have committed.
+  // Repartition topics need no retention, because their readers delete what they have committed.
   repartition: {
     ...INTERNAL,
     'cleanup.policy': 'delete',
@@ -86,7 +86,7 @@ export function topicProblem(plan: Plan, topic: string, found: DeployedTopic): s
 export function* topicWarnings(plan: Plan, topic: string, found: DeployedTopic): Generator<string> {
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;
-  // What comes after a table gets its rows, not the records of the topic.
+  // Find the stores that the topic feeds directly. Steps after a table get its rows instead.
   const stores = plan.graph.steps.filter(
     (step) =>
       step.store !== undefined &&

@@ -22,9 +22,9 @@ const OUTAGE_MS = 3_000;
 const PURGE_INTERVAL_MS = 30_000;
 
 /**
- * Lets the time of quiet partitions go on. The delays of the others are read a round before the leader confirms the end of
- * the partition, so it has nothing unread that was written before their records. After an outage producers may still hold
- * records, so the wait begins anew.
+ * Advances the event time of idle partitions. The other partitions' delays are read one round
+ * before the leader confirms a partition's end, so it has nothing unread that predates their
+ * records. After an outage, the idle timeout restarts, because producers may still hold records.
  */
 export function watchQuietPartitions(deps: UpkeepDeps): void {
   const { plan, admin, member, signal } = deps;

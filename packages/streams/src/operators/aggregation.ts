@@ -6,7 +6,7 @@ import { copyOf } from '../copy.ts';
 import { synchronous } from './operator.ts';
 import type { Event } from './operator.ts';
 
-/** It takes and returns packed sums. */
+/** The functions of an aggregation. They take and return aggregates in their stored form (see `pack`). */
 export interface Aggregation {
   readonly label: string;
   readonly codec?: Codec;
@@ -24,7 +24,7 @@ export interface AnyAggregator {
   readonly storedAs?: StateSerializer<unknown>;
 }
 
-/** The search for NaN ends here, because a sum may have a cycle. */
+/** How deep an aggregate is searched for NaN. The limit is needed because it may have a cycle. */
 const NAN_DEPTH_MAX = 3;
 
 export const COUNT: Aggregation = {
@@ -44,14 +44,14 @@ export const reducing = (reduce: Combine, codec: Codec): Aggregation => ({
 export const aggregating = (aggregator: AnyAggregator, codec: Codec): Aggregation => ({
   label: 'aggregate',
   codec,
-  // `initial` may return parts of a constant, which all keys would then add to.
+  // Copy the initial value, because it may share objects that all keys would then add to.
   add: (packed = copyOf(aggregator.initial()), event) =>
     updated(codec, packed, (sum) => aggregator.add(sum, event.value, event)),
   merge: (earlier, later) =>
     updated(codec, earlier, (sum) => aggregator.merge?.(sum, unpack(codec, later))),
 });
 
-/** NaN would stay in a sum for ever, so the record that brings it fails. A sum that has begun with NaN may keep it. */
+/** Updates a stored aggregate. Throws if that introduces a NaN, which would stay in it for ever. */
 function updated(codec: Codec, packed: unknown, update: (sum: unknown) => unknown): unknown {
   const before = unpack(codec, packed);
   const hadNaN = hasNaN(before, 0);

@@ -21,7 +21,7 @@ interface AsyncStep {
   readonly backoff: RetryPolicy;
 }
 
-/** Events in the step, as a multiple of the concurrency. More than 1, because some wait for their key or their turn. */
+/** How many events the step holds, as a multiple of the concurrency. Some wait for their key or for earlier ones. */
 const BACKLOG_FACTOR = 4;
 const RANDOM = { float: Math.random };
 
@@ -68,7 +68,7 @@ async function callWithRetries(
   }
 }
 
-/** Rejects when the call is aborted, so one that ignores its signal does not keep its place among the concurrent ones. */
+/** Makes one attempt. Rejects at an abort, so that a handler that ignores its signal frees its concurrency slot. */
 async function callOnce(
   { handler, timeoutMs }: AsyncStep,
   event: Event,
@@ -82,7 +82,7 @@ async function callOnce(
     controller.abort(reason);
   };
   const stopListening = onAbort(taskEnded, () => abort(taskEnded.reason));
-  // If another step has blocked the event loop, the answer may be unread. Input is read before an immediate.
+  // Abort in an immediate, after I/O: a blocked event loop may have left the response unread.
   let expiry: NodeJS.Immediate | undefined;
   const timer =
     timeoutMs &&
@@ -116,12 +116,12 @@ class CallInfo implements RecordInfo, AsyncCall {
     this.#controller = controller;
   }
 
-  /** Node creates a signal on first use, which is slow. */
+  /** This is a getter because Node creates the signal on first use, which is slow. */
   get signal(): AbortSignal {
     return this.#controller.signal;
   }
 }
 
-/** It has the name that `AbortSignal.timeout` uses. */
+/** Creates an error named `TimeoutError`, as `AbortSignal.timeout` does. */
 const timeoutError = (timeoutMs: number): Error =>
   new DOMException(`the call exceeded its timeout of ${durationText(timeoutMs)}`, 'TimeoutError');

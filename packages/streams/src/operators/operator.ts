@@ -11,27 +11,27 @@ import type { Timers } from '../state/timers.ts';
 
 export interface Event<Key = string | null> extends RecordInfo<Key> {
   readonly value: unknown;
-  /** The time of its input partition when it was read. This decides whether it is late. */
+  /** The event time of the input partition when the event was read. It decides whether the event is late. */
   readonly partitionTimeMs: number;
-  /** The input record that it was made from, in this task. */
+  /** The input record that the event comes from, if this task has read it. */
   readonly origin: Omit<DeadLetter, 'error'> | undefined;
-  /** What the definition of its topic has changed in the record that it was made from. */
+  /** The transforms that the input topic's schemas applied to the key and value of the original record. */
   readonly read?: Readings | undefined;
 }
 
 export interface Operator {
-  /** `side`: the index of the input. What this throws follows the policy for errors. */
+  /** Handles an event from the input with the index `side`. `onError` applies to what this throws. */
   onEvent(event: Event, side: number): void;
-  /** The timer's entry has been deleted; `value` was its value. */
+  /** Handles a timer that fires. Its store entry is already deleted, and `value` is what the entry held. */
   onTimer?(timeMs: number, name: string, value: unknown): void;
-  /** Timers fire when the watermark is so far past them. Default: 0. */
+  /** A timer fires when the watermark is this many ms past its time. Default: 0. */
   readonly graceMs?: number;
   /** Closed windows are deleted this much later than timers of the same time fire. Undefined: the step has none. */
   readonly retentionMs?: number;
   onExpired?(timeMs: number, name: string): void;
-  /** Default: the watermark is passed on, less `graceMs`. That is also what this gets. */
+  /** Handles the watermark, minus `graceMs`. Default: that time is passed on to the next steps. */
   onWatermark?(timeMs: number): void;
-  /** Of a table: the current row. */
+  /** Returns the current row for a key. Only tables implement it. */
   lookUp?(key: string): unknown;
 }
 
@@ -41,24 +41,24 @@ export interface OperatorContext {
   readonly closedWindows: Timers;
   /** All partitions that feed this step have reached this time. */
   readonly watermarkMs: number;
-  /** Its events may come from several partitions or branches, in an order that differs between runs. */
+  /** Whether the step's events may come from several partitions or branches, in an order that varies by run. */
   readonly isInterleaved: boolean;
   readonly task: TaskContext;
   emit(event: Event): void;
-  /** To only one of the following steps. */
+  /** Emits the event only to the following step with this index. */
   emitTo(index: number, event: Event): void;
   emitWatermark(timeMs: number): void;
   /** The current row of the input table. */
   lookUp(side: number, key: string): unknown;
-  /** Counts the event if it has no key. */
+  /** Whether the event has a key. One without a key is counted in `recordsWithoutKey`. */
   hasKey(event: Event): event is Event<string>;
   late(event: Event): void;
   /** Counts an event for which a join has found nothing. */
   unmatched(): void;
   warn(event: string, why: string): void;
-  /** Stops the task if the policy for errors says so, and does nothing else. */
+  /** Handles a failure that was reported before. Stops the task if `onError` says so, and does nothing else. */
   failedAgain(event: Event, error: unknown): void;
-  /** Applies the policy for errors. */
+  /** Applies `onError` to an event that has failed. */
   failed(event: Event, error: unknown): void;
 }
 
@@ -66,12 +66,12 @@ export type Field = string | Uint8Array | null;
 
 export interface TaskContext {
   readonly settings: Settings;
-  /** Nothing more of it will be committed. */
+  /** Whether the task has ended, so that no more of its work will be committed. */
   readonly isOver: boolean;
-  /** The event that is passing through the steps has a timestamp that is too high for its place. */
+  /** Whether the current event's timestamp is an outlier, ahead of the records around it in its partition. */
   isEventAhead: boolean;
   readonly wallMs: number;
-  /** It is aborted when the task is over. */
+  /** Aborted when the task has ended. */
   readonly signal: AbortSignal;
   readonly spans: Spans | undefined;
   globalRow(table: string, key: string): unknown;
@@ -84,7 +84,7 @@ export interface TaskContext {
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void;
   repartition(topic: string, event: Event, watermarkMs: number): void;
-  /** Changes the number of events in asynchronous steps, and of such steps that take no more. */
+  /** Adds to the task's counts of events in flight, and of asynchronous steps whose backlog is full. */
   inFlight(events: number, fullSteps: number): void;
 }
 
@@ -96,32 +96,32 @@ export type StoreLayout = RowLayout | WindowLayout;
 
 export interface RowLayout {
   readonly kind: 'rows';
-  /** A row's entry is this and its key. */
+  /** A row is stored under this prefix followed by its key. */
   readonly prefix: string;
   readonly codec: Codec;
 }
 
-/** The values of its windows are still packed. */
+/** How queries find windows in a store. The values that it returns still need `unpack`. */
 export interface WindowLayout {
   readonly kind: 'windows';
   readonly codec: Codec;
   /** A record belongs to the windows that are at most this far from its timestamp. */
   readonly gapMs: number;
   overlaps(window: Windowed<unknown>, period: Period): boolean;
-  /** Includes all windows of the key that overlap the period. Undefined: a scan is cheaper. */
+  /** Returns at least the key's windows that overlap the period, or undefined if a scan is cheaper. */
   find(
     read: (entry: string) => unknown,
     key: string,
     period: Period,
   ): Windowed<unknown>[] | undefined;
-  /** Where such windows of all keys are. Open ones come first, so that a scan does not miss one that closes. */
+  /** The key ranges to scan for the period's windows. Open ones come first, so one that closes is not missed. */
   ranges(period: Period): readonly KeyRange[];
   /** Whether the entry may differ between two runs that give the same results. */
   isIncidental?(entry: string): boolean;
   windowsIn(entry: string, value: unknown): Windowed<unknown>[];
 }
 
-/** It begins at `fromMs`, and ends before `toMs`. */
+/** A time range that includes `fromMs` and excludes `toMs`. */
 export interface Period {
   readonly fromMs: number;
   readonly toMs: number;
@@ -157,11 +157,11 @@ export const result = (
   partitionTimeMs: number = NO_TIME,
 ): Event => ({ key, value, timestamp, headers: NO_HEADERS, partitionTimeMs, origin: undefined });
 
-/** The time by which an event is late or not. */
+/** The current event time, against which this event's lateness is judged. */
 export const timeOf = (event: Event, context: OperatorContext): number =>
   Math.max(event.partitionTimeMs, context.watermarkMs);
 
-/** A promise would pass every filter, and be written as `{}`. */
+/** Throws if a user's function returned a promise, which would pass every filter and be written as `{}`. */
 export function synchronous<Result>(value: Result): Result {
   if (!(value instanceof Promise)) return value;
   value.catch(() => undefined);

@@ -7,9 +7,9 @@ import type { Event, OperatorContext } from './operator.ts';
 
 interface Call {
   readonly isAhead: boolean;
-  /** Set when the call has ended. */
+  /** Passes the call's outcome on. It is set when the call has ended. */
   deliver?: () => void;
-  /** The last one that came before the next call. */
+  /** The latest watermark that arrived between this call and the next one. */
   watermarkMs?: number;
 }
 
@@ -18,7 +18,7 @@ export class OrderedCalls {
   readonly #backlogMax: number;
   readonly #calls = new Fifo<Call>();
 
-  /** The task takes no records while `backlogMax` calls are here. */
+  /** The task stops taking records while `backlogMax` calls are queued. */
   constructor(context: OperatorContext, backlogMax: number) {
     this.#context = context;
     this.#backlogMax = backlogMax;

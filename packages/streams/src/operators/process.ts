@@ -26,7 +26,7 @@ export const process =
   (context) => {
     const { store, timers, task } = context;
 
-    /** If a record clears a timer that it has passed, nothing is applied, and the timer's time is returned. */
+    /** Runs a handler. If it clears a timer due by `passedMs`, applies nothing and returns that timer's time. */
     const call = (
       key: string,
       event: Event,
@@ -96,7 +96,7 @@ export const process =
             fired < OVERDUE_MAX ? passedMs : NO_TIME,
           );
           if (overdueMs === undefined) return;
-          // Whether a deadline was missed must not depend on how far other partitions have been read.
+          // Fire the overdue timer first, so that other partitions' progress does not matter.
           const entry = timerKey(overdueMs, event.key);
           const setAtMs = store.get(entry);
           store.set(entry, undefined);

@@ -19,12 +19,12 @@ import { result, timeOf } from './operator.ts';
 import type { CreateOperator, OperatorContext, WindowLayout } from './operator.ts';
 
 type Session = readonly [start: number, end: number, sum: unknown];
-/** Each event reads sessions, and an index is faster than destructuring. */
+/** The indexes into a `Session`. Every event reads sessions, and indexing is faster than destructuring. */
 const [START, END, SUM] = [0, 1, 2] as const;
 
 interface Closed {
   readonly session: Session;
-  /** The time of the one before it, which may have expired; 0: there is none. */
+  /** The time under which the key's previous closed session is stored, or 0 if none. It may have expired. */
   readonly previousMs: number;
 }
 
@@ -44,7 +44,7 @@ export const sessions =
         const { key, timestamp } = event;
         const entry = `:${key}`;
         const all = context.store.get<Session[]>(entry) ?? [];
-        // A session that has closed may still wait for its timer.
+        // Do not merge with a session that has closed, but whose timer has not fired yet.
         const leastEnd = Math.max(timestamp - gapMs, context.watermarkMs - openMs);
         // The sessions from `at` up to `until` merge with the event.
         const at = all.findLastIndex((each) => each[END] < leastEnd) + 1;
@@ -96,11 +96,11 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
     return found.map((session) => windowed(key, session));
   },
   ranges: ({ fromMs }) => [
-    // The entry of the empty key is `:` itself.
+    // The range starts after '9', because the empty key's entry is `:` itself.
     { after: '9', before: ';' },
     { after: closedKey(fromMs, ''), before: closedKey(Number.MAX_SAFE_INTEGER, '') },
   ],
-  // A timer follows the record that happened to come first, and moves to the session's end when it fires.
+  // Timers vary between runs: the first record to arrive sets one, and it moves when it fires.
   isIncidental: (entry) => entry.startsWith(TIMER_PREFIX),
   windowsIn: (entry, value) =>
     entry.startsWith(CLOSED_PREFIX)

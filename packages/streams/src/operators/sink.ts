@@ -34,7 +34,7 @@ export function sink(topic: string, options: AnySinkOptions): CreateOperator {
   };
 }
 
-/** The schemas are registered when the records are committed, so a failure of that never follows the policy for errors. */
+/** Writes to a defined topic. Schemas are registered at the commit, so `onError` does not cover a failure of that. */
 export const typedSink =
   (
     topic: Topic,

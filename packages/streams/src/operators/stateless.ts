@@ -48,7 +48,7 @@ export const keyBy =
     },
   });
 
-/** One step follows for each test, and one for the rest. */
+/** Routes each event by the first test that it passes. One step follows for each test, and one for the rest. */
 export const branch =
   (tests: readonly EventHandler[]): CreateOperator =>
   (context) => ({

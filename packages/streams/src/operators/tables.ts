@@ -19,7 +19,7 @@ export const keepsUnmatched = (kind: JoinKind, side: number): boolean =>
 
 export const tableLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: '', codec });
 
-/** Without an aggregation, a row is the last value. */
+/** A table with a store. Each row is its key's aggregate or, without an aggregation, its last value. */
 export const storedTable =
   (codec: Codec, aggregation?: Aggregation): CreateOperator =>
   (context) => ({
@@ -108,7 +108,7 @@ export const globalJoin =
     },
   });
 
-/** A row that cannot be computed has met the policy for errors when it changed. If that let it pass, the row is missing. */
+/** Computes a row for a lookup. `onError` saw any failure when the row changed, so a failing row counts as absent. */
 function unlessFailed<First>(
   context: OperatorContext,
   key: string,

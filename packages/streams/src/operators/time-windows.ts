@@ -70,7 +70,7 @@ export const timeWindowsLayout = (windows: TimeWindows, codec: Codec): WindowLay
   windowsIn: (entry, sum) => [windowed(windows, timerName(entry), timerTime(entry), sum)],
 });
 
-/** No window starts before 1970. */
+/** The end of the first window that ends after `timeMs`. No window starts before 1970. */
 const firstEndAfter = ({ sizeMs, everyMs }: TimeWindows, timeMs: number): number =>
   Math.max(0, Math.floor((timeMs - sizeMs) / everyMs) + 1) * everyMs + sizeMs;
 

@@ -20,7 +20,7 @@ import type { Event, Operator, OperatorContext } from './operator.ts';
 import { keepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
 
-/** An inner join has no timers for "no match". It marks the records without a partner, and counts them when they expire. */
+/** A stored record. An inner join has no "no match" timers: it sets `isUnmatched`, and counts that at expiry. */
 type Stored = readonly [
   timestamp: number,
   partitionTimeMs: number,
@@ -30,7 +30,7 @@ type Stored = readonly [
 type Counts = readonly number[];
 
 const EMPTY: Counts = [0, 0];
-/** For each side and firing, so that a hot key does not make one huge transaction. */
+/** How many records of each side one timer deletes, so that a hot key does not make one huge transaction. */
 const DELETIONS_MAX = 1_000;
 
 export class WindowJoin implements Operator {
@@ -106,7 +106,7 @@ export class WindowJoin implements Operator {
     this.#emitUnmatched(result(key, unpack(this.#codecs[side], own), timestamp), side);
   }
 
-  /** Results can still come for all records whose windows are open. */
+  /** Holds the watermark back by the window's reach, because records with open windows can still give results. */
   onWatermark(timeMs: number): void {
     this.#context.emitWatermark(timeMs - Math.max(this.#window.beforeMs, this.#window.afterMs));
   }
@@ -122,7 +122,7 @@ export class WindowJoin implements Operator {
     return index;
   }
 
-  /** With their indexes, in the order of their timestamps. */
+  /** Returns the other side's records within the window, with their indexes, sorted by timestamp. */
   #partners(side: number, key: string, timestamp: number): (readonly [number, Stored])[] {
     const other = 1 - side;
     const fromMs = Math.max(0, timestamp - this.#reachMs(other));
@@ -157,7 +157,7 @@ export class WindowJoin implements Operator {
     this.#emit(event, side, undefined);
   }
 
-  /** A pair that fails does not keep its records from other pairs. */
+  /** Joins and emits one pair. A failure affects only this pair, not the other pairs of its records. */
   #emit({ key, value, timestamp }: Event, side: number, partner: unknown): void {
     const pair = side === 0 ? ([value, partner] as const) : ([partner, value] as const);
     try {

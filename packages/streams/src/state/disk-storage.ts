@@ -31,7 +31,7 @@ export function loadLevelDb(): typeof ClassicLevel {
   return load('classic-level').ClassicLevel;
 }
 
-/** Also deletes the stores of changelogs that are not in `changelogIds`, and all stores if a file is damaged. */
+/** Opens the LevelDB. Deletes the stores that are not in `changelogIds`, and all stores if a file is damaged. */
 export async function openDiskStorage(
   directory: string,
   changelogIds: readonly string[],
@@ -48,7 +48,7 @@ export async function openDiskStorage(
     return {
       id,
       open: (changelogId, partition) => new DiskStore(db, `${changelogId}/${partition}`),
-      // If the partition comes back, only the changes since then are read.
+      // Keep the store on disk, so that only newer changes are read if the partition comes back.
       release: () => undefined,
       close: () => db.close(),
     };
@@ -95,7 +95,7 @@ class DiskStore implements LocalStore {
   readonly #db: ClassicLevel;
   readonly #positionKey: string;
   readonly #prefix: string;
-  /** The first key after all with the prefix. */
+  /** The exclusive upper bound of this store's keys. */
   readonly #end: string;
 
   constructor(db: ClassicLevel, name: string) {

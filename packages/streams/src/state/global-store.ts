@@ -30,7 +30,7 @@ export interface GlobalStoreDeps {
   readonly settings: Settings;
   readonly counters: Counters;
   readonly registry?: Registry;
-  /** It is aborted when the instance has closed. */
+  /** Aborted when the instance has closed. */
   readonly signal?: AbortSignal;
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
 }
@@ -38,7 +38,7 @@ export interface GlobalStoreDeps {
 type RowRecord = RecordBytes & Omit<RecordInfo, 'key'> & { readonly partition: number };
 
 interface Row {
-  /** Undefined: it is deleted, but another partition may still bring an older version. */
+  /** The encoded row. Undefined marks a deletion, kept because another partition may bring an older version. */
   readonly text: string | undefined;
   readonly partition: number;
   readonly timestamp: number;
@@ -47,7 +47,7 @@ interface Row {
 export class GlobalStore implements ReadableStore {
   readonly keysInMemoryMax: number = Infinity;
   readonly source: GlobalSource;
-  /** It has all that was in its topic when the instance started. */
+  /** Whether the store has all records that were in its topic when the instance started. */
   isLoaded = false;
   readonly #deps: GlobalStoreDeps;
   readonly #rows = new Map<string, Row>();
@@ -71,7 +71,7 @@ export class GlobalStore implements ReadableStore {
     return keysInRange(this.#rows.keys(), range, countMax);
   }
 
-  /** Rejects if a record fails, and the policy for errors is to stop. */
+  /** Applies records to the table. Rejects if a record fails and `onError` says to stop. */
   async apply(records: readonly RowRecord[]): Promise<void> {
     const { definition } = this.source;
     for (let at = 0, record = records[0]; record !== undefined; record = records[++at]) {
@@ -113,7 +113,7 @@ export class GlobalStore implements ReadableStore {
     this.#deps.warn('leaving out records without a key', { step: this.source.name });
   }
 
-  /** It writes no dead letter, because each instance would do so at each start. */
+  /** Applies `onError`, but writes no dead letter, because each instance would write it at each start. */
   #failed({ partition, offset, timestamp, headers, key, value }: RowRecord, cause: unknown): void {
     if (cause instanceof CodecError) throw cause;
     const { name: step, topic } = this.source;

@@ -79,7 +79,7 @@ function* logRecords(log: Buffer, deps: CheckDeps): Generator<Buffer> {
   }
 }
 
-/** A manifest that was cut short names files that have been deleted since. */
+/** Replays the manifest to find the live files. A truncated manifest shows by naming files that are gone. */
 function liveFiles(edits: Iterable<Buffer>): { firstLog: number; tables: Set<number> } {
   const tables = new Set<number>();
   let firstLog = 0;
@@ -94,7 +94,7 @@ function liveFiles(edits: Iterable<Buffer>): { firstLog: number; tables: Set<num
       else if (tag === EDIT.deletedTable) tables.delete(varint(reader));
       else if (tag === EDIT.newTable) {
         tables.add(varint(reader));
-        // Its size, its first key and its last key follow.
+        // Skip the table's size, first key and last key.
         varint(reader);
         reader.skip(varint(reader));
         reader.skip(varint(reader));

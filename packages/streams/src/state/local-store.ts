@@ -1,19 +1,19 @@
 /** An instance's copy of one partition of a changelog. It holds committed entries only, so a crash never spoils it. */
 
-/** Null deletes the key. */
+/** A write to a store. A null value deletes the key. */
 export interface Change {
   readonly key: string;
   readonly value: string | null;
 }
 
 export interface ChangelogPosition {
-  /** The copy has all changes below this offset, and perhaps more. */
+  /** The local store has all changes below this changelog offset, and perhaps more. */
   readonly offset: number;
-  /** It lacks no deletion from before this time, ms since 1970. */
+  /** The local store has applied all deletions from before this time, in ms since 1970. */
   readonly currentMs: number;
 }
 
-/** Without the limits themselves. Keys are in the order of JavaScript's `<`. */
+/** A range of keys with exclusive bounds. Keys are in the order of JavaScript's `<`. */
 export interface KeyRange {
   readonly after?: string;
   readonly before?: string;
@@ -22,11 +22,11 @@ export interface KeyRange {
 export interface LocalStore {
   /** How many keys a reader should ask for at once. */
   readonly keysInMemoryMax: number;
-  /** Undefined: nothing was written, or `clear` has begun. */
+  /** The store's position in its changelog, or undefined if nothing was written or `clear` has begun. */
   position(): ChangelogPosition | undefined;
   get(key: string): string | undefined;
   keys(range: KeyRange, countMax: number): Promise<readonly string[]>;
-  /** Atomic and durable. */
+  /** Writes the changes together with the position, atomically and durably. */
   write(changes: readonly Change[], position: ChangelogPosition): Promise<void>;
   clear(): Promise<void>;
 }
@@ -35,11 +35,11 @@ export type ReadableStore = Pick<LocalStore, 'get' | 'keys' | 'keysInMemoryMax'>
 
 /** All local stores of an instance. */
 export interface Storage {
-  /** Stays as long as the stores do. */
+  /** Identifies this storage for as long as its stores exist. */
   readonly id: string;
-  /** `changelogId` differs for each timeline of a topic. */
+  /** Opens the store of a changelog partition. `changelogId` differs for each timeline of a topic. */
   open(changelogId: string, partition: number): LocalStore;
-  /** The partition has gone to another instance. */
+  /** Tells the storage that the partition has moved to another instance. */
   release(changelogId: string, partition: number): void;
   close(): Promise<void>;
 }

@@ -1,4 +1,3 @@
-/** A binary heap of strings. */
 export class MinHeap {
   readonly #items: string[] = [];
 

@@ -4,16 +4,16 @@
  */
 import { readingOf } from '@relevo/client/internal';
 
-/** Also ends the copying of a cycle. */
+/** The size of the largest value that is copied. The limit also ends the copying of a cycle. */
 const BYTES_MAX = 2048;
 const ITEM_BYTES = 16;
 
 export class Snapshot {
-  /** About what it takes in memory. */
+  /** The approximate size of the value in memory. */
   bytes = 0;
   #value: unknown;
 
-  /** Undefined: the value is large, or not JSON. */
+  /** Copies a value. Returns undefined if it is too large, or not JSON. */
   static of(value: unknown): Snapshot | undefined {
     const snapshot = new Snapshot();
     snapshot.#value = snapshot.#copy(value);
@@ -36,7 +36,7 @@ export class Snapshot {
     if (typeof value === 'number')
       return value === 0 ? 0 : Number.isFinite(value) ? value : undefined;
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
-    // A converted object is stored with its input, which a copy would lose.
+    // An object that a schema has transformed is stored with its input, which a copy would lose.
     if (typeof value !== 'object' || readingOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype

@@ -10,7 +10,7 @@ import { decode, encode } from '../values.ts';
 import type { Change, LocalStore } from './local-store.ts';
 import { Snapshot } from './snapshot.ts';
 
-/** Numbers cannot be changed in place, so they need no copy. Undefined: there is no entry. */
+/** A cached value, or undefined if there is no entry. Numbers are immutable, so they need no copy. */
 type Encoded = string | number | Snapshot | undefined;
 
 interface Cell {
@@ -20,9 +20,9 @@ interface Cell {
 }
 
 export interface StoreOwner {
-  /** About so much more memory is needed until the next checkpoint. */
+  /** Reports that about `bytes` more memory is held until the next checkpoint. */
   grow(bytes: number): void;
-  /** The task cannot go on, whatever the policy for errors. */
+  /** Stops the task with this error, regardless of `onError`. */
   stop(error: unknown): void;
 }
 
@@ -32,10 +32,10 @@ export class Store {
   readonly local: LocalStore;
   readonly #owner: StoreOwner;
   #cells = new Map<string, Cell>();
-  /** Stays after it is applied, because its keys are likely to be used again. */
+  /** The cells of the last checkpoint. They stay as a cache, because their keys are likely to be used again. */
   #sealed: ReadonlyMap<string, Cell> | undefined;
   #isApplied = true;
-  /** Most writes follow a read of the same key. */
+  /** The cell that was used last, cached because most writes follow a read of the same key. */
   #last: Cell | undefined;
 
   constructor(local: LocalStore, owner: StoreOwner) {
@@ -63,7 +63,7 @@ export class Store {
     cell.current = next;
   }
 
-  /** Includes all keys that the local store lacks. */
+  /** Yields the recently used keys, which include all keys that the local store does not have yet. */
   *recentKeys(): Generator<string> {
     for (const cells of [this.#cells, (!this.#isApplied && this.#sealed) || []]) {
       for (const [key, { current }] of cells) if (current !== undefined) yield key;

@@ -13,7 +13,7 @@ export const CLOSED_PREFIX = '#';
 const NAME_AT = 12;
 const RECENT_PREFIXES_MAX = 1024;
 
-/** Many timers have the same time, and base 36 is slow. */
+/** Caches the key prefix of each time, because many timers share a time and base 36 is slow to format. */
 const recentPrefixes = new Map<number, string>();
 
 export function timerKey(timeMs: number, name: string): string {
@@ -36,11 +36,11 @@ export class Timers {
   readonly #store: Store;
   readonly #heap = new MinHeap();
   readonly #prefix: string;
-  /** The first key after all timers. */
+  /** The exclusive upper bound of the timers' keys. */
   readonly #end: string;
   #horizon: string;
   #isLoading = false;
-  /** The least key, and its time, which is asked for after each record. */
+  /** Caches the earliest timer's key and parsed time, which are needed after each record. */
   #first = { key: '', timeMs: 0 };
 
   constructor(store: Store, prefix: string = TIMER_PREFIX) {
@@ -49,7 +49,7 @@ export class Timers {
     this.#store = store;
   }
 
-  /** Until `load` has finished, `next` does not know the next timer. */
+  /** Whether `load` must finish before `next` can find the next timer. */
   get needsLoad(): boolean {
     return this.#isLoading || (this.#heap.size === 0 && this.#horizon !== this.#end);
   }
@@ -78,7 +78,7 @@ export class Timers {
   async load(): Promise<void> {
     const { local } = this.#store;
     const after = this.#horizon;
-    // Timers that are set or committed during the read must not fall between the layers.
+    // Raise the horizon first, so that no timer is missed that is set or committed during the read.
     this.#isLoading = true;
     this.#horizon = this.#end;
     for (const key of this.#store.recentKeys())

@@ -8,7 +8,7 @@ import { encodeAnnouncement } from './repartition-format.ts';
 import type { StepNode } from './step-node.ts';
 import type { TaskState } from './task-state.ts';
 
-/** Each task writes to each partition, so not with every commit. */
+/** The minimum time between announcements. Each task writes to each partition, which is too much for each commit. */
 const INTERVAL_MS = 250;
 const RENEWAL_MS_MIN = 1_000;
 
@@ -26,10 +26,10 @@ export class Announcer {
   readonly #node: StepNode;
   readonly #topic: string;
   readonly #readers: number;
-  /** Those whose events reach the topic. */
+  /** The task's inputs whose events reach the repartition topic. */
   readonly #inputs: readonly Input[];
   readonly #needsWatermark: boolean;
-  /** Results of timers are older than the inputs, so only the watermark says how far they have come. */
+  /** Whether a step with timers is upstream. Its results lag the inputs, so only the watermark shows progress. */
   readonly #followsTimers: boolean;
   readonly #renewalMs: number;
   #last:
@@ -57,7 +57,7 @@ export class Announcer {
     this.#renewalMs = renewalIntervalMs(node.task, stage.partitions, reader.partitions);
   }
 
-  /** A task that leaves has not caught up: records will pile up until the next one runs. */
+  /** Announces this writer's progress if due. A leaving task never reports "caught up", as records will pile up. */
   announce(isLeaving: boolean): void {
     const { task, watermarkMs } = this.#node;
     const reachedMs =

@@ -10,26 +10,26 @@ export const SETTLE_MS = 500;
 
 export interface Input {
   readonly source: RecordSource;
-  /** It changes a table in which events are looked up. */
+  /** Whether this input updates a table that streams are joined with. */
   readonly isTable: boolean;
   /** Whether an event has been handed to the steps. */
   readonly hasTaken: boolean;
   /** The time by which the event from `peek` is merged with those of other inputs. */
   readonly orderMs: number;
-  /** The event from `peek` has a timestamp that is too high for its place. */
+  /** Whether the timestamp of the event from `peek` is an outlier, ahead of the records around it. */
   readonly isAhead: boolean;
-  /** Its events up to this time have been taken. Infinity: it has caught up. */
+  /** The time up to which this input's events have been processed, or Infinity if it has caught up. */
   readonly reachedMs: number;
-  /** Where a later task must begin. Inputs read ahead, so this can be below the source's position. */
+  /** The offset to commit. Inputs read ahead, so it can be below the source's position. */
   readonly offset: number;
-  /** What a later task needs to continue there. */
+  /** The metadata to commit with `offset`, which a later task needs to resume there. */
   readonly metadata: string;
   /** The next event. `skipped`: there was other work, so ask again. */
   peek(): Event | 'skipped' | undefined;
   /** Consumes the event that `peek` has just returned. */
   take(event: Event): void;
-  /** While it has no event: whether one that is older than this is known to be on its way. */
+  /** Whether an event older than `timestamp` may still be on its way. Asked while `peek` has no event. */
   mayBring(timestamp: number): boolean;
-  /** Passes its time on. The task has taken all events before `untilMs`; `next` is given if it comes from this input. */
+  /** Emits the input's watermark. All events before `untilMs` are done; `next` is given if it is from this input. */
   advanceTime(untilMs: number, next?: Event): void;
 }

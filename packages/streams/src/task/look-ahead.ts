@@ -7,19 +7,19 @@
  */
 import { NO_TIME } from '../operators/operator.ts';
 
-/** The longest run of timestamps that are ahead which makes no record late. */
+/** Up to this many consecutive timestamps may jump ahead without making the following records late. */
 export const AHEAD_RUN_MAX = 16;
-/** The longest run, and enough records to outnumber it. */
+/** How many records are read ahead: the longest tolerated run of outliers, and enough records to outnumber it. */
 export const LOOK_AHEAD: number = 2 * AHEAD_RUN_MAX + 1;
-/** A jump is far if it exceeds a multiple of what the records after it cover by this much. */
+/** A time jump counts as far if it exceeds this plus FAR_FACTOR times the span of the records after it. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
-/** Records without a time of their own have NO_TIME. */
+/** A queue of the records that were read ahead. A record without a timestamp has NO_TIME. */
 export class LookAhead<Entry extends { readonly timeMs: number }> {
   readonly #entries: Entry[] = [];
   #lastMs = NO_TIME;
-  /** The index of the last entry that is below the one before it. Input that is in order needs no search. */
+  /** The index of the last entry with a lower time than its predecessor, or 0. Ordered input needs no search. */
   #lastDescent = 0;
 
   get size(): number {
@@ -52,7 +52,7 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
     if (this.#lastDescent > 0) this.#lastDescent--;
   }
 
-  /** The least time within the longest run and the record after it. Times below `floorMs` do not count. */
+  /** The lowest time among the next AHEAD_RUN_MAX + 1 records. Times below `floorMs` are skipped. */
   leastMs(floorMs: number): number {
     let leastMs = Infinity;
     let counted = 0;
@@ -64,7 +64,7 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
     return leastMs;
   }
 
-  /** Whether the first record begins a run after which the partition goes on from `previousMs`. */
+  /** Whether the first record starts a run of too high timestamps, after which time resumes from `previousMs`. */
   beginsRun(previousMs: number, floorMs: number): boolean {
     const firstMs = this.first?.timeMs ?? NO_TIME;
     let run = 0;
@@ -81,9 +81,9 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
       } else if (lower === 0) run++;
       else hasReturned ||= FAR_FACTOR * (timeMs - firstMs) < firstMs - lastLowerMs;
     }
-    // The end of the partition or the next run may leave too few for a majority. Then the size of the jump decides.
+    // The partition's end or the next run may prevent a majority. Then the jump's size decides.
     const isFar = firstMs - lastLowerMs > FAR_MS + FAR_FACTOR * (lastLowerMs - startMs);
-    // A single low record is the wrong one if the partition then goes on near the first.
+    // A single low timestamp is itself the outlier if the partition then continues near the first.
     return lower > run || (isFar && lower > (hasReturned ? 1 : 0));
   }
 }

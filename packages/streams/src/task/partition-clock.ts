@@ -10,7 +10,7 @@ import { NO_TIME } from '../operators/operator.ts';
 import type { Settings } from '../options.ts';
 import { AHEAD_RUN_MAX } from './look-ahead.ts';
 
-/** Committed as the metadata of the partition's offset. */
+/** The clock's state, which is committed as the metadata of the partition's offset. */
 interface Stored {
   readonly time?: number;
   readonly last?: number;
@@ -21,7 +21,7 @@ interface Stored {
   readonly run?: number;
 }
 
-/** Offsets that were reset or imported have no metadata, or another program's. */
+/** Parses an offset's metadata leniently: a reset or imported offset has none, or another program's. */
 export function parseMetadata(metadata: string | undefined): object {
   try {
     return Object(JSON.parse(metadata ?? ''));
@@ -33,13 +33,13 @@ export function parseMetadata(metadata: string | undefined): object {
 export class PartitionClock {
   timeMs: number;
   delayMs: number;
-  /** On the wall clock: when the last credible record was read. */
+  /** The wall-clock time at which the last record with a credible timestamp was read. */
   lastReadMs: number;
-  /** Its timestamp. */
+  /** The last credible timestamp that was read. */
   #lastMs: number;
   /** The time by which the last record was merged with other inputs. */
   orderMs: number;
-  /** The highest timestamp that was only passed over for ordinary disorder. It counts at the end of the partition. */
+  /** The highest timestamp held back only because of disorder within the grace. It counts at the partition's end. */
   highestMs: number;
   /** How many records in a row were ahead of the wall clock. */
   #run: number;
@@ -80,7 +80,7 @@ export class PartitionClock {
     } satisfies Stored);
   }
 
-  /** Moves time for the next record. It can be repeated, also after a restart, until `read`. */
+  /** Advances the time for the next record. Until `read`, repeating the call is harmless, even after a restart. */
   see(timestamp: number, wallMs: number): void {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
     if (this.#isPlain) return this.raise(timestamp);
@@ -99,7 +99,7 @@ export class PartitionClock {
     this.timeMs = Math.max(this.timeMs, timeMs);
   }
 
-  /** The partition has no more records for now. */
+  /** Advances the time to `highestMs`, because the partition has no more records for now. */
   reachEnd(): void {
     if (this.highestMs <= this.timeMs) return;
     this.timeMs = this.highestMs;
@@ -114,9 +114,9 @@ export class PartitionClock {
     if (this.timeMs !== NO_TIME) this.delayMs = wallMs - this.timeMs;
   }
 
-  /** There has been no record since `quietSinceMs` on the wall clock. */
+  /** Advances the time of a partition that has had no record since the wall-clock time `quietSinceMs`. */
   idle(quietSinceMs: number, peersDelayMs: number): void {
-    // No record has contradicted the last one.
+    // Trust the last timestamp now, because no later record has contradicted it.
     if (this.#lastMs > this.timeMs) this.delayMs = this.lastReadMs - this.#lastMs;
     this.timeMs = Math.max(
       this.timeMs,

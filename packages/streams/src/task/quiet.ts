@@ -1,4 +1,4 @@
-/** What instances and the test driver need to tell quiet partitions that time goes on. */
+/** Helpers with which instances and the test driver advance the event time of idle partitions. */
 import type { Plan } from '../topology/plan.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { Task } from './task.ts';
@@ -16,7 +16,7 @@ export const quietInputs = (plan: Plan, tasks: readonly Task[], sinceMs: number)
     .filter((input) => input instanceof TopicInput)
     .filter(({ source, clock }) => plan.timePeers.has(source.topic) && clock.lastReadMs <= sinceMs);
 
-/** The least delay among the partitions that a topic is combined with. */
+/** The least lag of event time behind the wall clock, among the partitions that a topic is combined with. */
 export const peersDelayMs = (
   plan: Plan,
   topic: string,

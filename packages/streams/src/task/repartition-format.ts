@@ -24,7 +24,7 @@ export interface Announcement {
   readonly kind: 'announcement';
   readonly writer: number;
   readonly watermarkMs: number;
-  /** Infinity: it has caught up. */
+  /** The event time that the writer's inputs have reached, or Infinity if it has caught up. */
   readonly reachedMs: number;
   readonly isLegacy: boolean;
 }
@@ -47,7 +47,7 @@ export const encodeAnnouncement = (
 ): string =>
   `0${writer},${watermarkMs},${reachedMs === Infinity ? 1 : reachedMs > 1 ? reachedMs : 0},`;
 
-/** Undefined: the text is no message. */
+/** Parses a value of a repartition topic. Returns undefined if it is neither an event nor an announcement. */
 export function decodeMessage(text: string): EventMessage | Announcement | undefined {
   const cursor = { text, at: 0 };
   const hasFlag = text.charCodeAt(0) === ZERO && text.charCodeAt(1) !== COMMA;
@@ -80,7 +80,7 @@ export const foreignRecord = (): TypeError =>
     'the application has not written this record; only it may write to its repartition topics',
   );
 
-/** Also reads the comma after it. If there is no integer, the cursor stays, so this and all later calls return NaN. */
+/** Reads an integer and its comma. Without one, the cursor stays, so this and all later calls return NaN. */
 function nextInteger(cursor: { readonly text: string; at: number }): number {
   const { text } = cursor;
   const isNegative = text.charCodeAt(cursor.at) === MINUS;

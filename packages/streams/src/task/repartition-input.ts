@@ -24,7 +24,7 @@ const READS_MAX = 256;
 export class RepartitionInput implements Input {
   readonly source: RecordSource;
   readonly isTable: boolean;
-  /** The writers wait for this stage, so it must not wait for them. */
+  /** Whether the topic's writers depend on this stage, which therefore must not wait for them. */
   readonly isLoop: boolean;
   orderMs: number = NO_TIME;
   isAhead = false;
@@ -115,14 +115,14 @@ export class RepartitionInput implements Input {
     this.#node.emitWatermark(this.#timeMs);
   }
 
-  /** An instance without the merge may get this partition next, so events go by offset as long as there is one. */
+  /** Whether to merge events by time. While an older release could get this partition next, they go by offset. */
   #isMerged(): boolean {
     const { writers } = this.#queues;
     for (const writer of writers) if (this.#isStillLegacy(writer)) return false;
     return writers.length <= MERGED_WRITERS_MAX;
   }
 
-  /** A writer that was upgraded together with this task gets the time of one lease to say so. */
+  /** Whether a writer runs a release that cannot merge by time. It gets one lease to announce an upgrade. */
   #isStillLegacy(writer: Writer): boolean {
     if (!writer.isLegacy || !this.#planned.has(writer)) return false;
     return writer.heardMs > -Infinity || this.#node.task.wallMs - this.#startedMs > this.#leaseMs;
@@ -132,11 +132,11 @@ export class RepartitionInput implements Input {
     if (this.isLoop) return false;
     const isCurrent =
       this.#node.task.wallMs - writer.heardMs <= this.#leaseMs || this.#isStillLegacy(writer);
-    // A writer that only an earlier topology had will never be heard again.
+    // Do not wait for a writer that only an earlier topology had, because it will never announce.
     return isCurrent ? !writer.isCaughtUp : this.#planned.has(writer);
   }
 
-  /** Equal times go by offset. */
+  /** Returns the writer whose first queued event is the oldest. Ties go by offset. */
   #oldest(isMerged: boolean): Writer | undefined {
     let oldest: Writer | undefined;
     let least: Queued | undefined;
@@ -178,5 +178,5 @@ export class RepartitionInput implements Input {
   }
 }
 
-/** The writer's unread events are not before this time. */
+/** A lower bound for the times of the writer's unread events. */
 const boundOf = ({ watermarkMs, reachedMs }: Writer): number => Math.max(watermarkMs, reachedMs);

@@ -3,25 +3,26 @@ import { NO_TIME } from '../operators/operator.ts';
 import { parseMetadata } from './partition-clock.ts';
 import { Writer } from './writer-queues.ts';
 
-/** Lists and texts have an element for each writer. */
+/** The committed metadata. Each array or string has one element for each task that writes the topic. */
 interface Stored {
   readonly time?: number;
   /**
-   * How far its watermark is ahead of `time`. If events beyond the offset were taken, this is null and `lead` has the list.
-   * Versions without the merge would take those events again; the null makes them fail instead.
+   * How far each writer's watermark is ahead of `time`. If events beyond the offset were processed,
+   * this is null and `lead` has the list. Older releases, which do not merge by time, would process
+   * those events again; the null makes them fail instead.
    */
   readonly ahead?: readonly number[] | null;
   readonly lead?: readonly number[];
-  /** How far beyond the offset its events were taken. */
+  /** How far beyond the committed offset each writer's events have been processed. */
   readonly taken?: readonly number[];
   readonly caughtUp?: string;
-  /** It runs a version without the merge. Those versions leave this out. */
+  /** A `1` for each writer on an older release that does not merge by time. Those releases omit this field. */
   readonly legacy?: string;
 }
 
 /** The default of `offset.metadata.max.bytes`, less room for the list of stores. Beyond it, the writers' watermarks are learned again from their next records. */
 const METADATA_LENGTH_MAX = 3_072;
-/** `taken` must always fit. */
+/** The most writers that are merged by time, so that the list `taken` always fits into an offset's metadata. */
 export const MERGED_WRITERS_MAX = 256;
 
 export function encodeWriters(time: number, offset: number, writers: readonly Writer[]): string {

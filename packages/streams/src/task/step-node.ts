@@ -23,13 +23,13 @@ export class StepNode implements OperatorContext {
   readonly task: TaskState;
   readonly isInterleaved: boolean;
   watermarkMs: number = NO_TIME;
-  /** Its timers are being read from the local store. */
+  /** Whether the step's timers are being read from the local store. */
   isLoading = false;
   readonly #state:
     | { readonly store: Store; readonly timers: Timers; readonly closedWindows: Timers }
     | undefined;
   readonly #operator: Operator;
-  /** Steps and operators have many shapes, so V8 is slow to read from them what each event needs. */
+  /** This and `#hooks` are cached, because steps and operators are megamorphic and slow to read for each event. */
   readonly #hasTimers: boolean;
   readonly #hooks: {
     [Name in 'onEvent' | 'onWatermark' | 'graceMs' | 'retentionMs']: Operator[Name];
@@ -128,7 +128,7 @@ export class StepNode implements OperatorContext {
     return false;
   }
 
-  /** Rows may come from an earlier run or another instance, so the first key that is an object is also compared with a stored one. */
+  /** Checks a key's property order. The first object key is also compared with a stored one, from another run. */
   #checkKey(key: string): void {
     const { settings } = this.task;
     checkKeyOrder(settings, key);
@@ -152,7 +152,7 @@ export class StepNode implements OperatorContext {
       },
     );
     if (writes === undefined) return;
-    // With its own timestamp, retention could delete the record at once.
+    // Use the current time, because retention could delete a record with the old timestamp at once.
     this.task.write(writes, event.key, outputOf(unconverted(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],
@@ -196,7 +196,7 @@ export class StepNode implements OperatorContext {
     return this.step.store ?? this.step.label;
   }
 
-  /** The steps share the value, which keeps its identity, until one of them changes it in place. */
+  /** Emits an event to all following steps. They share its value until one mutates it; later ones get copies. */
   #fanOut(event: Event): void {
     const original = copyOf(event.value);
     for (const [index, { node, side }] of this.#children.entries()) {
@@ -211,11 +211,11 @@ export class StepNode implements OperatorContext {
     } catch (error) {
       this.failed(event, error);
     }
-    // It may have set a timer in the past.
+    // The operator may have set a timer that is already due.
     if (this.#hasTimers) this.catchUp();
   }
 
-  /** False: more may be due. */
+  /** Fires the timers up to `dueMs`. Returns false if it had to stop while more may be due. */
   #fire(timers: Timers, dueMs: number): boolean {
     const { store, task } = this;
     try {

@@ -24,9 +24,9 @@ export interface TopicLimits {
   readonly needsKey: boolean;
   /** A record with an older timestamp is deleted soon after it is written. */
   readonly retentionMs: number;
-  /** The topic refuses older timestamps. */
+  /** The topic refuses timestamps that are older than this many ms. */
   readonly ageMaxMs: number;
-  /** Timestamps that are further ahead become the clock's. By default, brokers refuse those that are an hour ahead. */
+  /** A timestamp further ahead than this becomes the current time. By default, brokers refuse an hour ahead. */
   readonly aheadMaxMs: number;
 }
 
@@ -38,23 +38,23 @@ export const DEFAULT_LIMITS: TopicLimits = {
   aheadMaxMs: 1_800_000,
 };
 
-/** An instance, or the test driver. */
+/** The environment in which a task runs: an instance, or the test driver. */
 export interface TaskHost {
-  /** False: the clock stands still while tasks run, so they must not wait for it. */
+  /** False for a virtual clock, which stands still while tasks run, so that they must not wait for it. */
   readonly isRealTime: boolean;
   readonly tracing: Tracing | undefined;
   readonly registry?: Registry;
   globalStore(name: string): GlobalStore;
   wallMs(): number;
-  /** A task waits for its checkpoint when it holds this much. */
+  /** A task waits for its checkpoint when it holds this many bytes of outputs and state changes. */
   bytesMax(): number;
   limitsOf(topic: string): TopicLimits;
-  /** The task may be able to go on. */
+  /** Asks the host to run its tasks, because one may be able to continue. */
   wake(): void;
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
 }
 
-/** The headers of a batch and a record at most, and about what a record takes in memory. */
+/** An upper bound for the batch and record headers, and also about a record's overhead in memory. */
 const RECORD_OVERHEAD_BYTES = 100;
 const HEADER_OVERHEAD_BYTES = 10;
 
@@ -63,15 +63,15 @@ export class TaskState implements TaskContext, StoreOwner {
   readonly host: TaskHost;
   readonly partition: number;
   readonly spans: Spans | undefined;
-  /** As of the start of the current turn. */
+  /** The wall-clock time at the start of the current `Task.run`. */
   wallMs: number;
   counters: Counters = new Counters();
   records: PreparedRecord[] = [];
-  /** Of the records and the stores, since the last checkpoint. */
+  /** The size of the output records and the cached store entries since the last checkpoint. */
   bytes = 0;
   isEventAhead = false;
   eventsInFlight = 0;
-  /** A checkpoint waits for the events in flight. */
+  /** Whether a checkpoint is waiting for the events in flight. */
   isDraining = false;
   /** Steps whose timers have not caught up with their watermark. */
   stepsBehind = 0;
@@ -79,7 +79,7 @@ export class TaskState implements TaskContext, StoreOwner {
   readonly #ended = new AbortController();
   #isOver = false;
   #fullSteps = 0;
-  /** All records of a backlog can be past retention, so each topic is reported only once in a turn. */
+  /** When each topic last had the retention warning, so that a backlog does not raise it for every record. */
   readonly #warnedMs = new Map<string, number>();
 
   constructor(settings: Settings, host: TaskHost, partition: number) {
@@ -88,7 +88,7 @@ export class TaskState implements TaskContext, StoreOwner {
     this.partition = partition;
     this.wallMs = host.wallMs();
     this.spans = host.tracing && new Spans(host.tracing, settings.id);
-    // Each call that waits for its next attempt listens.
+    // Every `mapAsync` call that waits for a retry listens to this signal.
     setMaxListeners(0, this.signal);
   }
 
@@ -205,7 +205,6 @@ export class TaskState implements TaskContext, StoreOwner {
     return { topic, key, value, headers, timestamp: this.wallMs, partition, choose: undefined };
   }
 
-  /** Applies the policy for errors. */
   failed(step: string, event: Event, cause: unknown): void {
     const failure = failureOf(step, event, cause);
     const policy = failure.decide(this.settings);

@@ -24,33 +24,33 @@ import { TopicInput } from './topic-input.ts';
 export interface TaskParts {
   readonly stage: Stage;
   readonly partition: number;
-  /** At their committed offsets. */
+  /** The input partitions, positioned at their committed offsets. */
   readonly sources: readonly RecordSource[];
-  /** Restored up to the same transaction. */
+  /** Returns a changelog's local store, restored up to the transaction that committed the sources' offsets. */
   localStore(changelog: string): LocalStore;
 }
 
-/** To be committed in one transaction. */
+/** A task's outputs, state changes and offsets, to be committed in one transaction. */
 export interface Checkpoint {
-  /** The changes of each store, and last all other records. */
+  /** One list of changelog records for each store, and then one list of all other records. */
   readonly lists: readonly (readonly PreparedRecord[])[];
-  /** Of each source's offset, by topic. */
+  /** The metadata to commit with each source's offset, by topic. */
   readonly metadata: ReadonlyMap<string, string>;
   readonly offsets: ReadonlyMap<string, number>;
   readonly counters: Counters;
-  /** Only after the commit: writes the local stores. It gets the offset of each list's last record; -1: not known. */
+  /** Writes the local stores after the commit. Takes the offset of each list's last record, or -1 if unknown. */
   apply(lastOffsets: readonly number[]): Promise<void>;
 }
 
 export class Task {
   readonly state: TaskState;
-  /** Those of tables come first, so that they win when timestamps are equal. */
+  /** The task's inputs. Tables come first, so that they win when timestamps are equal. */
   readonly inputs: Input[] = [];
   readonly #plan: Plan;
   readonly #nodes = new Map<Step, StepNode>();
   readonly #stores = new Map<string, Store>();
   readonly #announcers: Announcer[] = [];
-  /** Events come through a repartition topic, and so later than the rows that were written with them. */
+  /** Whether to hold table updates back briefly, because repartitioned events of the same time arrive later. */
   readonly #delaysRows: boolean;
   readonly #mayOvertake: boolean;
   #checkpointed: string;
@@ -77,7 +77,7 @@ export class Task {
     this.#advanceTime(NO_TIME);
   }
 
-  /** It goes on by itself, and then wakes its host. */
+  /** Whether the task is waiting for asynchronous work, after which it wakes its host. */
   get isWaiting(): boolean {
     return (
       this.state.eventsInFlight > 0 || [...this.#nodes.values()].some(({ isLoading }) => isLoading)
@@ -101,13 +101,16 @@ export class Task {
     return hasMore;
   }
 
-  /** Tells the readers of its repartition topics how far it has come, as far as that is due. Call it before `checkpoint`. */
+  /** Announces the task's progress to the readers of its repartition topics, if due. Call it before `checkpoint`. */
   announce({ isLeaving }: { readonly isLeaving: boolean }): void {
     if (this.state.eventsInFlight > 0) return;
     for (const announcer of this.#announcers) announcer.announce(isLeaving);
   }
 
-  /** Undefined: there is nothing new, or events are in flight. Then it takes no more until it is asked again. Throws like `run`. */
+  /**
+   * Collects the work to commit. Returns undefined if nothing is new or if events are in flight; in
+   * the latter case, the task takes no records until the next call. Throws like `run`.
+   */
   checkpoint(): Checkpoint | undefined {
     const { state } = this;
     if (state.failure !== undefined) throw state.failure;
@@ -152,7 +155,7 @@ export class Task {
     };
   }
 
-  /** False: no record can be taken now. */
+  /** Processes the oldest event of all inputs. Returns false if no record can be taken now. */
   #step(): boolean {
     const { state, inputs } = this;
     let oldest: Input | undefined;
@@ -179,9 +182,9 @@ export class Task {
       for (const input of empty) if (input.mayBring(oldestMs)) return this.#wait();
     if (this.#delaysRows && hasOnlyRows && Math.abs(state.wallMs - oldestMs) < SETTLE_MS)
       return this.#wait();
-    // Timers fire in their place among the events of all inputs.
+    // Advance the other inputs first, so that timers fire in time order with all events.
     for (const input of inputs) if (input !== oldest) input.advanceTime(oldestMs);
-    // Events in an asynchronous step must keep their place, and meet the table as it is now.
+    // Wait for events in flight, which must keep their order and see the table as it is now.
     if (
       state.eventsInFlight > 0 &&
       oldest !== this.#lastTaken &&
@@ -197,7 +200,7 @@ export class Task {
     return true;
   }
 
-  /** Without an event to take, time still goes as far as all inputs have come. */
+  /** Advances the time as far as all inputs have come, when there is no event to process. */
   #wait(): false {
     this.#advanceTime(Math.min(...this.inputs.map(({ reachedMs }) => reachedMs)));
     return false;

@@ -17,33 +17,33 @@ import { AHEAD_RUN_MAX, LOOK_AHEAD, LookAhead } from './look-ahead.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { StepNode } from './step-node.ts';
 
-/** The leader has said that the partition ends at `endOffset`. It is quiet if no record up to there was read after `sinceMs`. */
+/** The partition's end, confirmed by its leader. It is idle if no record up to there was read after `sinceMs`. */
 export interface Quiet {
   readonly endOffset: number;
   readonly sinceMs: number;
   readonly peersDelayMs: number;
 }
 
-/** A record that was read ahead. It has no effect until it is the first. */
+/** A record that was read ahead. It has no effect until it reaches the front of the queue. */
 interface Entry {
   readonly offset: number;
   readonly timeMs: number;
   readonly readMs: number;
-  /** Undefined: the record is left out. */
+  /** The decoded event, or undefined for a tombstone that is skipped. */
   event: Event | undefined;
   readonly failure: RelevoError | undefined;
 }
 
-/** A record that is this much behind the longest grace is wrong itself, and says nothing about those before it. */
+/** A timestamp this far behind the longest grace is an outlier, and is ignored when judging earlier records. */
 const STALE_MS = 60_000;
-/** The same before the partition has a time, measured from the median: seconds in place of ms, for example. */
+/** Replaces STALE_MS until the partition has a time, and counts from the median. It catches seconds given as ms. */
 const STALE_AT_START_MS = 365 * 86_400_000;
 
 export class TopicInput implements Input {
   readonly source: RecordSource;
   readonly isTable: boolean;
   readonly clock: PartitionClock;
-  /** Takes effect when the task has read that far. */
+  /** A report that the partition is idle. It takes effect when the task has read up to its `endOffset`. */
   quiet: Quiet | undefined;
   orderMs: number = NO_TIME;
   isAhead = false;
@@ -54,10 +54,10 @@ export class TopicInput implements Input {
   readonly #deserializer: PartitionDeserializer;
   readonly #entries = new LookAhead<Entry>();
   readonly #entriesMax: number;
-  /** The shortest and the longest among the steps that it feeds, and that have one. */
+  /** The shortest and the longest non-zero grace period among the steps that this input feeds. */
   readonly #graceMinMs: number;
   readonly #graceMaxMs: number;
-  /** As much of the next event's timestamp as the records after it confirm. */
+  /** The next event's timestamp, lowered to what the records after it confirm. */
   #credibleMs = NO_TIME;
   #waitsForSchema = false;
 
@@ -78,7 +78,7 @@ export class TopicInput implements Input {
     this.#deserializer = new PartitionDeserializer(topic.options, node.task, (event) =>
       node.task.host.warn(event, { step: `read ${source.topic}` }),
     );
-    // How many later records exist depends on the moment of reading, so the plain rule looks at none.
+    // With `lateness: 'plain'`, do not read ahead: which later records exist varies between runs.
     this.#entriesMax = usesTime && lateness === 'lenient' ? LOOK_AHEAD : 1;
     this.#graceMaxMs = Math.max(0, ...graces);
     this.#graceMinMs = Math.min(this.#graceMaxMs, ...graces);
@@ -154,7 +154,7 @@ export class TopicInput implements Input {
     });
   }
 
-  /** False: records that are needed to judge the first one have not been fetched yet. */
+  /** Fills the look-ahead queue. Returns false if records needed to judge the first one are not available yet. */
   #readAhead(): boolean {
     const { source } = this;
     while (this.#entries.size < this.#entriesMax) {
@@ -187,12 +187,13 @@ export class TopicInput implements Input {
         ((timestamp > wallMs && this.#credibleMs <= wallMs) ||
           entries.beginsRun(previousMs, floorMs));
     }
-    // Such a record was written at some time between its neighbours. A row goes first and an event last, so that they meet.
+    // A record with too high a timestamp was written between its neighbours. A table row takes the
+    // earliest such time and an event the latest, so that a join finds the row.
     if (this.isTable && (this.isAhead || timestamp > wallMs)) this.orderMs = previousMs;
     else this.orderMs = Math.min(wallMs, this.isAhead ? this.#credibleMs : timestamp);
   }
 
-  /** An old record that makes time jump waits a moment for more: its producer may be in the middle of a replay. */
+  /** Whether to wait briefly after an old record that makes time jump, as its producer may be in mid-replay. */
   #isUnsettled({ readMs }: Entry): boolean {
     const { host, wallMs } = this.#node.task;
     if (this.#entries.size > AHEAD_RUN_MAX || this.#entriesMax === 1 || !host.isRealTime)
@@ -205,7 +206,7 @@ export class TopicInput implements Input {
     );
   }
 
-  /** Undefined: an asynchronous serializer is still at work, or a schema is being loaded. */
+  /** Decodes a record. Returns undefined while an asynchronous serializer runs, or a schema is being loaded. */
   #decode(record: RawRecord): Entry | undefined {
     if (this.#waitsForSchema) return undefined;
     const { topic, partition } = this.source;
@@ -258,7 +259,7 @@ export class TopicInput implements Input {
     if (fields === 'pending') return fields;
     const { key, value } = fields;
     const { timestamp: extract } = this.#topic.options;
-    // A tombstone cannot say when it happened, so it gets the partition's time in its turn.
+    // A tombstone has no value to extract a time from, so `peek` gives it the partition's time.
     const timestamp =
       extract && value === null
         ? NO_TIME

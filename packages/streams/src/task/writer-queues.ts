@@ -19,31 +19,31 @@ export interface Queued extends Pick<Event, 'key' | 'headers'> {
   readonly orderMs: number;
   readonly bytes: number;
   readonly text: string;
-  /** Undefined: the application has not written this record. */
+  /** The parsed message, or undefined for a record that the application has not written. */
   readonly message: EventMessage | undefined;
 }
 
 export class Writer {
   readonly queue: Fifo<Queued> = new Fifo();
   bytes = 0;
-  /** Its records below this offset have been read. */
+  /** This writer's records below this offset have been read. */
   from = 0;
   isPaused = false;
-  /** The offset after its last event that was taken. */
+  /** The offset after this writer's last processed event. */
   taken = 0;
-  /** These four are as of its last message that was read. */
+  /** The writer's watermark. It and the next three fields are as of the last message read from the writer. */
   watermarkMs: number;
   reachedMs: number = NO_TIME;
   isCaughtUp = false;
   isLegacy = false;
-  /** On the wall clock: when its last announcement was read, if that was written after this task began. */
+  /** The wall-clock time of reading the writer's last announcement, if that was written after this task began. */
   heardMs: number = -Infinity;
 
   constructor(watermarkMs: number) {
     this.watermarkMs = watermarkMs;
   }
 
-  /** Its watermark before the events that are still queued. */
+  /** The writer's watermark before the events that are still queued. */
   get timeMs(): number {
     const first = this.queue.peek();
     return first === undefined ? this.watermarkMs : (first.message?.watermarkMs ?? NO_TIME);
@@ -61,7 +61,7 @@ export class WriterQueues {
   readonly #task: TaskState;
   #endAtStart: number | undefined;
   #bytes = 0;
-  /** The writer for which the position was last moved. */
+  /** The writer for which the last seek was made. */
   #sought: Writer | undefined;
 
   constructor(source: RecordSource, task: TaskState, writers: Writer[]) {
@@ -90,14 +90,14 @@ export class WriterQueues {
     this.#bytes -= first.bytes;
   }
 
-  /** One step towards the writer's next message. False: it must wait for a fetch. */
+  /** Reads one record or seeks, towards the writer's next message. Returns false if it must wait for a fetch. */
   readFor(writer: Writer): boolean {
     const source = this.#source;
     const record = source.peek();
     const { position = 0 } = source;
     if (this.#endAtStart === undefined && source.lag !== undefined)
       this.#endAtStart = position + source.lag;
-    // A seek drops what was fetched, so that is first used for the writer that it was fetched for.
+    // A seek drops the fetched records, so first use them for the writer of the previous seek.
     const isUseful = record !== undefined && this.#sought?.isPaused === false;
     if ((writer.isPaused || writer.from > position) && !isUseful) this.#seek(writer);
     else if (record !== undefined) {
@@ -122,7 +122,7 @@ export class WriterQueues {
     if (offset >= this.endOffset) this.endOffset = -1;
     const text = record.value?.toString() ?? '';
     const message = decodeMessage(text);
-    // A foreign record needs a place in some queue, so that it fails exactly once.
+    // A record from another producer goes into writer 0's queue, so that it fails exactly once.
     const writer = this.#writer(message?.writer ?? 0);
     if (writer.isPaused || offset < writer.from) return;
     if (message?.kind === 'announcement') this.#hear(writer, message, offset);
@@ -146,14 +146,14 @@ export class WriterQueues {
     let bytes = OVERHEAD_BYTES + text.length + (key?.length ?? 0);
     let headers = NO_HEADERS;
     if (record.headers.length > 0) {
-      // A view would keep its whole fetch in memory.
+      // Copy the headers, because a view would keep the whole fetch response in memory.
       headers = record.headers.map(([name, data]) => [name, data && Buffer.from(data)]);
       for (const [name, data] of headers)
         bytes += OVERHEAD_BYTES + name.length + (data?.length ?? 0);
     }
     let orderMs = NO_TIME;
     if (message !== undefined) {
-      // The record has the writer's clock, and no event has happened after that.
+      // The record's timestamp is the writer's wall clock, and the event cannot be later than that.
       const limitMs = message.isAhead ? message.partitionTimeMs : record.timestamp;
       orderMs = Math.max(message.watermarkMs, Math.min(message.timestamp, limitMs));
       writer.watermarkMs = Math.max(writer.watermarkMs, message.watermarkMs);
@@ -170,7 +170,7 @@ export class WriterQueues {
 
   #writer(index: number): Writer {
     let writer = this.writers[index];
-    // Partitions were added to an input topic.
+    // New writers appear when partitions are added to an input topic.
     for (; writer === undefined; writer = this.writers[index])
       this.writers.push(new Writer(NO_TIME));
     return writer;

@@ -75,7 +75,7 @@ export function streamOf(
   oneOf('from', options.from ?? 'earliest', ['earliest', 'latest']);
   flag('tombstones', options.tombstones ?? false);
   const reads: InputTopic = { kind: 'input', topic, definition, options, isKeyed: false };
-  // The producer has hashed the key's bytes, which a serializer may turn into any text.
+  // Deserialized keys need repartitioning, because the producer hashed the bytes, not the text.
   const flow = new Flow(
     graph,
     { label: 'read', create: pass, inputs: [], reads, codec },
@@ -352,7 +352,7 @@ class GroupBuilder {
   reduce(name: string, reduce: Combine): Builder {
     callable('reduce(name, …)', reduce);
     const { codec } = this.#flow.step;
-    // A sum can be changed in place, so the bytes of its first record do not stand for it.
+    // Do not use the source's codec: an aggregate mutated in place no longer matches its bytes.
     return this.#aggregate(name, reducing(reduce, codec?.kind === 'storedAs' ? codec : undefined));
   }
 

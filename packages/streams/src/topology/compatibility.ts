@@ -1,7 +1,7 @@
 /** Whether a new topology can continue with the state and the offsets of the stored one. */
 import type { StoredStore, StoredTopology } from '@relevo/domain/stream-topology';
 
-/** Each says what has changed, and what to do. */
+/** Returns a message for each incompatible change, which says what has changed and what to do. */
 export function conflicts(
   stored: StoredTopology,
   next: StoredTopology,

@@ -12,26 +12,26 @@ import type { Settings } from '../options.ts';
 import type { GlobalSource } from '../state/global-store.ts';
 
 export interface Step {
-  /** With a store, it is part of the stored topology, and must change whenever the meaning of the entries does. */
+  /** The step's kind. With a store, it is in the stored topology, and must change if the entries' meaning does. */
   readonly label: string;
   readonly create: CreateOperator;
-  /** It gets their events and watermarks. */
+  /** The steps whose events and watermarks this step receives. */
   readonly inputs: readonly Step[];
-  /** A table in which it only looks rows up. */
+  /** A table in which this step looks up rows, without receiving its events. */
   readonly table?: Step;
   readonly reads?: Source;
   readonly writes?: string | undefined;
-  /** It writes the changes of a table, so only the last record of each key matters. */
+  /** Whether the step writes a table's changes, so that only the last record of each key matters. */
   readonly writesTable?: boolean;
   readonly store?: string;
-  /** Undefined: the store cannot be queried. */
+  /** How queries read the step's store. Undefined means that it cannot be queried. */
   readonly layout?: StoreLayout;
-  /** How later steps store the values that it emits. */
+  /** How later steps store the values that this step emits. */
   readonly codec?: Codec;
   readonly changesKeys?: boolean;
   readonly hasTimers?: boolean;
   readonly isAsync?: boolean;
-  /** Only windows and joins of streams have one. */
+  /** The grace period. Only windows and stream-stream joins have one. */
   readonly graceMs?: number;
 }
 
@@ -42,7 +42,7 @@ export interface InputTopic {
   readonly topic: string;
   readonly options: StreamOptions<unknown>;
   readonly definition?: Topic | undefined;
-  /** A step relies on each key being in the partition of its hash. */
+  /** Whether some step relies on each key being in the partition of its hash. */
   isKeyed: boolean;
 }
 
@@ -58,7 +58,7 @@ export const mistake = (message: string): RelevoError =>
 export const parentsOf = ({ inputs, table }: Step): readonly Step[] =>
   table ? [...inputs, table] : inputs;
 
-/** The step and all whose events reach it, also through repartition topics. */
+/** Returns the step and all steps whose events reach it, including through repartition topics. */
 export function upstreamOf(
   step: Step,
   parents: (step: Step) => readonly Step[] = ({ inputs }) => inputs,
@@ -76,11 +76,11 @@ export const inputTopicsOf = (steps: readonly Step[]): string[] =>
 
 export class Graph {
   readonly settings: Settings;
-  /** Each comes after its inputs. */
+  /** All steps in topological order: each comes after its inputs. */
   readonly steps: Step[] = [];
-  /** They belong to no stage, and have neither offsets nor changelogs. */
+  /** The global tables. They belong to no stage, and have neither offsets nor changelogs. */
   readonly globalTables: GlobalSource[] = [];
-  /** It runs, so it cannot change. */
+  /** Whether the application has started, after which no step can be added. */
   isFrozen = false;
 
   constructor(settings: Settings) {
@@ -99,7 +99,7 @@ export class Graph {
     return `${this.settings.id}.${name}.${kind}`;
   }
 
-  /** Returns the name, if a new store can have it. */
+  /** Validates the name of a new store, and returns it. */
   newName(name: string): string {
     if (typeof name !== 'string' || !/^[\w.-]{1,120}$/.test(name))
       throw invalid('the name of a step', 'up to 120 letters, digits and . _ -', name);

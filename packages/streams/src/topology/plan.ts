@@ -20,22 +20,22 @@ export interface PlannedTopic {
   readonly partitions: number;
 }
 
-/** Undefined: the topic does not exist. */
+/** Returns a topic's partition count, or undefined if the topic does not exist. */
 type PartitionsOf = (topic: string) => number | undefined;
 
 export class Plan {
   readonly graph: Graph;
   readonly stages: Stage[] = [];
-  /** All that the application writes. */
+  /** All topics that the application writes. */
   readonly topics: Map<string, PlannedTopic> = new Map();
-  /** For each topic whose time some timer waits for: the input topics that it is combined with, also itself. */
+  /** For each topic that feeds a window or timer, all input topics that feed the same steps. */
   readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
   /** The topics that change a table in which events are looked up. */
   readonly tableTopics: ReadonlySet<string>;
   /** The partition counts of the topics of global tables, unless the application writes them. */
   readonly globalPartitions: Map<string, number | undefined> = new Map();
 
-  /** Throws if the topics do not fit. */
+  /** Throws if an input topic is missing, or if joined or merged topics have different partition counts. */
   constructor(graph: Graph, partitionsOf: PartitionsOf) {
     if (graph.steps.length === 0)
       throw mistake('the application has no steps; begin with app.stream or app.table');
