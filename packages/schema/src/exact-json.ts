@@ -11,7 +11,7 @@ export class ExactNumber {
 }
 
 export type Json = null | boolean | number | string | ExactNumber | Json[] | JsonObject;
-/** It has the usual prototype, so look up foreign names with `Object.hasOwn`. */
+/** A parsed JSON object. It has the usual prototype, so look up untrusted names with `Object.hasOwn`. */
 export interface JsonObject {
   [name: string]: Json;
 }
@@ -28,7 +28,7 @@ const INDEX_MAX = 2 ** 30 - 1;
 export function setOwn<T>(object: Record<string, T>, name: string, value: T): void {
   const first = name.charCodeAt(0);
   if (first >= 0x30 && first <= 0x39 && !(INDEX_MAX in object)) {
-    // V8 would give {"1000":1} an array of 12 KiB. After a huge index, it uses a hash table for good.
+    // A huge index makes V8 use a hash table for good. Else {"1000":1} takes a 12 KiB array.
     object[INDEX_MAX] = value;
     delete object[INDEX_MAX];
   }
@@ -79,7 +79,7 @@ export interface Decimal {
   readonly exponent: number;
 }
 
-/** A double counts as the shortest text that gives it, so 0.1 is exactly one tenth. */
+/** Splits a number into digits and exponent. A double counts as its shortest text, so 0.1 is exactly one tenth. */
 export function decimalOf(number: number | ExactNumber): Decimal {
   const text = typeof number === 'number' ? String(number) : number.text;
   const [, whole = '', fraction = '', power = '0'] = /(\d+)\.?(\d*)(?:e(.*))?/i.exec(text) ?? [];
@@ -129,7 +129,7 @@ class Parser {
     return `line ${line}, column ${at - start + 1}`;
   }
 
-  /** `sought` is given as long as the value lies on that path. */
+  /** Parses one value. `sought` is the path to locate, and is passed only while the value lies on it. */
   #value(depth: number, sought: readonly string[] | undefined): Json {
     const first = this.#peek();
     if (sought !== undefined) this.foundAt = this.#at;
@@ -190,7 +190,7 @@ class Parser {
     const safe = size <= Number.MAX_SAFE_INTEGER;
     if (safe && ((text.length <= 15 && size > 1e-300) || String(number) === text)) return number;
     if (number === 0 && text.length <= 5) return number;
-    // What follows takes as long as several other values.
+    // An exact number counts as three values against the limit, because it is slow to parse.
     this.#values += 2;
     const exact = new ExactNumber(text);
     const { digits, exponent } = decimalOf(exact);

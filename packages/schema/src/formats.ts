@@ -1,4 +1,4 @@
-/** All formats. It loads their libraries, so import it only when a schema is needed. */
+/** The parsers of all schema formats. This module loads their libraries, so import it only when needed. */
 import { parseAvro } from './avro/parse.ts';
 import { parseJsonSchema } from './json/parse.ts';
 import { parseProtobuf } from './protobuf/parse.ts';
@@ -14,7 +14,7 @@ const PARSERS: Record<SchemaType, Parser> = {
   JSON: parseJsonSchema,
 };
 
-/** Throws a `SchemaError`. */
+/** Parses a schema of any format. Throws a `SchemaError` if it is invalid. */
 export function parseSchema(
   type: SchemaType,
   source: SchemaSource,

@@ -26,7 +26,7 @@ const FIRST_MESSAGE: readonly number[] = [0];
 const NO_MESSAGE: readonly number[] = [-1];
 const TAG_MIN = 8;
 
-/** `header` is the last header with the name in `SCHEMA_ID_HEADERS`. Undefined: no schema is named. */
+/** Reads the schema id, if any, from the data or from `header`, the last one named as in `SCHEMA_ID_HEADERS`. */
 export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | undefined {
   const from = header ?? data;
   if (from[0] === 1 && from.length >= GUID_BYTES) return guidOf(from.subarray(1, GUID_BYTES));
@@ -36,7 +36,7 @@ export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | un
   return id;
 }
 
-/** For data in which `schemaIdOf` has found an id. Throws a `PayloadError` if the indexes are invalid. */
+/** Strips the schema id that `schemaIdOf` has found. Throws a `PayloadError` for invalid message indexes. */
 export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Array): Payload {
   const from = header ?? data;
   const cursor = { from, at: from[0] === 0 ? ID_BYTES : GUID_BYTES };
@@ -56,13 +56,13 @@ export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Arra
   });
 }
 
-/** Decides whether a payload has indexes. `writer` is the schema that it names. */
+/** Resolves whether a Protobuf payload starts with message indexes, by looking them up in the writer's schema. */
 export const located = (payload: Payload, writer: Pick<Schema, 'recordName'>): Payload =>
   payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
     ? payload
     : { bytes: payload.unindexed, message: FIRST_MESSAGE };
 
-/** The value of the header, or what comes before the payload. */
+/** Encodes a schema id and message indexes, for a header's value or as the prefix of a payload. */
 export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array {
   const head =
     typeof id === 'number'
@@ -82,7 +82,7 @@ export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array 
 export const framed = (id: number, { bytes, message }: Payload): Uint8Array =>
   Buffer.concat([frameHead(id, message), bytes]);
 
-/** Writes 16 bytes as a UUID. */
+/** Formats 16 bytes as a UUID. */
 export const guidOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes)
     .toString('hex')

@@ -17,7 +17,7 @@ interface SubjectQuery {
   readonly version?: number;
 }
 
-/** Asks the registry. It rejects with the code RESOURCE_NOT_FOUND only if it is certain. */
+/** Fetches a schema from the registry. It rejects with RESOURCE_NOT_FOUND only if the schema is certainly absent. */
 export type GetSchema = (
   query: Query,
 ) => Promise<
@@ -36,7 +36,7 @@ interface Writer {
   readonly metadata?: string | undefined;
 }
 
-/** Returns undefined if that part names no schema. Throws a `PayloadError` if its schema does not exist. */
+/** Splits a key or value into schema and payload, if it has an id. Throws a `PayloadError` for an unknown id. */
 export type Unframe = (
   record: RawRecord,
   part: RecordPart,
@@ -57,7 +57,7 @@ export class WriterSchemas {
     this.#get = get;
   }
 
-  /** Only this step asks the registry, so its failures cannot be taken for those of a record. */
+  /** Fetches the records' schemas up front, so that a registry failure is not mistaken for a bad record. */
   async load(records: readonly RawRecord[], parts: readonly RecordPart[]): Promise<Unframe> {
     const writers = new Map<string, Writer | undefined>();
     for (const record of records)
@@ -92,7 +92,7 @@ export class WriterSchemas {
   }
 }
 
-/** A header that names the schema is untrue once its part has been converted. */
+/** Removes the schema id header of a key or value, which is wrong once that has been converted. */
 export const withoutIdHeader = <Header extends readonly [string, unknown]>(
   headers: readonly Header[],
   part: RecordPart,
@@ -112,7 +112,7 @@ export function parseSchemaChoice(text: string): SubjectQuery & { readonly messa
 /** Takes JSON, or a string without its quotes. Returns the schema id and the payload. Throws a `PayloadError`. */
 export type Encode = (data: Uint8Array | string) => Uint8Array;
 
-/** `choice` is for `parseSchemaChoice`. */
+/** Returns an encoder for the schema that `choice` names as `SUBJECT@VERSION#MESSAGE`. */
 export async function encoderOf(
   get: GetSchema,
   topic: string,
@@ -136,7 +136,7 @@ export async function encoderOf(
     try {
       return encode(text);
     } catch (error) {
-      // A broken object must not pass as a string.
+      // Retry as an unquoted string, unless the text looks like malformed JSON.
       if (!(error instanceof PayloadError) || /^\s*["[{]/.test(text)) throw error;
       return encode(JSON.stringify(text));
     }
@@ -150,7 +150,7 @@ async function writerOf(get: GetSchema, query: Query): Promise<Writer> {
   return { id: found.id, metadata: found.metadata, schema, source: found };
 }
 
-/** Topics can use different contexts, in which one id has different meanings. */
+/** The cache key includes the topic, because topics can use different registry contexts with the same ids. */
 const keyOf = (topic: string, part: RecordPart, id: SchemaId): string => `${topic} ${part} ${id}`;
 
 const headerOf = ({ headers }: RawRecord, part: RecordPart): Uint8Array | undefined =>

@@ -19,31 +19,31 @@ export interface VersionName {
 
 export interface RemoteVersion extends VersionName {
   readonly id: number;
-  /** Older registries have none, and then it is empty. */
+  /** The schema's GUID, or an empty string from an older registry. */
   readonly guid: string;
   readonly type: string;
   readonly text: string;
   readonly references: readonly (VersionName & { readonly name: string })[];
-  /** These two are JSON, or empty. */
+  /** The version's metadata as JSON, or an empty string. The same holds for `ruleSet`. */
   readonly metadata: string;
   readonly ruleSet: string;
   readonly deleted: boolean;
 }
 
-/** An empty setting is inherited. */
+/** The settings of a subject or context. An empty string means that the setting is inherited. */
 export type RemoteSettings = Readonly<Record<'compatibility' | 'mode' | 'normalize', string>>;
 
 export interface RemoteRegistry {
   /** What the subjects of each context inherit. The default context comes first. */
   readonly defaults: ReadonlyMap<string, RemoteSettings>;
   readonly subjects: ReadonlyMap<string, RemoteSettings>;
-  /** Each one comes after the earlier versions of its subject, and after those that it refers to, as far as they exist. */
+  /** All versions, each after the earlier ones of its subject and after those that it refers to, if they exist. */
   readonly versions: readonly RemoteVersion[];
-  /** What the registry uses and Relevo does not have. It is not part of the fields above. */
+  /** The features that the remote registry uses and Relevo lacks. The other fields leave them out. */
   readonly unsupported: readonly string[];
 }
 
-/** An answer is not what Confluent's API gives. */
+/** The remote registry's response does not follow Confluent's API. */
 export class RemoteRegistryError extends Error {
   override readonly name = 'RemoteRegistryError';
 }
@@ -85,7 +85,7 @@ export async function readRegistry(
 /** Maps each subject to the ids of its versions, with few requests. It is undefined if the registry lacks the route. */
 export async function readIndex(get: Get): Promise<Index | undefined> {
   const index = await indexOf(get, `&subjectPrefix=${encodeURIComponent(':*:')}`);
-  // A registry without contexts takes the wildcard for the beginning of a name.
+  // Retry without the wildcard, which a registry without contexts takes for a literal prefix.
   return index?.size === 0 ? indexOf(get, '') : index;
 }
 
@@ -126,7 +126,7 @@ async function indexOf(get: Get, filter: string): Promise<Index | undefined> {
   throw new RemoteRegistryError(`the list of schemas has more than ${PAGES_MAX} pages`);
 }
 
-/** Some registries cut the list short, and others ignore `offset`. */
+/** Lists all subjects until a page adds none. Some registries cut the list short, and others ignore `offset`. */
 async function subjectNames(get: Get): Promise<string[]> {
   const names = new Set<string>();
   for (let page = 0; page < PAGES_MAX; page++) {
@@ -163,7 +163,7 @@ async function settingsOf(
 
 async function versionsOf(get: Get, subject: string): Promise<RemoteVersion[]> {
   const list = `/subjects/${encodeURIComponent(subject)}/versions`;
-  // In this order, a version that is registered meanwhile is not taken for a deleted one.
+  // List the live versions last, so that one registered in between does not look deleted.
   const all = listOf(list, await get(`${list}?deleted=true`), isInteger);
   const live = new Set(listOf(list, (await get(list)) ?? [], isInteger));
   const versions: RemoteVersion[] = [];
@@ -191,11 +191,11 @@ async function versionsOf(get: Get, subject: string): Promise<RemoteVersion[]> {
   return versions;
 }
 
-/** A null means the same as an absent field. */
+/** Writes JSON without null fields, because a null means the same as an absent field. */
 const jsonOf = (value: unknown): string =>
   JSON.stringify(value, (_, each: unknown) => each ?? undefined) ?? '';
 
-/** Versions that refer to each other in a circle come last. */
+/** Sorts versions so that each follows its references. Versions in a cycle of references come last. */
 function ordered(histories: RemoteVersion[][]): RemoteVersion[] {
   const waiting = new Set(histories.flat().map(versionText));
   const isReady = ({ subject, references }: RemoteVersion): boolean =>

@@ -1,13 +1,13 @@
 /** What Avro, Protobuf and JSON Schema have in common. Each has a folder that implements it. */
 
-/** The names are those of Confluent's API. */
+/** The schema formats, named as in Confluent's API. */
 export const SCHEMA_TYPES = ['AVRO', 'PROTOBUF', 'JSON'] as const;
 export type SchemaType = (typeof SCHEMA_TYPES)[number];
 
 /** All that is needed to parse a schema. Nothing is ever loaded from elsewhere. */
 export interface SchemaSource {
   readonly text: string;
-  /** The schemas that it refers to, directly or not. Each one comes after those that it needs. */
+  /** The schemas that this one refers to, directly or not. Each comes after those that it needs. */
   readonly imports: readonly { readonly name: string; readonly text: string }[];
   /** If the registry has marked the schema as unchecked, this is the reason; see `unchecked.ts`. */
   readonly unchecked?: string;
@@ -23,7 +23,7 @@ export interface Payload {
   readonly bytes: Uint8Array;
   /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
   readonly message: readonly number[];
-  /** All bytes after the id, if they may be a Protobuf message without indexes. They count if `message` names none. */
+  /** All bytes after the id, if they may be Protobuf without message indexes. Used if `message` names no message. */
   readonly unindexed?: Uint8Array;
 }
 
@@ -31,7 +31,7 @@ export interface Payload {
 export interface Finding {
   /** The field, such as `items[2].price`. Empty: the whole value. */
   readonly path: string;
-  /** Never quotes the value, because it reaches logs and people who may not read the topic. */
+  /** What is wrong. It never quotes the value, because it reaches logs and people who may not read the topic. */
   readonly message: string;
 }
 
@@ -41,15 +41,15 @@ export const findingText = ({ path, message }: Finding): string =>
 /** A parsed schema. The work of every method is bounded (`limits.ts`). Arguments have the same `type`. */
 export interface Schema {
   readonly type: SchemaType;
-  /** Only an unchecked schema has it. Pass such a schema to another only through `comparable`. */
+  /** Set for an imported schema that Relevo's parser refuses. Compare such a schema only through `comparable`. */
   readonly unchecked?: { readonly reason: string; readonly comparable: Schema | undefined };
   /** The text that the registry stores. It does not depend on formatting, and parses to the same text again. */
   readonly canonical: string;
-  /** Like `canonical`, and also the same if only an order without meaning differs. */
+  /** Like `canonical`, but with everything sorted whose order has no meaning. */
   normalized(): string;
-  /** Only Protobuf has it: the FileDescriptorProto in base64. */
+  /** Returns the FileDescriptorProto in base64. Only Protobuf has this method. */
   serialized?(): string;
-  /** Only Avro has it: the canonical text with the types of its references inlined. */
+  /** Returns the canonical text with the referenced types inlined. Only Avro has this method. */
   resolved?(normalize?: boolean): string;
   /** The full name of the record or message, or the `title`. The record name strategies use it. */
   recordName(message: readonly number[]): string | undefined;
@@ -68,7 +68,7 @@ export interface Schema {
   toJson(payload: Payload, options?: { readonly asRow?: boolean }): string;
   /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
   fromJson(json: string, message?: string): Payload;
-  /** Only JSON Schema has it: a valid payload in the form of `key-form.ts`. */
+  /** Rewrites a valid key in the canonical form of `key-form.ts`. Only JSON Schema has this method. */
   canonicalKey?(payload: Payload): Payload;
 }
 

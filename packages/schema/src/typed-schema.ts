@@ -5,7 +5,7 @@ import type { Finding, Payload, SchemaSource, SchemaType } from './schema.ts';
 export interface SchemaDefinition {
   readonly text: string;
   readonly references: readonly {
-    /** What the text calls it: an Avro name, a Protobuf import, or a `$ref`. */
+    /** The name by which the schema's text refers to it: an Avro name, a Protobuf import, or a `$ref`. */
     readonly name: string;
     readonly subject: string;
     readonly definition: SchemaDefinition;
@@ -15,8 +15,9 @@ export interface SchemaDefinition {
 /** What is known about a value that is to be written. */
 export interface Forwarding {
   /**
-   * `read`: it is the value that was read from `source`. `derived`: a handler of that value has made it. `input` and
-   * `output`: the user has said that it is what writers give, or what readers get.
+   * Where the value comes from. `read`: it was parsed from `source`. `derived`: a handler made it
+   * from such a value. `input`, `output`: the user has declared it to be the schema's input or
+   * output.
    */
   readonly kind: 'read' | 'derived' | 'input' | 'output';
   /** The JSON of the record that was read, if a definition has changed it. */
@@ -40,7 +41,7 @@ export interface TypedSchema<In, Out = In> {
   readonly encode: (value: In) => Payload;
   /** Encodes a key for a topic without canonical keys, if those bytes can differ from `encode`'s. */
   readonly encodeAsSent?: (key: In) => Payload;
-  /** Only schemas with transforms have it: turns the parts of a value that were read back into inputs. */
+  /** Undoes the schema's transforms on the parts of a value that were read. Only schemas with transforms have it. */
   readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
   /** Finds a conversion in a value that was encoded as `payload`, or that is yet to be encoded. */
   readonly conversionOf?: (value: unknown, payload?: Payload) => Conversion | undefined;

@@ -35,7 +35,7 @@ export interface Field {
 const NONE: readonly never[] = [];
 const NO_INDEXES: ReadonlyMap<string, number> = new Map();
 
-/** One class serves all kinds, so that the payload check sees objects of a single shape. */
+/** A parsed Avro type. One class serves all kinds, so that payload validation stays monomorphic in V8. */
 export class AvroType {
   readonly kind: Kind;
   /** The full name of a named type, or else the kind. It is unique in a union. */
@@ -71,7 +71,7 @@ export class AvroType {
     return this.name.slice(0, -this.shortName.length - 1);
   }
 
-  /** How messages call the type. */
+  /** The type's name in error messages. */
   get label(): string {
     return this.logical?.name ?? (this.named ? `${this.kind} ${this.name}` : this.kind);
   }
@@ -84,7 +84,7 @@ export class AvroType {
     return this.branches[this.indexes.get(name) ?? this.branches.length];
   }
 
-  /** What the values look like to a program. Except for `array` and `object`, it is their static type. */
+  /** The name of the JavaScript type that values have in this form, such as `string`, `Date` or `object`. */
   shape(form: Form): string {
     const typed = form === 'typed';
     if (this.logical) return typed && this.logical.name === 'timestamp-millis' ? 'Date' : 'string';
@@ -112,7 +112,7 @@ export class AvroType {
   wraps(form: Form): boolean {
     const groups = this.#groups(form);
     if (groups.size < this.branches.length) return true;
-    // Beside a string, JSON needs a wrapper for NaN, which could in turn be taken for a record or map.
+    // Beside a string branch, NaN needs a wrapper in JSON, which could pass for a record or map.
     return (
       form === 'json' &&
       groups.has('object') &&

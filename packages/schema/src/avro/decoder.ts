@@ -16,7 +16,7 @@ interface DecoderOptions {
   readonly steps: number;
 }
 
-/** A default is decoded anew for each record, so that records share no arrays or objects. */
+/** Caches defaults in encoded form. They are decoded for each record, so that records share no arrays or objects. */
 const encodedDefaults = new WeakMap<Field, Uint8Array>();
 
 export class Decoder extends Scanner {
@@ -46,7 +46,7 @@ export class Decoder extends Scanner {
     if (expected.kind !== 'union' || value === null) return value;
     const ambiguous =
       expected.wraps(this.#form) ||
-      // JSON has only a string for NaN.
+      // JSON writes NaN and Infinity as strings, which clash with a string branch.
       (reader.shape(this.#form) === 'number' &&
         typeof value === 'string' &&
         expected.branchesLike('string', 'json').length > 0);
@@ -55,7 +55,7 @@ export class Decoder extends Scanner {
     return { [reader.name]: value };
   }
 
-  /** JSON text is copied once for each level around it. */
+  /** Charges the work budget for output text. JSON text is copied once for each level of nesting. */
   #spendOnText(length: number): void {
     this.spend(this.#form === 'json' ? 12 + Math.ceil((length * (8 + this.depth)) / 32) : 12);
   }
@@ -200,7 +200,7 @@ export class Decoder extends Scanner {
 
   #string(length: number): string {
     const text = this.buffer.toString('utf8', this.utf8(length), this.at);
-    // JSON has six characters for most control characters.
+    // Charge more for control characters, most of which take six characters in JSON.
     if (this.#form === 'json' && /[^\t\n\r -\uffff]/.test(text)) this.#spendOnText(5 * length);
     return text;
   }

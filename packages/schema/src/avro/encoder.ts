@@ -104,7 +104,7 @@ export class Encoder extends Walk {
 
   #keysOf(value: object): string[] {
     const keys = Object.keys(value);
-    // V8 sorts the keys of a large object each time.
+    // Large objects cost more, because V8 sorts their keys at each listing.
     this.spend(keys.length * (keys.length > 100 ? 20 : 2));
     return keys;
   }
@@ -127,7 +127,7 @@ export class Encoder extends Walk {
     }
   }
 
-  /** Writes the first reading of the value that fits. */
+  /** Writes the value as the first branch of the union that accepts it. */
   #union(type: AvroType, value: unknown, form: InputForm): void {
     const [depth, length, values] = [this.depth, this.#out.length, this.#values];
     const readings = this.#readings(type, value, form);
@@ -158,7 +158,7 @@ export class Encoder extends Walk {
     if (isObject(value) && !isDefault(form)) {
       const [name = '', other] = this.#keysOf(value);
       const named = other === undefined ? union.branch(name) : undefined;
-      // A record or map can look like a wrapper. The form that decoding gives comes first.
+      // A record or map can look like a `{ NAME: value }` wrapper. Try the decoder's form first.
       const [bare] = union.wraps(form) ? [] : branches;
       if (named && bare && (bare.kind === 'map' || bare.indexes.has(name)))
         return [
@@ -175,7 +175,7 @@ export class Encoder extends Walk {
       branches = ['int', 'long', 'double', 'float'].flatMap((name) =>
         branches.filter((each) => each.name === name),
       );
-    // Some types take further shapes, as a long takes a string.
+    // Without an exact match, try all branches: a long also accepts a string, for example.
     if (branches.length === 0) branches = union.branches.filter((each) => each.kind !== 'null');
     this.spend(4 * branches.length);
     return branches.map((branch) => [branch, value]);
@@ -260,7 +260,7 @@ export class Encoder extends Walk {
   }
 }
 
-/** The counterpart of `AvroType.shape`. It also knows the objects of another realm, as in Jest. */
+/** Names a value's JavaScript type, as `AvroType.shape` does. It also works across realms, as in Jest. */
 function shapeOf(value: unknown): string {
   if (value === null) return 'null';
   if (typeof value !== 'object') return typeof value;
@@ -274,7 +274,7 @@ const isObject = (value: unknown): value is Record<string, unknown> => shapeOf(v
 const isDate = (value: unknown): value is Date => shapeOf(value) === 'Date';
 const isBytes = (value: unknown): value is Uint8Array => shapeOf(value) === 'Uint8Array';
 
-/** The getters of a class count, but what every object inherits does not. */
+/** Reads a field's value, including from a class's getter, but never from `Object.prototype`. */
 const propertyOf = (value: Record<string, unknown>, { name }: Field): unknown =>
   Object.hasOwn(value, name) || !(name in Object.prototype) ? value[name] : undefined;
 

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { ExactNumber, decimalOf } from '../exact-json.ts';
 import type { JsonObject } from '../exact-json.ts';
 
-/** Converting between digits and bytes takes more than linear time. */
+/** Decimals are limited, because converting between digits and bytes takes more than linear time. */
 const DECIMAL_DIGITS_MAX = 1000;
 export const DECIMAL_BYTES_MAX = 512;
 
@@ -38,7 +38,7 @@ for (const family of ['time', 'timestamp', 'local-timestamp'] as const) {
   }
 }
 
-/** The specification says to ignore a logical type that is unknown or invalid. */
+/** Parses a logical type. An unknown or invalid one gives undefined, as the specification says to ignore it. */
 export function logicalTypeOf(kind: string, json: JsonObject): LogicalType | undefined {
   const { logicalType: name, precision, scale = 0, size } = json;
   if (name === 'uuid') return kind === 'fixed' && size === 16 ? { family: name, name } : undefined;
@@ -60,7 +60,7 @@ export const isCount = (value: unknown): value is number =>
 export const isTemporal = (type: LogicalType | undefined): type is Temporal =>
   type !== undefined && 'unitNs' in type;
 
-/** The decimal digits that a signed integer of this many bytes holds, with a fraction. */
+/** How many decimal digits a signed integer of this many bytes holds. The result is not rounded. */
 export const digitsIn = (bytes: number): number => (8 * bytes - 1) * Math.log10(2);
 
 export const floorDivide = (a: bigint, b: bigint): bigint => a / b - (a % b < 0n ? 1n : 0n);
@@ -85,7 +85,7 @@ export function unscaledOf(value: unknown, precision: number, scale: number): bi
   return BigInt(sign) * BigInt(digits + '0'.repeat(zeros));
 }
 
-/** Two's complement, big-endian. Without `size`, it is as short as possible. */
+/** Encodes an integer in big-endian two's complement. Without `size`, the result is as short as possible. */
 export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
   size ??= ((value < 0n ? ~value : value).toString(2).length >> 3) + 1;
   return Buffer.from(
@@ -96,7 +96,7 @@ export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
   );
 }
 
-/** ISO 8601. A count beyond the calendar or the clock, as some use for infinity, gives its digits. */
+/** Formats a date or time as ISO 8601. A value out of range, which some use for infinity, stays a number as text. */
 export function temporalText(count: bigint, { family, unitNs, digits }: Temporal): string {
   const ns = count * unitNs;
   const seconds = floorDivide(ns, SECOND_NS);

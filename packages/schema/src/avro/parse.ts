@@ -14,11 +14,11 @@ import { Scanner } from './scanner.ts';
 import { JSON_VALUES_MAX, STEPS_MAX } from './walk.ts';
 import { warningsOf } from './warnings.ts';
 
-/** Throws a `SchemaError`. */
+/** Parses an Avro schema. Throws a `SchemaError` if it is invalid. */
 export function parseAvro(source: SchemaSource, options?: ParseOptions): Schema {
   const { root, imported } = parseTypes(source, options?.strict ? 'strict' : 'none');
   const schema = new AvroSchema(root, (name) => imported.has(name));
-  // The registry must be able to parse what it stores, which can be longer than what it was given.
+  // The stored canonical text can be longer than the given one, and must also fit the size limit.
   if (schema.canonical !== source.text) checkSourceSize({ ...source, text: schema.canonical });
   return schema;
 }
@@ -82,7 +82,7 @@ class AvroSchema implements Schema {
     checkSize(Buffer.byteLength(json));
     let value;
     try {
-      // The wrapper of a union adds a level to each value.
+      // Allow twice the depth, because a union's wrapper adds a level to each value.
       value = parseExactJson(json, 2 * (DEPTH_MAX + 1), JSON_VALUES_MAX);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;

@@ -23,7 +23,7 @@ const NAME = /^[\p{L}_][\p{L}\p{Nd}_]*$/u;
 const FULL_NAME = /^(?:[\p{L}_][\p{L}\p{Nd}_]*(?:\.|$))+$/u;
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\.[^"\\]*)*"?|\/\/.*|\/\*[^]*?(?:\*\/|$)/g;
 
-/** Throws a `SchemaError`. `imported` has the names that the references define. */
+/** Parses a schema and its references, or throws a `SchemaError`. `imported` has the names that references define. */
 export function parseTypes(
   { text, imports }: SchemaSource,
   checks: Checks = 'none',
@@ -92,7 +92,7 @@ class Parser {
       throw new SchemaError(this.#origin + error.message, { cause: error });
     }
     const root = this.#type(json, '', undefined);
-    // A default can have the type of a record around it, so all types must be complete by now.
+    // Defaults are validated last, because one can have the type of an enclosing record.
     const encoder = new Encoder(STEPS_MAX / 2);
     for (const [field, place] of this.#defaults) {
       try {
@@ -191,7 +191,7 @@ class Parser {
     }
     this.#unfinished.delete(name);
     if (!earlier) return this.#withLogicalType(type, place);
-    // Two references may each contain the same type.
+    // An identical redefinition is allowed, because two references may contain the same type.
     const textOf = (each: AvroType) => canonicalText(each, (other) => other !== name, true);
     return textOf(earlier) === textOf(type) ? earlier : clash();
   }
@@ -270,7 +270,7 @@ class Parser {
 
 const COMPLEX = ['record', 'enum', 'fixed', 'array', 'map'] as const;
 
-/** A leading dot stands for the empty namespace. */
+/** Qualifies a name with the namespace, unless it has a dot. A leading dot stands for the empty namespace. */
 function fullName(name: string, namespace: string): string {
   const dot = name.lastIndexOf('.');
   if (dot === 0) return name.slice(1);

@@ -11,7 +11,7 @@ import { STEPS_MAX } from './walk.ts';
 
 export const FINDINGS_MAX = 20;
 
-/** The kinds that can read each kind besides itself. */
+/** For each writer's type, the other types that a reader may promote it to. */
 const PROMOTIONS: Partial<Record<Kind, readonly Kind[]>> = {
   int: ['long', 'float', 'double'],
   long: ['float', 'double'],
@@ -61,7 +61,7 @@ interface RecordPlan {
   readonly added: readonly Field[];
 }
 
-/** The methods share one budget of steps, and throw a `PayloadError` when it is used up. */
+/** Resolves reader types against writer types. Its methods throw a `PayloadError` once their work budget is spent. */
 export class Resolution {
   #stepsLeft = STEPS_MAX;
   readonly #verdicts = new Pairs<readonly Finding[]>();
@@ -78,7 +78,7 @@ export class Resolution {
       });
   }
 
-  /** Each path begins with a dot or a bracket. */
+  /** Lists why `reader` cannot read `writer`. Each finding's path begins with a dot or a bracket. */
   incompatibilities(reader: AvroType, writer: AvroType, depth = 0): readonly Finding[] {
     this.spend(15, depth);
     if (!writer.named) return this.#compare(reader, writer, depth + 1);
@@ -123,7 +123,7 @@ export class Resolution {
       .filter((each) => each !== undefined);
   }
 
-  /** The branch with the same name comes first, and the others keep their order. */
+  /** Lists the reader's branches that match the writer's type. A branch with the same name comes first. */
   #candidatesFor(reader: AvroType, writer: AvroType): readonly AvroType[] {
     const known = this.#candidates.get(reader, writer);
     if (known) return known;

@@ -14,7 +14,7 @@ import { DECIMAL_BYTES_MAX, digitsIn } from './logical-types.ts';
 import type { Decimal } from './logical-types.ts';
 import { Walk } from './walk.ts';
 
-/** Nulls and empty records take no bytes, so four bytes could hold a million of them. */
+/** The most values that a payload may hold. Nulls and empty records take no bytes, so four could hold a million. */
 export const valuesMax = (bytes: number): number => 1000 + 16 * bytes;
 export const TOO_MANY_VALUES = 'the payload has too many values that take no bytes';
 
@@ -114,7 +114,7 @@ export class Scanner extends Walk {
     if (left > 0) this.fail(`${left} ${left === 1 ? 'byte follows' : 'bytes follow'} the value`);
   }
 
-  /** The result is exact if it is a safe integer. */
+  /** Reads a zigzag varint. The result is exact if it is a safe integer. */
   protected long(): number {
     const first = this.bytes[this.at++] ?? this.fail(CUT);
     if (first < 0x80) return (first >> 1) ^ -(first & 1);

@@ -9,7 +9,7 @@ import { parseTypes, sourceOf } from './parser.ts';
 import { Resolution } from './resolution.ts';
 import { STEPS_MAX } from './walk.ts';
 
-/** A program may spend more on a value than a broker, which serves others on the same thread. */
+/** A client's work budget for one value. It is higher than a broker's, whose thread also serves others. */
 const CLIENT_STEPS_MAX = 40 * STEPS_MAX;
 
 export interface AvroSchema<In, Out = In, Named = never> extends TypedSchema<In, Out> {
@@ -32,7 +32,7 @@ type NamedBy<R> = R extends { schema: infer S }
       ? never
       : Named
     : never;
-/** The condition holds only for `any`, such as the result of `JSON.parse`. */
+/** The schema type inferred from a literal `S`. For `any`, as from `JSON.parse`, the values are `unknown`. */
 type Inferred<S, Named> = unknown extends S
   ? AvroSchema<unknown>
   : AvroSchema<Infer<S, Named, true>, Infer<S, Named, false>, Named>;
@@ -63,7 +63,7 @@ export function avro(
     references: references.map(referenceOf),
   };
   const own = sourceOf(definition);
-  // Text may come from a registry that has let an invalid name or default pass.
+  // Text skips the strict checks, as it may come from a registry that allows bad names or defaults.
   const { root } = parseTypes(own, isText ? 'none' : 'literal');
   return {
     schemaType: 'AVRO',

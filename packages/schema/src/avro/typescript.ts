@@ -4,7 +4,7 @@ import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
 import type { AvroType } from './avro-type.ts';
 import { parseTypes, sourceOf } from './parser.ts';
 
-/** `NAME_Input` is what producers give: there, fields with a default are optional. */
+/** Generates the types `NAME` and `NAME_Input`. The latter is for producers, and makes defaulted fields optional. */
 export function generateAvro(name: string, definition: SchemaDefinition): GeneratedCode {
   const { root } = parseTypes(sourceOf(definition));
   const input = `${name}_Input`;
@@ -75,7 +75,7 @@ function declare(
         );
       }
       default:
-        // The module may declare a type that is called Date.
+        // Use `globalThis`, because the generated module may declare its own type named Date.
         return type.shape('typed').replace(/^[A-Z]/, 'globalThis.$&');
     }
   }
@@ -90,7 +90,7 @@ function declare(
 const quote = (text: string): string => JSON.stringify(text);
 const key = (name: string): string => (/^[a-z_]\w*$/i.test(name) ? name : quote(name));
 
-/** The text can neither end the comment nor become a directive for the compiler. */
+/** Turns `doc` into a doc comment, escaped so that it can neither end the comment nor be a compiler directive. */
 function comment({ doc }: JsonObject, indent: string): string {
   if (typeof doc !== 'string') return '';
   return `${indent}/** ${doc.replace(/\s+/g, ' ').replaceAll('*/', '*\\/').replaceAll('@', '\\@')} */\n`;

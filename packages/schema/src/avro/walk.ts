@@ -1,13 +1,13 @@
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 
-/** The work that a broker spends on one call. A step stands for about 40 ns. */
+/** The work budget of one call on a broker. A step stands for about 40 ns. */
 export const STEPS_MAX = 5_000_000;
 export const JSON_VALUES_MAX = 150_000;
 
 /** A pass over one value. It knows the current field, and counts its work. */
 export class Walk {
-  /** The first `depth` entries lead to the current value. Map keys are data, so positions stand for them. */
+  /** The first `depth` entries are the path to the current value. Maps use indexes, as their keys are user data. */
   protected readonly path: (string | number)[] = [];
   protected depth = 0;
   stepsLeft: number;

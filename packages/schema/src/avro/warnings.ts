@@ -6,7 +6,7 @@ import { Encoder } from './encoder.ts';
 import { FINDINGS_MAX, Pairs, Resolution } from './resolution.ts';
 import { STEPS_MAX } from './walk.ts';
 
-/** Each path begins with a dot or a bracket. */
+/** Lists the compatible changes that alter or lose data. Each finding's path begins with a dot or a bracket. */
 export function warningsOf(readerRoot: AvroType, writerRoot: AvroType): Finding[] {
   const resolution = new Resolution();
   const encoder = new Encoder(STEPS_MAX / 2);
@@ -83,7 +83,7 @@ function changeOfMeaning(
   return missing ? `the default "${fallback}" replaces ${missing}` : undefined;
 }
 
-/** Logical types that are not converted here, such as `duration`, still have a meaning to others. */
+/** The name of a type's logical type, including one that only other libraries convert, such as `duration`. */
 function meaningOf({ logical, json: { logicalType } }: AvroType): string | undefined {
   return logical?.name ?? (typeof logicalType === 'string' ? logicalType.slice(0, 100) : undefined);
 }

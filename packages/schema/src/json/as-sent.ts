@@ -1,6 +1,7 @@
 /**
- * The form of keys in topics without canonical keys. Their partitions depend on every detail of it, so it must not change.
- * It needs only whole runs of a definition, so it also serves libraries whose parts are unknown.
+ * Chooses the JSON that is stored for a key in a topic without canonical keys. Partitions depend on
+ * every detail of it, so it must not change. It only runs the user's schema as a whole, so it also
+ * works for libraries whose internals are unknown.
  */
 import type { Json } from '../exact-json.ts';
 import type { Node } from './node.ts';
@@ -10,7 +11,7 @@ import { checkValue, isRecord } from './payload.ts';
 import { project } from './project.ts';
 import { same } from './same.ts';
 
-/** Returns the first form that fits `root` and is read as `output`. `INVALID`: a computed default would be lost. */
+/** Returns JSON that fits `root` and parses to `output`, or `INVALID` if a computed default would be lost. */
 export function asSent(whole: Part, root: Node, value: unknown, output: unknown): unknown {
   if (same(value, output)) return value;
   const pruned = (form: unknown): Json => project(root, form as Json, { defaults: false });

@@ -14,10 +14,10 @@ import { compilePattern } from './pattern.ts';
 import { findingOf, inside, mayMatch, tooComplex, validate, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
-/** Gets a record's value and what the reader keeps of it. Throws a `PayloadError`. */
+/** Compares a record's value with what the reader keeps of it. Throws a `PayloadError` if it would be misread. */
 type Guard = (value: Json, kept: Json) => void;
 
-/** The result is undefined if the writer has no union that the reader could mistake. */
+/** Creates a guard against misread union branches, or returns undefined if the writer's schema needs none. */
 export function branchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
   if (writer.text === readerText && writer.imports.length === 0) return undefined;
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
@@ -25,7 +25,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
   try {
     root = compile(writer, { compilePattern }).root;
   } catch (error) {
-    // The records of an imported schema that cannot be checked must stay readable.
+    // Skip the guard, so that records of an imported schema that does not compile stay readable.
     if (error instanceof SchemaError) return undefined;
     throw error;
   }
@@ -40,7 +40,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
   };
 }
 
-/** Without a schema id, a new branch has the same bytes as a new optional field, which must be read. So this can only warn. */
+/** Warns once of a dropped property. Without a schema id, a new union branch looks like a new optional field. */
 export function dropWarner(warn: (finding: Finding) => void): Guard {
   let hasWarned = false;
   return (value, kept) => {
@@ -80,7 +80,7 @@ function mistaken(node: Node, value: Json, kept: Json, budget: Budget): Violatio
       : propertySchemas(node, step, budget)) {
       if (found || each === undefined || keptItem === undefined) continue;
       found = mistaken(each, item, keptItem, budget);
-      // The keys of a map are data, which a finding must not show.
+      // Map keys are user data, so error paths show `*` in their place.
       if (found) inside(isItem || node.properties.has(step) ? step : '*', found);
     }
   }

@@ -1,6 +1,6 @@
-/** A step takes about as long as the check of one keyword. */
+/** The default work budget. One step takes about as long as the check of one keyword. */
 const STEPS_MAX = 4_000_000;
-/** Subschemas that are being applied at once. The call stack has room for them. */
+/** How deeply subschemas may be applied within each other. The call stack has room for this many. */
 const NESTING_MAX = 1000;
 
 export class BudgetError extends Error {

@@ -41,13 +41,13 @@ const DISJOINT_DEPTH_MAX = 3;
 
 /** How a definition of zod, Valibot or ArkType reads, as opposed to a validator of JSON Schema. */
 interface Reading {
-  /** Whether the reader is such a definition. Otherwise only the writer is. */
+  /** Whether the reader's schema comes from zod, Valibot or ArkType. Otherwise only the writer's does. */
   readonly isTyped?: boolean;
   /** Whether closed objects drop the properties that they do not know. */
   readonly drops?: boolean;
   /** Whether a union takes the first branch that fits after dropping, even if a later one fits better. */
   readonly takesFirstBranch?: boolean;
-  /** Gives what a subschema of the reader demands of these subschemas of the writer. */
+  /** Adjusts a subschema of the reader before it is compared with these subschemas of the writer. */
   readonly adapt?: (reader: Node, written: readonly Node[], budget: Budget) => Node;
 }
 
@@ -61,16 +61,16 @@ export function incompatibilities(reader: Node, writer: Node, reading: Reading =
   }
 }
 
-/** The values of the `types` that match all `parts` and none of the `excluded`. */
+/** A set of values that the writer can produce: those of `types` that match all `parts` and no `excluded`. */
 interface Writer {
   readonly parts: readonly Node[];
   readonly types: number;
   readonly excluded: readonly Node[];
-  /** The unions of the parts at which the writer has not been split yet. */
+  /** The unions in `parts` that the proof has not split into cases yet. */
   readonly unions: readonly Union[];
-  /** The branches that come before this one in the unions at which the writer has been split. */
+  /** The branches that precede this case in the unions that the proof has split. */
   readonly earlier: readonly Node[];
-  /** Whether its objects count as open, nested ones too. */
+  /** Whether the writer's objects, including nested ones, are treated as allowing additional properties. */
   readonly isOpened?: boolean;
 }
 
@@ -80,7 +80,7 @@ const stricter = (what: string): Violation =>
     `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
   );
 
-/** To a reader that drops unknown properties, a closed object is as good as an open one, unless it counts them. */
+/** Lifts `additionalProperties: false` for a reader that drops unknown properties, unless it limits their count. */
 const opened = (node: Node): Node =>
   node.additionalProperties === NEVER && node.bounds.length === 0
     ? Object.assign(new Node(), node, { additionalProperties: undefined })
@@ -101,7 +101,7 @@ class Proof {
   /** The proof for a reader that drops nothing. */
   readonly #lossless: Proof;
   readonly #results = new Map<string, readonly Violation[]>();
-  /** The pairs that count as proved. When one fails, those after it may have relied on it. */
+  /** The reader-writer pairs assumed compatible. If one fails, later ones are forgotten, as they may rely on it. */
   readonly #assumed: string[] = [];
 
   constructor(reading: Reading, budget = new Budget(), equivalence = new Equivalence(budget)) {
@@ -173,7 +173,7 @@ class Proof {
       reader.unevaluatedProperties;
     if (intricate && writer.parts.some((part) => this.#equivalence.holds(part, reader))) return [];
     this.#budget.enter(3);
-    // A union seldom fits into one branch of another union, so that attempt is skipped.
+    // If both sides are unions, split the writer's at once: it seldom fits a single branch.
     const split = writer.unions.length === 1 && reader.unions.length > 0;
     let found = split ? [] : this.#collect(this.#keywords(writer, reader));
     if ((split || found.length > 0) && writer.unions[0])
@@ -545,7 +545,7 @@ class Proof {
     }
   }
 
-  /** Says whether no value of the `chosen` branches fits another one, whatever it has or lacks beside. */
+  /** Whether no value of the `chosen` branches can match another branch, even with additional properties. */
   #isTagged(chosen: readonly Node[], branches: readonly Node[]): boolean {
     const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
     return this.#containers(chosen).every((node) => {

@@ -36,7 +36,7 @@ interface Options extends ParseOptions {
   readonly compilePattern: (source: string, budget: Budget) => Matcher;
 }
 
-/** Throws a `SchemaError`. */
+/** Compiles a JSON Schema and its references into nodes. Throws a `SchemaError` if it is invalid or too large. */
 export function compile(source: SchemaSource, options: Options): { root: Node; json: Json } {
   const sizes = [source, ...source.imports].map(({ text }) => Buffer.byteLength(text));
   if (source.imports.length > IMPORTS_MAX)
@@ -75,7 +75,7 @@ const DRAFT =
   /^https?:\/\/json-schema\.org\/(?:draft-0([467])\/|draft\/(2019-09|2020-12)\/)?schema#?$/;
 const ROOT_URI = 'schema://registry/';
 const URI_LENGTH_MAX = 2000;
-/** The comparison of two names counts as one step. */
+/** Names are limited in length, because comparing two of them counts as one step of the work budget. */
 const NAME_LENGTH_MAX = 2000;
 const TYPE_MASKS = new Map<Json, number>(Object.entries(TYPES));
 const FIRST_DRAFTS = new Map(
@@ -473,7 +473,7 @@ class Compiler {
     return height;
   }
 
-  /** Without conditions, `unevaluatedProperties` is `additionalProperties`, whose changes can be judged. */
+  /** Rewrites an unconditional `unevaluatedProperties` as `additionalProperties`, whose changes can be compared. */
   #simplifyUnevaluated(node: Node): void {
     const parts = conjunctsOf([node], this.#budget);
     const plain = (part: Node): boolean =>
@@ -491,7 +491,7 @@ class Compiler {
 
 function resolveUri(address: string, base: string): string | undefined {
   if (address.length > URI_LENGTH_MAX) return undefined;
-  // Nothing can be relative to a URN.
+  // Fall back on ROOT_URI if the base is a URN, to which nothing can be relative.
   const usable = [base, ROOT_URI].find((each) => URL.canParse(address, each));
   return usable && new URL(address, usable).href.split('#')[0];
 }
@@ -531,7 +531,7 @@ function elements(parent: Place): Place[] {
   }));
 }
 
-/** V8 keeps one copy of each property name, and compares such strings in constant time. */
+/** Interns a string by using it as a property name, so that V8 compares it in constant time. */
 function interned(text: string): string {
   const holder = {};
   setOwn(holder, text, true);

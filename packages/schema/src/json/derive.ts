@@ -25,7 +25,7 @@ import type { StandardSchema } from './standard-schema.ts';
 
 type Options = Record<string, unknown>;
 
-/** With these options, a library describes a definition in its own words. */
+/** The options with which each library emits its own JSON Schema, without Relevo's corrections. */
 const PLAIN_OPTIONS: Record<string, Options> = {
   zod: { unrepresentable: 'any' },
   valibot: { errorMode: 'ignore' },
@@ -39,7 +39,7 @@ interface Derived {
   readonly text: string;
   /** The compiled `text`, which every stored value must satisfy. */
   readonly root: Node;
-  /** A reader drops the properties that this does not allow, before it runs the definition. */
+  /** The schema by which a reader drops unknown properties, before it runs the user's schema. */
   readonly known: Node;
 }
 
@@ -73,7 +73,7 @@ export function derive(schema: StandardSchema): Derived {
   return { text, root, known: preprocesses ? compileOwn(given) : root };
 }
 
-/** Notes the branches that the library itself has closed, which no longer shows once all objects are closed. */
+/** Marks the union branches that are strict objects, which cannot be seen any more once all objects are closed. */
 function withStrictBranches(text: string): string {
   if (!text.includes('"anyOf"')) return text;
   const root = compileOwn(text);
@@ -108,7 +108,7 @@ function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
 const compileOwn = (text: string, compilePattern = ownPattern): Node =>
   compile({ text, imports: [] }, { strict: true, compilePattern }).root;
 
-/** These patterns come from the program, whose library runs them as a RegExp anyway. */
+/** Compiles a pattern to a native RegExp. That is safe, because the user's schema library runs it as one anyway. */
 function ownPattern(source: string): Matcher {
   if (/\\[1-9k]/.test(source.replaceAll('\\\\', '')))
     throw new SyntaxError('back-references are not supported; check this in a refinement');

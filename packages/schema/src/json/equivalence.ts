@@ -26,7 +26,6 @@ export class Equivalence {
     this.#budget = budget;
   }
 
-  /** Identifies a list of nodes. */
   key(nodes: readonly Node[]): string {
     this.#budget.spend(5 * nodes.length);
     return nodes

@@ -1,6 +1,7 @@
 /**
- * Turns values that were read back into inputs. A transform has no inverse, but the JSON that it was given is known. That JSON
- * takes the place of a field only if the target's definition reads it as the field's present value.
+ * Undoes a schema's transforms on a value that was read, so that writing it does not apply them
+ * twice. A transform has no inverse, but the JSON that it was given is known. That JSON replaces a
+ * field only if the target's schema parses it to the field's current value.
  */
 import type { Conversion, Forwarding } from '../typed-schema.ts';
 import { pathText } from './node.ts';
@@ -17,13 +18,14 @@ const AMBIGUOUS =
 
 interface Origin extends Forwarding {
   /**
-   * The fields and values that handlers have written to this topic, and that were no copies. A flat fee of 500 cents is among
-   * them, so it is not taken for a copy when an order of 500 euros comes by.
+   * The fields and values that handlers have written to this topic and that were not copied from
+   * their input. So a flat fee of 500 cents is not mistaken for a copy when an order of 500 euros
+   * is read.
    */
   readonly inputs?: Set<string>;
 }
 
-/** Throws a `PayloadError` if a field could be an input or an output, or is an output without a known input. */
+/** Turns a value back into the schema's input. Throws a `PayloadError` if a field is ambiguous or irreversible. */
 export function inputOf(part: Part, value: unknown, given: Origin, path: Path = []): unknown {
   const reading = readingOf(value);
   const from: Origin = reading
@@ -45,10 +47,11 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
     if (from.kind === 'derived' || from.isConstant?.(path)) return value;
-    // A value that is no object counts as read merely because it is equal.
+    // A primitive has no identity, so equality does not prove that it is the value that was read.
     if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
   }
-  // Without a source, the value may have come from a default. Its text is exact, whereas the default may be computed.
+  // Without a source, the value may come from a default. Reverse the value itself, because a
+  // computed default would differ next time.
   const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
   const reversed = mayReverse ? part.inputFor(value) : INVALID;
   if (reversed !== INVALID) return reversed;
@@ -70,7 +73,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   if (from.kind !== 'output' && part.run(inside) !== INVALID) return inside;
   const input = part.inputFor(value);
   if (input !== INVALID) return input;
-  // The run of the whole definition says best why a value is invalid.
+  // Pass an invalid value on, because validating the whole schema gives the better error.
   if (from.kind !== 'output' || (asInput === INVALID && shape.kind === 'leaf')) return inside;
   throw refusal(
     path,
@@ -102,7 +105,7 @@ export function conversionIn(
   return undefined;
 }
 
-/** Turns the members into inputs that lie below a wrapper, a union or a transform. */
+/** Applies `inputOf` to the schema inside a wrapper, a union or a transform. */
 function fromInside(part: Part, value: unknown, from: Origin, path: Path): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
@@ -113,7 +116,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
     return passed && passed !== value ? passed : inputOf(shape.inner, value, from, path);
   }
   for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
-    // An option that the value does not belong to must not refuse it.
+    // Probe leniently first, so that a union option that does not match cannot throw.
     const kind = from.kind === 'input' ? 'input' : 'read';
     const input = inputOf(option, value, { ...from, kind }, path);
     if (option.run(input) === INVALID) continue;
@@ -122,7 +125,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
   return value;
 }
 
-/** For a transform of a whole object: the source, with those properties of `changed` that differ from what it is read as. */
+/** Finds the input for a transform of a whole object: `source`, overlaid with the properties that have changed. */
 function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
   if (same(part.run(source), value)) return source;
   if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;

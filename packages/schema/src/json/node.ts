@@ -27,7 +27,7 @@ export interface Bound {
   readonly keyword: string;
   readonly types: number;
   readonly limit: Numeric;
-  /** It is 1 for a lower limit, and -1 for an upper one. */
+  /** The direction of the limit: 1 for a lower limit, and -1 for an upper one. */
   readonly side: number;
   readonly exclusive: boolean;
 }
@@ -58,7 +58,7 @@ export class Node {
   propertyNames: Node | undefined;
   required: readonly string[] = NONE;
   dependencies: readonly (readonly [string, Node])[] = NONE;
-  /** The target of `$ref` is among them. */
+  /** The subschemas that must all match, including the target of `$ref`. */
   allOf: readonly Node[] = NONE;
   unions: readonly Union[] = NONE;
   not: Node | undefined;
@@ -127,12 +127,12 @@ export function keyOf(value: Json, budget: Budget): string {
     const names = namesOf(value, budget).sort();
     key = `{${names.map((name) => `${keyOf(name, budget)}:${keyOf(value[name] ?? null, budget)}`).join()}}`;
   }
-  // V8 does not hash strings above 16 KiB, so a set of them is slow.
+  // Long keys cost more: V8 does not hash strings above 16 KiB, so a Set of them is slow.
   budget.spend(6 + (key.length >> (key.length < 16_000 ? 4 : 1)));
   return key;
 }
 
-/** Properties that are `undefined` in a program's value count as absent. */
+/** Lists an object's property names, except those whose value is `undefined`. */
 export function namesOf(object: JsonObject, budget: Budget): string[] {
   const names = Object.keys(object);
   budget.spend(names.length * (names.length > 100 ? 12 : 1));

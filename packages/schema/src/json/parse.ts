@@ -18,7 +18,7 @@ import { warnings } from './warnings.ts';
 const COMPUTED =
   "the topic's definition has a computed default, so each reader would get another value; give the field, or send with the definition";
 
-/** Throws a `SchemaError`. */
+/** Parses a JSON Schema. Throws a `SchemaError` if it is invalid. */
 export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): Schema {
   const { root, json } = compile(source, { ...options, compilePattern });
   return new JsonSchema(
@@ -43,7 +43,7 @@ class JsonSchema implements Schema {
   readonly canonical: string;
   readonly #root: Node;
   readonly #json: Json;
-  /** What a writer without the definition must satisfy, if that is more than the schema. */
+  /** The schema with its computed defaults made required, for writers that cannot compute them. */
   readonly #complete: Node | undefined;
 
   constructor(root: Node, json: Json, complete: Node | undefined) {
@@ -83,7 +83,7 @@ class JsonSchema implements Schema {
     return this.check(payload);
   }
 
-  /** JSON can be shown even if it does not fit the schema. */
+  /** Returns the payload on one line, without validating it against the schema. */
   toJson(payload: Payload): string {
     return oneLine(decode(payload).text);
   }
@@ -110,5 +110,5 @@ class JsonSchema implements Schema {
   }
 }
 
-/** Valid JSON has line breaks only between its tokens. */
+/** Removes the line breaks from valid JSON, which has them only between its tokens. */
 const oneLine = (json: string): string => json.replace(/[\r\n]\s*/g, '').trim();

@@ -18,7 +18,7 @@ let cacheBytes = 0;
 
 /** Throws a `SyntaxError` if the pattern is invalid or not supported. */
 export function compilePattern(source: string, parsing: Budget): Matcher {
-  // Whether a schema is within the limits must not depend on the cache.
+  // A cached pattern costs as much as a new one, so that the limits do not depend on the cache.
   const cached = cache.get(source);
   if (cached === undefined) build(source, parsing);
   else parsing.spend(cached.buildSteps);
@@ -84,7 +84,7 @@ const NO_MATCH = -2;
 const END = -1;
 const ASCII_SIZE = 128;
 const EMPTY_TABLE = new Int32Array(0);
-/** A state's row has the end of the text, and then the characters of ASCII. */
+/** The index into the transition table. A state's row has the end of the text, and then the ASCII characters. */
 const cellOf = (state: number, code: number): number => state * (ASCII_SIZE + 1) + code - END;
 
 const atStart: Assertion = (_, at) => at === 0;
@@ -95,7 +95,7 @@ class Automaton {
   #size = 0;
   readonly #states: State[];
   readonly #stateIndexes = new Map<string, number>();
-  /** The successors for ASCII. With an array for each state, many patterns would overflow the CPU's caches. */
+  /** The DFA's transitions for ASCII, in one array. An array for each state would overflow the CPU's caches. */
   #table = EMPTY_TABLE;
   readonly #unicode: boolean;
   readonly #nested: boolean;
@@ -149,7 +149,7 @@ class Automaton {
       budget.spend(steps + 3 * next.length);
       matched ||= next.length === 0;
       if (asserts !== undefined) {
-        // The start has a state of its own, and the end a code. All else depends on the position.
+        // Only top-level `^` and `$` are cacheable. Other assertions depend on the position.
         cacheable &&= !this.#nested && (asserts === atStart || asserts === atEnd);
         if (!asserts(text, at, budget)) continue;
       }
@@ -265,7 +265,7 @@ function characterTest(tree: AST.Node): CharacterTest {
       return (code) => tests.some((test) => test(code)) !== tree.negate;
     }
     case 'CharacterSet':
-      // The parser allows only a fixed list here, such as `\d` and `\p{Letter}`. Each reads one character.
+      // A native RegExp is safe here: `\d`, `\p{Letter}` and the like each match one character.
       return (code) => {
         let set = characterSets.get(tree.raw);
         if (set === undefined) characterSets.set(tree.raw, (set = new RegExp(tree.raw, 'u')));

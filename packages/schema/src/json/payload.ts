@@ -10,13 +10,13 @@ import type { Node } from './node.ts';
 import { check, findingOf, inside, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
-/** The scalars, arrays, objects and property names in one document. Parsing builds each of them. */
+/** The limit for the scalars, arrays, objects and property names in one document, which parsing must all build. */
 export const VALUES_MAX = 250_000;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** Finds every number in an array or object that a double may not hold, and some text in strings. */
 const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
 
-/** These rule out most texts much faster. The digits are written out, because V8 then skips ahead. */
+/** Quick tests that spare most texts LONG_NUMBER. The class is repeated 16 times, because V8 then skips ahead. */
 const MANY_DIGITS = new RegExp('[\\d.]'.repeat(16));
 const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 
@@ -25,7 +25,7 @@ const invalid = (message: string, cause?: unknown): PayloadError =>
 
 export const payloadOfText = (text: string): Payload => ({ bytes: Buffer.from(text), message: [] });
 
-/** `exact` says whether the value may hold an `ExactNumber`. Throws a `PayloadError`. */
+/** Parses a JSON payload, or throws a `PayloadError`. `exact` says whether the value may hold an `ExactNumber`. */
 export function decode({ bytes }: Payload): { text: string; value: Json; exact: boolean } {
   if (bytes.length > PAYLOAD_BYTES_MAX)
     throw invalid(`the payload has more than ${PAYLOAD_BYTES_MAX} bytes`);
@@ -47,7 +47,7 @@ export function decode({ bytes }: Payload): { text: string; value: Json; exact: 
   }
 }
 
-/** `JSON.parse` is several times as fast. The result is undefined where the exact parser must decide. */
+/** Tries `JSON.parse`, which is several times faster. Returns undefined if the exact parser is needed. */
 function parseNatively(text: string): Json | undefined {
   if (text.length > VALUES_MAX) return undefined;
   LONG_NUMBER.lastIndex = 0;
@@ -77,7 +77,7 @@ function isTooDeepOrLarge(value: Json, levels: number): boolean {
   return false;
 }
 
-/** Copies a value for a program. A fraction becomes the nearest double, but no integer may lose digits. */
+/** Copies a value with each `ExactNumber` as a double. Rounds fractions, but throws if an integer loses digits. */
 export function withDoubles(value: Json, path: (string | number)[] = []): unknown {
   const inner = (item: Json, step: string | number): unknown => {
     path.push(step);

@@ -6,9 +6,9 @@ import { isRecord } from './payload.ts';
 export { memberOf };
 
 export interface Reading {
-  /** What the reader got. */
+  /** The value that the consumer got, after the schema's transforms and defaults. */
   readonly output: unknown;
-  /** What the record holds. */
+  /** The JSON that the record holds, before the schema's transforms and defaults. */
   readonly input: unknown;
   /** Whether a value of the record was converted. Otherwise the output has only gained members. */
   readonly isConverted: boolean;
@@ -18,22 +18,22 @@ export interface Reading {
   readonly isFilled: boolean;
 }
 
-/** Definitions and streams can come from different bundles, which must share this map. */
+/** The map of readings is global, because topic definitions and streams may come from different bundles. */
 const SHARED = Symbol.for('relevo.readings');
 const readings: WeakMap<object, Reading> = Reflect.get(globalThis, SHARED) ?? new WeakMap();
 Reflect.set(globalThis, SHARED, readings);
 
 let hasAmbiguous = false;
-/** Whether this program has read an output that could pass for an input. */
+/** Whether this process has read a value whose transform kept its type, so that it could be transformed twice. */
 export const hasAmbiguousReadings = (): boolean => hasAmbiguous;
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
-/** Returns undefined unless the value is an object that a definition has made of different JSON. */
+/** Returns the JSON input and output of an object that a schema has transformed, or undefined for other values. */
 export const readingOf = (value: unknown): Reading | undefined =>
   isObject(value) ? readings.get(value) : undefined;
 
-/** Whether the value, or an object in it, may have a reading. The search gives up at a depth that suggests a cycle. */
+/** Whether a schema may have transformed the value or an object in it. Nesting that suggests a cycle gives true. */
 export const hasReadings = (value: unknown, depth = 0): boolean =>
   isObject(value) &&
   (depth > DEPTH_MAX ||

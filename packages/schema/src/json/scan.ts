@@ -12,7 +12,7 @@ import { VALUES_MAX } from './payload.ts';
 import { validate } from './validate.ts';
 
 const STEPS_MAX = 500_000;
-/** The required properties that were seen are the bits of one integer. */
+/** The most required properties that the fast path handles, because it tracks them as the bits of one integer. */
 const REQUIRED_MAX = 30;
 /** A double holds this many digits exactly, and the powers of ten up to there. */
 const DIGITS_MAX = 15;
@@ -27,7 +27,7 @@ interface Property {
   readonly bytes: Uint8Array;
   readonly node: Node;
   readonly requiredBit: number;
-  /** The property that came after it last time. A writer keeps its order, so most names need no look-up. */
+  /** The property that followed this one last time. Writers keep their order, so most names need no look-up. */
   next: Property | undefined;
 }
 
@@ -112,7 +112,7 @@ class Scanner {
     return this.#take(CLOSE_OBJECT) && missing === 0;
   }
 
-  /** Without `isBuilt`, any text stands for a valid string. */
+  /** Scans a string, and returns undefined if it is invalid. Without `isBuilt`, it may return '' for the text. */
   #string(isBuilt: boolean): string | undefined {
     const bytes = this.#bytes;
     const start = this.#at;
@@ -125,12 +125,12 @@ class Scanner {
       at++;
     }
     this.#at = at;
-    // What stands between quotes is a string, or no JSON.
+    // The cast is safe: text in quotes parses to a string, or throws.
     if (hasEscape) return this.#parsedFrom(start) as string;
     return isBuilt ? bytes.toString('utf8', start + 1, at - 1) : '';
   }
 
-  /** It stops before an exponent, which the caller then does not expect. */
+  /** Scans a number, boolean or null. It stops at an exponent, which makes the caller give up the fast path. */
   #scalar(): Json | undefined {
     const bytes = this.#bytes;
     const start = this.#at;
@@ -190,7 +190,7 @@ class Scanner {
   }
 }
 
-/** Whether `items`, `properties`, `additionalProperties` and `required` are all that it says about the parts of a value. */
+/** Whether the node constrains members only with `items`, `properties`, `additionalProperties` and `required`. */
 const isWalkable = (node: Node): boolean =>
   node.prefixItems.length + node.patternProperties.length === 0 &&
   node.required.length <= REQUIRED_MAX &&

@@ -58,7 +58,7 @@ export function standardSchema<In, Out>(
   let computed: Path | undefined;
   const onUnstored = (path: Path): void =>
     warn?.({ path: pathText(path), message: UNSTORED_DEFAULT });
-  /** Whether a record can hold the form, leaves no default to its readers, and is read as `output`. */
+  /** Whether `form` is valid to store, has all its defaults filled in, and parses to `output`. */
   const isFaithful = (form: unknown, output: unknown): boolean =>
     form !== INVALID &&
     !checkValue(root, form) &&
@@ -75,7 +75,7 @@ export function standardSchema<In, Out>(
       throw error;
     }
   };
-  /** Adds the defaults and clean-ups that a transform of a whole object makes, which only its output shows. */
+  /** Adds the defaults and normalized strings of a whole-object transform, which only its output reveals. */
   const completed = (stored: unknown, output: unknown): unknown => {
     for (const withStrings of [true, false]) {
       const full = filled(stored, output, withStrings);
@@ -93,10 +93,11 @@ export function standardSchema<In, Out>(
     if (same(input, output) && isJsonValue(input)) return input;
     const stored = cleaned(whole, input, output);
     if (stored === input && !checkValue(root, input)) return completed(input, output);
-    // ArkType hands undeclared properties to a transform. They can go if they make no difference.
+    // ArkType passes undeclared properties to a transform. Drop them if the output stays equal.
     const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
     if (declared !== stored && checkValue(root, declared)) return input;
-    // Clean-ups must not change what is read, unless they fix what differs in each run, as a computed fallback does.
+    // Store the normalized value only if it parses to the same output, or if the input's output
+    // varies anyway, as with a computed fallback.
     const isSafe = same(whole.run(declared), output) || !same(whole.run(input), output);
     return completed(isSafe ? declared : input, output);
   };
@@ -122,7 +123,7 @@ export function standardSchema<In, Out>(
       const stored = payload ? withDoubles(decode(payload).value) : value;
       const output = whole.run(stored);
       const found = conversionIn(value, stored, output);
-      // Only the stored form tells a clean-up from a conversion.
+      // Only the stored form tells a normalization, such as `trim`, from a real conversion.
       return found && !payload ? conversionIn(value, storedForm(value), output) : found;
     },
     reader(writer, onDropped) {
@@ -147,7 +148,7 @@ function run<Out>(schema: StandardSchema<unknown, Out>, value: unknown): Result<
   try {
     const result = schema['~standard'].validate(value);
     if (!('then' in result)) return result;
-    // The errors below take the place of this result. Zod also gives a promise when a transform throws.
+    // Ignore the promise. Zod also returns one if a transform throws, so rerun it for the error.
     result.catch(() => undefined);
     if ('safeParse' in schema && typeof schema.safeParse === 'function') schema.safeParse(value);
   } catch (error) {
@@ -167,7 +168,7 @@ function findingOf([issue]: readonly Issue[]): Finding {
   };
 }
 
-/** Returns undefined for a library whose structure is unknown. */
+/** Returns the structure of a zod, ArkType or Valibot schema, or undefined for another library. */
 function partsOf(schema: StandardSchema): Part | undefined {
   const { vendor } = schema['~standard'];
   if (vendor === 'zod' && '_zod' in schema) return zodPart(schema as unknown as ZodNode);

@@ -10,15 +10,15 @@ import { same } from './same.ts';
 
 /** Two calls of a default are this far apart, so that one that reads the clock gives two values. */
 const CLOCK_TICK_MS = 2;
-/** Today's date varies too slowly to be observed. Constant dates tend to be far away, such as 1970 or 9999. */
+/** Matches what may be today's date, which varies too slowly to observe. Constant dates tend to be 1970 or 9999. */
 const RECENT_DATE = /^20[2-8]\d-\d\d-\d\d/;
-/** By part: the input that was last found to give a constant output, and that output. */
+/** For each subschema, the input that was last found to give a constant output, and that output. */
 const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
 
 interface Hooks {
-  /** Gets each part that is given null or nothing. */
+  /** Called for each subschema whose value is null or undefined. */
   readonly onAbsent?: (part: Part, value: unknown, path: Path) => void;
-  /** Gets each default that is left to the readers because no input gives it. */
+  /** Called for each default that cannot be stored, because no input parses to it. */
   readonly onUnstored?: (path: Path) => void;
 }
 
@@ -34,7 +34,7 @@ export function computedField(whole: Part, input: unknown): Path | undefined {
   try {
     withDefaults(whole, input, { onAbsent });
   } catch {
-    // What a writer would refuse must still be read.
+    // A reader ignores the error for a default that a writer could not have stored.
   }
   return found;
 }
@@ -85,7 +85,7 @@ export function withDefaults(
       const passed = shape.inner.run(filled);
       const wanted = withDefaults(shape.next, passed, hooks, path);
       if (Object.is(wanted, passed)) return filled;
-      // The first stage may be one that parses JSON.
+      // Also try the value as JSON text, because the pipe's first stage may parse JSON.
       const input = [wanted, isJsonValue(wanted) && JSON.stringify(wanted)].find((each) =>
         same(shape.inner.run(each), wanted),
       );
@@ -94,7 +94,7 @@ export function withDefaults(
   }
 }
 
-/** Does the clean-ups of a value that has its defaults. `output` is what the part has made of that value. */
+/** Applies idempotent steps, such as `trim`, to a value with its defaults. `output` is the part's result for it. */
 export function cleaned(part: Part, value: unknown, output: unknown, path: Path = []): unknown {
   if (output === INVALID) return value;
   const { shape } = part;
@@ -135,14 +135,14 @@ export function cleaned(part: Part, value: unknown, output: unknown, path: Path 
 const chosen = (options: readonly Part[], value: unknown): Part | undefined =>
   options.length === 1 ? options[0] : options.find((option) => option.run(value) !== INVALID);
 
-/** Returns the output if the step was a clean-up. A value that JSON cannot hold, such as a Date, becomes JSON that reads alike. */
+/** Returns the output if the step is idempotent. A non-JSON value, such as a Date, becomes JSON that parses alike. */
 function settled(part: Part, value: unknown, output: unknown): unknown {
   if (!isJsonValue(value)) {
     const input = output === undefined ? INVALID : part.inputFor(output);
     return input === INVALID ? value : input;
   }
   if (same(value, output) || !isJsonValue(output) || !same(part.run(output), output)) return value;
-  // An output that lacks a default may only read alike because the clock has not moved yet.
+  // An output that lacks a default may seem stable only because the clock has not moved yet.
   return withDefaults(part, output) === output ? output : value;
 }
 
@@ -153,19 +153,19 @@ function withInherited(value: unknown, names: Path): unknown {
   return { ...value, ...Object.fromEntries(known.map((name) => [name, Reflect.get(value, name)])) };
 }
 
-/** Libraries do not say whether a default is a constant, so it counts as one until it varies. */
+/** Whether two runs of the part give the same output. Libraries do not say whether a default is a constant. */
 function isConstant(part: Part, input: unknown): boolean {
   const known = constants.get(part);
   const output = known && same(known.input, input) ? known.output : part.run(input);
   const isNew = known === undefined;
   if (isNew) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CLOCK_TICK_MS);
   if (!same(part.run(input), output)) return false;
-  // An object could be changed by its owner, so only the outputs for other inputs are compared later.
+  // Only a primitive input is remembered, because the caller could mutate an object.
   constants.set(part, { input: Object(input) === input ? INVALID : input, output });
   return true;
 }
 
-/** A default that cannot be stored may stay out of the record if it is a constant. */
+/** Leaves a default that cannot be stored for readers to fill in. Throws unless it is a constant. */
 function leftToReaders(part: Part, input: unknown, path: Path): unknown {
   if (isConstant(part, input)) return input;
   throw refusal(

@@ -35,7 +35,7 @@ export function jsonSchema<T = unknown>(
       definition: ('schema' in each ? each.schema : each).definition,
     })),
   };
-  // Text may come from a registry that has imported it without the strict checks.
+  // Text skips the strict checks, because it may come from a registry that imported it so.
   const { root } = compile(sourceOf(definition), {
     strict: typeof schema !== 'string',
     compilePattern,
@@ -59,7 +59,7 @@ export function jsonSchema<T = unknown>(
         guard?.(value, writer ? project(root, value, { defaults: false }) : filled);
         const finding = check(root, filled);
         if (!finding) return withDoubles(filled) as T;
-        // A default can break a rule of its object, such as "oneOf" or "maxProperties".
+        // Retry without defaults, which can break a rule such as "oneOf" or "maxProperties".
         const plain = check(root, value) ? project(root, value, { defaults: false }) : value;
         if (check(root, plain)) throw new PayloadError(finding);
         return withDoubles(plain) as T;

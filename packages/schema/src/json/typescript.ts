@@ -47,7 +47,7 @@ class TypeWriter {
   }
 
   declarations(): string[] {
-    // The map grows while it is read.
+    // The iteration also reaches the names that `#type` adds to the map.
     return Array.from(
       this.#names,
       ([node, name]) => `${comment(node, '')}export type ${name} = ${this.#type(node, '')};`,
@@ -138,7 +138,7 @@ function literal(value: Json): string {
     .join('; ')} }`;
 }
 
-/** The text can neither end the comment nor be a directive for the compiler. */
+/** Turns `description` into a doc comment, escaped so that it can neither end it nor be a compiler directive. */
 function comment({ raw: { description } }: Node, indent: string): string {
   if (typeof description !== 'string') return '';
   return `${indent}/** ${description.replace(/\s+/g, ' ').replaceAll('*/', '*\\/').replaceAll('@', '\\@')} */\n`;

@@ -22,7 +22,7 @@ import {
 } from './node.ts';
 import type { Bound, Node, Union } from './node.ts';
 
-/** The path is in reverse order, because it grows on the way out. */
+/** A validation failure. Its path is in reverse order, because it grows as the recursion unwinds. */
 export interface Violation {
   readonly path: (string | number)[];
   readonly message: string;
@@ -117,7 +117,7 @@ export function validate(
   return found;
 }
 
-/** Rules out a branch of a union by its type and its tags alone. */
+/** A quick test that rules out a union's branch by its type and its constant properties alone. */
 export function mayMatch(node: Node, value: Json, budget: Budget): boolean {
   budget.spend(1 + node.tags.length);
   if ((node.types & typeOf(value, budget)) === 0) return false;
@@ -133,7 +133,7 @@ const wrongType = (expected: number, type: number): Violation =>
     expected === 0 ? NOT_ALLOWED : `expected ${typesText(expected)}, got ${typesText(type)}`,
   );
 
-/** The library of a definition counts an emoji as two characters, and takes 0.1 + 0.2 for a multiple of 0.1. */
+/** Rechecks a keyword as zod and others do: an emoji is two characters, and 0.1 + 0.2 is a multiple of 0.1. */
 function passesInexactly({ raw }: Node, keyword: string, value: Json): boolean {
   if (!notesOf(raw, 'inexact').includes(keyword)) return false;
   if (typeof value === 'string') return value.length >= Number(raw[keyword]);
@@ -283,7 +283,7 @@ function validateObject(
       schemas.push(node.unevaluatedProperties);
     for (const schema of schemas) {
       const found = validate(schema, value, budget);
-      // The keys of a map are data, which a finding must not show.
+      // Map keys are user data, so error paths show `*` in their place.
       if (found)
         return inside(
           declared || (schema === NEVER && node.patternProperties.length === 0) ? name : '*',

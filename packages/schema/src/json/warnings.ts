@@ -8,7 +8,7 @@ import { clipped, conjunctsOf, keyOf, pathText } from './node.ts';
 import type { Node } from './node.ts';
 
 const WARNINGS_MAX = 20;
-/** Kafka Connect keeps a decimal's scale in `connect.parameters`. */
+/** The keywords that change what a value means. Kafka Connect keeps a decimal's scale in `connect.parameters`. */
 const MEANINGS = ['default', 'contentEncoding', 'contentMediaType', 'connect.parameters'];
 
 export function warnings(reader: Node, writer: Node): Finding[] {
@@ -41,7 +41,7 @@ export function warnings(reader: Node, writer: Node): Finding[] {
           message: `"${keyword}" changes from ${clipped(exactJsonText(a))} to ${clipped(exactJsonText(b))}, so old records are read with another meaning; use a new property`,
         });
       }
-      // What many properties refer to is compared once.
+      // Follow references, so that a definition that many properties share is compared once.
       const targets = [equivalence.target(read), equivalence.target(written)] as const;
       if (targets[0] !== read || targets[1] !== written) {
         visit(...targets, path);

@@ -8,7 +8,7 @@ export const WELL_KNOWN_FILES: ReadonlyMap<string, DescFile> = new Map(
   ),
 );
 
-/** The members are separated by semicolons, and numbered in their order. */
+/** Gives consecutive numbers to fields or enum values that are separated by semicolons. */
 const numbered = (members: string, first = 1): string =>
   members
     .split(';')

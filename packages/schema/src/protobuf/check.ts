@@ -9,7 +9,7 @@ import type { Finding } from '../schema.ts';
 import { isInRanges, isList, isPackable, Layout, typeNameOf } from './layout.ts';
 import type { Field } from './layout.ts';
 
-/** A packed list counts as one field. */
+/** The maximum number of fields in a payload. A packed list counts as one field. */
 const FIELDS_MAX = 1_000_000;
 /** A native call is quicker than a loop for a string of this size. */
 const LONG_STRING_BYTES = 96;
@@ -32,13 +32,13 @@ export function checkPayload(
   return new Walk(bytes, role).check(layout);
 }
 
-/** The private methods return what is wrong, or undefined. The path is built on the way back from a failure. */
+/** Validates one payload. Its private methods return a problem or undefined, and build its path while unwinding. */
 export class Walk {
   fieldCount = 0;
   readonly #bytes: Uint8Array;
   readonly #isWriter: boolean;
   #at = 0;
-  /** These are the halves of the last varint, as signed integers. */
+  /** The low and the high 32 bits of the last varint, as signed integers. */
   #low = 0;
   #high = 0;
   #packedIndex = 0;
@@ -147,7 +147,7 @@ export class Walk {
     return this.#length(end) ? this.#advance(this.#low, end) : CUT;
   }
 
-  /** Counts the items before the one that failed, in bytes that have passed already. */
+  /** Finds the index of the list item that failed, by scanning the already validated bytes again. */
   #itemIndex(field: Field, start: number, end: number): number {
     let index = this.#packedIndex;
     this.#packedIndex = this.fieldCount = 0;
@@ -197,7 +197,7 @@ export class Walk {
   }
 }
 
-/** Leaves out the messages that the bytes cannot be, unless none would remain. */
+/** Keeps the message types for which the bytes are valid, or the first candidate if there is none. */
 export function likelyMessages(candidates: Layout[], bytes: Uint8Array): Layout[] {
   if (candidates.length < 2) return candidates;
   const fitting = candidates.filter((one) => checkPayload(one, bytes, 'writer') === undefined);

@@ -24,7 +24,7 @@ function kindOf({ label, message, wireType }: Field): string {
   return label === 'map' ? 'map' : wireType === WireType.StartGroup ? 'group' : 'message';
 }
 
-/** Types with the same encoding may replace each other. */
+/** Names a scalar's wire encoding. Types with the same encoding may replace each other. */
 const encodingOf = ({ scalar }: Field): string =>
   scalar
     .replace(/^(u?int..|bool)$/, 'varint')
@@ -32,13 +32,13 @@ const encodingOf = ({ scalar }: Field): string =>
     .replace('sfixed', 'fixed')
     .replace('string', 'bytes');
 
-/** Confluent compares labels only where the text has one. */
+/** Whether the field has a label in the .proto text. Confluent compares labels only in that case. */
 const hasLabel = ({ label, desc }: Field): boolean =>
   label === 'repeated' ||
   desc.proto.proto3Optional ||
   (label !== 'implicit' && !desc.oneof && desc.parent?.file.proto.syntax === '');
 
-/** An empty text stands for the zero value of the type. */
+/** Returns a field's default as text. An empty string stands for the zero value of the type. */
 function defaultOf({ desc: { proto }, enum: values, scalar }: Field): string {
   const text = values
     ? String(enumNumber(values, proto.defaultValue) ?? values.values[0]?.number)
@@ -51,7 +51,7 @@ function defaultOf({ desc: { proto }, enum: values, scalar }: Field): string {
 export class Comparison {
   readonly incompatibilities: Finding[] = [];
   readonly warnings: Finding[] = [];
-  /** Each pair of types is compared once. The map grows while it is worked off, so nothing recurses. */
+  /** The queue of type pairs to compare, each once. It grows during the iteration, which avoids recursion. */
   readonly #pairs = new Map<string, () => void>();
   #steps = 0;
 

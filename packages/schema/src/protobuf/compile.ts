@@ -22,9 +22,9 @@ import type { FailAt } from './tokens.ts';
 import { budget } from './values.ts';
 import type { Spend } from './values.ts';
 
-/** A step is about the work for one token. A plain field takes eleven. */
+/** The work budget for compiling a schema. A step is about one token, and a plain field takes eleven. */
 const STEPS_MAX = 60_000;
-/** A schema has no file name. Confluent's registry gives it this one. */
+/** The file name that Confluent's registry gives to a schema, which has none of its own. */
 const ROOT = 'default';
 
 export interface Compiled {
@@ -44,7 +44,7 @@ export const schemaBudget = (): Spend =>
 export const serialize = (file: DescFile): string =>
   Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString('base64');
 
-/** The name may lack the package. The default is the first message. */
+/** Finds a message of the file by its name, with or without the package. The default is the first message. */
 export function messageNamed(
   { file, layouts }: Compiled,
   name: string | undefined,
@@ -163,7 +163,7 @@ function failureIn(name: string, text: string): FailAt {
 
 function read(text: string, spend: Spend, failAt: FailAt): ParsedFile {
   if (text.trim() === '') failAt(0, 'the schema is empty');
-  // Every statement has a semicolon or a brace, and base64 has neither.
+  // Tell .proto text from base64: every statement has a semicolon or a brace, and base64 neither.
   if (/[^\w+/=\r\n-]/.test(text.trim())) return new Grammar(text, spend, failAt).file();
   const bytes = Buffer.from(text.trim(), 'base64');
   const layout = DESCRIPTOR_LAYOUTS.get(FileDescriptorProtoSchema.typeName);

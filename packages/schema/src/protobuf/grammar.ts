@@ -43,7 +43,7 @@ export type Declaration =
   | pb.ServiceDescriptorProto
   | pb.MethodDescriptorProto;
 
-/** `a.b = 1` is kept as `a { b: 1 }`. */
+/** A parsed option. `a.b = 1` is kept as `a { b: 1 }`. */
 export interface Option {
   readonly at: number;
   readonly name: string;
@@ -55,7 +55,7 @@ export interface ParsedFile {
   readonly proto: pb.FileDescriptorProto;
   /** The offsets of declarations and of imported paths in the text. */
   readonly positions: Map<Declaration | string, number>;
-  /** The scope is the enclosing message, without the package. */
+  /** The options of each declaration. `scope` is the enclosing message, without the package. */
   readonly options: Map<Declaration, { scope: string; list: Option[] }>;
   readonly defaults: Map<Declaration, Literal>;
 }
@@ -196,7 +196,7 @@ export class Grammar extends Tokens {
     }
   }
 
-  /** An extension has no `parent`. */
+  /** Parses a field and adds it to `fields`. An extension has no `parent`. */
   #field(
     fields: pb.FieldDescriptorProto[],
     parent: pb.DescriptorProto | undefined,
@@ -291,7 +291,7 @@ export class Grammar extends Tokens {
     this.expect(';');
   }
 
-  /** The ranges of a message end one `past` their last number, and those of an enum do not. */
+  /** Parses a range of numbers. `past` is 1 for a message, whose ranges exclude their end, and 0 for an enum. */
   #range(max: number, past: number): Range {
     const start = this.integer();
     if (!this.accept('to')) return { start, end: start + past };
@@ -315,7 +315,7 @@ export class Grammar extends Tokens {
     const { options, defaults } = this.#parsed;
     const { at, name, value } = option;
     this.spend(1);
-    // These two look like options, but are fields of the descriptor.
+    // `default` and `json_name` look like options, but are fields of the descriptor.
     if (
       'jsonName' in owner &&
       !option.isExtension &&

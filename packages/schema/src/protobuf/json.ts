@@ -1,6 +1,6 @@
 /**
- * Protobuf's canonical JSON, straight from and to bytes. The library does only the types with a special form, because
- * its work is not bounded, and its errors quote values and name no path.
+ * Converts between Protobuf bytes and canonical JSON. protobuf-es handles only the types with a
+ * special JSON form, because its work is not bounded, and its errors quote values and name no path.
  */
 import { Buffer } from 'node:buffer';
 import { fromBinary, fromJson, toBinary, toJsonString } from '@bufbuild/protobuf';
@@ -50,7 +50,7 @@ const specialName = ({ desc }: Layout): string | undefined =>
     ? desc.name
     : undefined;
 
-/** An instance converts one value. */
+/** The base of the JSON encoder and decoder. Each instance converts one value, within a work budget. */
 class Conversion {
   protected readonly spend: Spend = budget(
     VALUES_MAX,
@@ -81,7 +81,7 @@ export class JsonDecoder extends Conversion {
     this.#asRow = asRow;
   }
 
-  /** The bytes must have passed the check. */
+  /** Converts a message to JSON text. The bytes must have passed `checkPayload`. */
   message(layout: Layout, bytes: Uint8Array, path = '', depth = 1): string {
     this.enter(path, depth);
     const found = readFields(layout, bytes, this.spend, (message) => fail(path, message));
@@ -227,7 +227,7 @@ export class JsonEncoder extends Conversion {
     }
     for (const field of layout.required)
       if (!given.has(field)) fail(joined(path, field.name), 'the required field is missing');
-    // Other encoders write in this order too, so equal keys get the same partition.
+    // Write fields by number, as other encoders do, so that equal keys get the same partition.
     for (const [field, value] of [...given.values()].sort(([a], [b]) => a.number - b.number))
       this.#field(field, value, joined(path, field.name), depth);
   }
@@ -276,7 +276,7 @@ export class JsonEncoder extends Conversion {
     const expected = `expected a ${desc.typeName} as a valid string`;
     if (typeof json !== 'string') fail(path, expected);
     this.spend(3 + json.length / 8);
-    // The library would take "5 seconds", and turn 30 February into a day of March.
+    // protobuf-es would accept "5 seconds", and turn 30 February into a day of March.
     if (desc === DurationSchema && !/^-?\d+(\.\d{1,9})?s$/.test(json)) fail(path, expected);
     if (
       desc === TimestampSchema &&

@@ -128,7 +128,7 @@ export function enumNumber(desc: DescEnum, name: string): number | undefined {
   return enumNumbers.get(desc)?.get(name);
 }
 
-/** The end is not part of the range. */
+/** A range of field or enum numbers. `end` is exclusive. */
 export interface Range {
   readonly start: number;
   readonly end: number;

@@ -130,7 +130,7 @@ export class Linker {
         const { field, oneofDecl, nestedType, enumType, extension } = declared;
         this.#define(name, [field, oneofDecl, nestedType, enumType, extension], depth + 1);
       } else if ('method' in declared) this.#define(name, [declared.method], depth);
-      // For protoc, the values of an enum are its siblings. Other registries do not ask for that.
+      // protoc scopes enum values as siblings of their enum. Other registries do not enforce that.
       else if ('value' in declared)
         this.#define(this.#deps.strict ? scope : name, [declared.value], depth);
     }

@@ -26,7 +26,7 @@ function optionsType(owner: Declaration, layouts: Layouts | undefined): [DescMes
 const isCustom = ({ isExtension, value }: Option): boolean =>
   isExtension || (Array.isArray(value) && value.some(isCustom));
 
-/** One value of `features` can hold both standard and custom features. */
+/** Splits a `features` option into its fields, because it can hold both standard and custom features. */
 const singleFields = (option: Option): Option[] =>
   option.name === 'features' &&
   !option.isExtension &&
@@ -95,10 +95,10 @@ export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt)
   for (const [owner, { scope, list }] of file.options)
     for (const option of list) {
       const options = new Map([[owner, { scope, list: [option] }]]);
-      // This is outside the `try`, so that an exhausted budget ends the work.
+      // Spend outside the `try`, so that an exhausted budget is not swallowed.
       spend(1);
       try {
-        // Finding the line of each refused option would take quadratic time.
+        // Errors use offset 0, as finding each refused option's line would take quadratic time.
         setOptions({ ...file, options }, layouts, spend, (_, cause) => failAt(0, cause));
       } catch (error) {
         if (!(error instanceof SchemaError) || option.name === 'features') throw error;

@@ -26,10 +26,10 @@ export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Sch
   try {
     const given = compiled(source.text);
     const canonical = new Printer(given, 'declared').file();
-    // The canonical text is what is stored, so it must be within the limits too, and it alone decides the behaviour.
+    // Compile the canonical text too: it is stored, so it must fit the limits and sets behaviour.
     return new ProtobufSchema(canonical, canonical === source.text ? given : compiled(canonical));
   } catch (error) {
-    // The library refuses some descriptors with a plain error.
+    // protobuf-es refuses some descriptors with a plain Error.
     if (!(error instanceof Error) || error.constructor !== Error) throw error;
     throw new SchemaError(`the descriptor is invalid: ${error.message}`, { cause: error });
   }

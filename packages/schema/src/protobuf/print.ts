@@ -138,7 +138,7 @@ export class Printer {
     const indexes = new Map(
       nestedType.map(({ name }, index) => [`.${this.#scope}.${name}`, index]),
     );
-    // The order of the map entries after the last real message changes no index of a record.
+    // Map entries after the last real message may be reordered without changing message indexes.
     const fixedCount = nestedType.findLastIndex(({ options }) => !options?.mapEntry) + 1;
     const unprinted = new Set(nestedType);
     const declaredBy = (field: pb.FieldDescriptorProto): number => {
@@ -176,7 +176,7 @@ export class Printer {
     printNestedBefore(nestedType.length);
   }
 
-  /** Returns whether the syntax of a map or group says all that there is to say about the nested message. */
+  /** Whether the field's `map` or `group` syntax fully declares the nested message, so that it is not printed. */
   #declares(field: pb.FieldDescriptorProto, nested: pb.DescriptorProto): boolean {
     if (field.type === Type.GROUP) return nested.name.toLowerCase() === field.name;
     if (!nested.options?.mapEntry || nested.name !== mapEntryName(field.name)) return false;

@@ -12,7 +12,7 @@ export const SCALAR_TYPES: ReadonlyMap<string, number> = new Map(
   ),
 );
 
-// Property names are interned strings, which the payload check compares quickly.
+// The names pass through an object's keys to be interned, so that they compare quickly.
 const NAMES = new Map(
   Object.entries(Object.fromEntries(SCALAR_TYPES)).map(([name, type]) => [
     type,
@@ -20,7 +20,7 @@ const NAMES = new Map(
   ]),
 );
 
-/** A type that is no scalar counts as `bytes`. */
+/** Returns the name of a scalar type, or `bytes` for any other type. */
 export const scalarName = (type: number): ScalarName => NAMES.get(type) ?? 'bytes';
 
 export function wireTypeOf(scalar: ScalarName): WireType {
@@ -40,7 +40,7 @@ export function integerOf(scalar: ScalarName, value: bigint): number | bigint | 
 
 export const isWellFormed = (text: string): boolean => !/\p{Surrogate}/u.test(text);
 
-/** A float gets only the digits that it needs, so that 0.1 stays 0.1. */
+/** Formats a number. A float gets only the digits that it needs, so that 0.1 stays 0.1. */
 export function numberText(scalar: ScalarName, value: number): string {
   for (let digits = 6; scalar === 'float' && value !== 0 && digits <= 9; digits++) {
     const short = Number(value.toPrecision(digits));

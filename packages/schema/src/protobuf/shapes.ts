@@ -27,7 +27,7 @@ export function shapeOf({
 export const isLongAsString = (field: DescField): boolean =>
   'longAsString' in field && field.longAsString;
 
-/** The library would drop unknown properties, and convert values of another type without a word. */
+/** Throws unless the value fits the message. protobuf-es would silently drop unknown properties and coerce types. */
 export function validateMessage(
   desc: DescMessage,
   value: unknown,

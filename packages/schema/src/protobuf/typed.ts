@@ -71,7 +71,8 @@ function typed(
     if (finding !== undefined) throw new PayloadError(finding);
     return bytes;
   };
-  // A value with the fields of a newer writer could not be sent again. But extensions are kept as unknown fields.
+  // Drop unknown fields, or a newer writer's value could not be sent again. Schemas with extensions
+  // keep them, because extensions are stored as unknown fields.
   const readUnknownFields = [...layouts.values()].some(
     ({ name, extensionRanges }) =>
       extensionRanges.length > 0 && !name.startsWith('google.protobuf.'),
@@ -99,7 +100,7 @@ function typed(
       return (payload) => {
         if (writer === undefined) fail('', 'the data names no schema');
         const { bytes, message } = located(payload, names);
-        // Without indexes the data could be another message, whose fields a reader would skip.
+        // Validate data without indexes strictly, because it could be another message type.
         const finding =
           message !== payload.message && checkPayload(layoutsAt(message)[0], bytes, 'writer');
         if (finding) throw new PayloadError(finding);

@@ -10,7 +10,7 @@ import { isLongAsString, shapeOf } from './shapes.ts';
 const text = (value: string): string => JSON.stringify(value);
 const key = (name: string): string => (/^[A-Za-z][\w$]*$/.test(name) ? name : `[${text(name)}]`);
 
-/** NAME is the first message of the file. Each further one gets `NAME_Message` and `NAME_MessageSchema`. */
+/** Generates the type NAME for the file's first message, and `NAME_Message` and `NAME_MessageSchema` for others. */
 export function generateProtobuf(name: string, definition: SchemaDefinition): GeneratedCode {
   const { messages } = compileDefinition(definition).file;
   if (messages[0] === undefined) throw new SchemaError('the schema has no message');
@@ -51,7 +51,7 @@ export function generateProtobuf(name: string, definition: SchemaDefinition): Ge
       : `${head}: ${type}`;
   };
   messages.forEach(typeName);
-  // The map grows as fields name further types.
+  // The loop also reaches the types that fields add to `types`.
   for (const [type, id] of types) {
     if (type === 'json')
       code.push(

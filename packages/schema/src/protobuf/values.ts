@@ -25,7 +25,7 @@ export function fail(path: string, message: string, cause?: unknown): never {
 export const COPIED_BYTES_PER_STEP = 1024;
 const NO_BYTES = new Uint8Array(0);
 
-/** The bytes must have passed the check. The value of a nested message is its bytes. */
+/** Reads the fields of a message that has passed `checkPayload`. A nested message's value is its bytes. */
 export function readFields(
   layout: Layout,
   bytes: Uint8Array,
@@ -78,7 +78,7 @@ export function readFields(
 export const bytesOf = (value: Scalar | undefined): Uint8Array =>
   typeof value === 'object' ? value : NO_BYTES;
 
-/** Zero bytes are the zero value of every type. */
+/** These bytes decode to the zero value of every scalar type. */
 const ZEROS = new Uint8Array(8);
 export const zeroOf = (field: Field): Scalar => new BinaryReader(ZEROS)[field.scalar]();
 
@@ -89,7 +89,7 @@ export const isZero = (value: Scalar): boolean =>
       ? Object.is(value, 0)
       : !value;
 
-/** The value must have the field's type. */
+/** Writes a scalar without its tag. The value must have the field's type. */
 export function writeScalar(writer: BinaryWriter, field: Field, value: Scalar): void {
   writer[field.scalar](value as never);
 }

@@ -1,4 +1,4 @@
-/** ArkType's converter has no hook for what it can describe, so the notes are added afterwards. */
+/** Adapts ArkType's JSON Schema. Its converter has no hook for supported types, so notes are added afterwards. */
 import { exactJsonText } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { ALL_TYPES, ANY } from '../node.ts';
@@ -25,7 +25,7 @@ const refuse = ({ code, domain }: { code: string; domain?: string }): never => {
   throw notJson(domain ?? (code === 'date' ? code : 'class'));
 };
 
-/** ArkType would describe the first three as any value, although none could be sent. */
+/** Refuses dates, classes and non-JSON primitives, which ArkType would otherwise describe as any value. */
 const fallback = {
   date: refuse,
   proto: refuse,
@@ -48,7 +48,7 @@ export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
   },
 };
 
-/** ArkType 3 gives `object` an empty list of properties. If that were closed, it would hold only `{}`. */
+/** Removes the empty `properties` that ArkType 3 gives `object`. Once closed, it would allow only `{}`. */
 export function withOpenObjects(root: Node): string {
   for (const { raw, properties } of closableObjects(root)) {
     if (properties.size > 0 || 'patternProperties' in raw) continue;
@@ -62,7 +62,7 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
   const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');
-  // The structures of the input have no defaults.
+  // Defaults are read from the whole type, because `type.in` has none.
   const defaulted = type.select('structure');
   for (const { raw, pattern, properties } of nodes) {
     const keyword = pattern && keywords.get(pattern.source);
@@ -71,7 +71,7 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
       props.length === properties.size && props.every(({ key }) => properties.has(key));
     const alike = defaulted.filter(isThis).flatMap(({ props }) => props);
     for (const key of properties.keys()) {
-      // Objects with the same names cannot be told apart here, so they must agree on the default.
+      // Objects with the same property names are indistinguishable here, so defaults must agree.
       const defaults = new Set(
         alike.filter((each) => each.key === key).map((each) => each.default),
       );

@@ -8,7 +8,7 @@ import { Budget, BudgetError } from '../budget.ts';
 import { NEVER, TYPES, conjunctsOf } from '../node.ts';
 import type { Node } from '../node.ts';
 
-/** Every other keyword that a library gives an object is an annotation or a reference. */
+/** Matches the keywords that constrain an object. A library's other keywords are annotations or references. */
 const RULE =
   /^(type|const|enum|required|not|if|anyOf|oneOf|propertyNames|dependencies|\w*[pP]roperties)$/;
 const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
@@ -17,7 +17,7 @@ const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
 export function closedForm(text: string, compile: (text: string) => Node): Node {
   const given = compile(text);
   for (const { raw } of reachable([given])) {
-    // A default may be computed, such as the time. It would make a new version at every start.
+    // Drop defaults: a computed one, such as the time, would make a new version at every start.
     delete raw['default'];
     const { anyOf } = raw;
     const possible = Array.isArray(anyOf) ? anyOf.filter((each) => !isNever(each)) : [];
@@ -63,7 +63,7 @@ const isEmpty = (schema: Json | undefined): boolean =>
   isJsonObject(schema) && Object.keys(schema).length === 0;
 const isNever = (schema: Json): boolean => isJsonObject(schema) && isEmpty(schema['not']);
 
-/** Merging copies subschemas. If that gets out of hand, the intersections stay as they are. */
+/** Merges each `allOf` of objects into one object. If the copying exceeds the work budget, none is merged. */
 function withMergedIntersections(root: Node): string {
   const budget = new Budget();
   const merges = new Map<Json, JsonObject>();

@@ -8,7 +8,7 @@ const PRESENT_MS = 5_000;
 /** A value below this cannot be the present time, so ordinary defaults need no clock, which simulations forbid. */
 const PAST_MS = Date.UTC(2025, 0);
 
-/** `make` is the default of the property `name`. A value that is no function is a constant. */
+/** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */
 export function noteDefault(object: JsonObject, name: string, make: unknown): void {
   if (typeof make !== 'function') return;
   const [first, second] = [0, 1].map(() => attempt(() => asJson(make()), undefined));

@@ -1,13 +1,13 @@
 /**
- * The versions of a library describe one definition in different ways. This file takes from a
- * reader's subschema the demands in which it differs from the writer's only for that reason.
+ * Versions of a schema library emit different JSON Schemas for the same definition. This file
+ * removes the reader's constraints that differ from the writer's only for that reason.
  */
 import type { Budget } from '../budget.ts';
 import { NEVER, Node, TYPES } from '../node.ts';
 import { formatsOf } from './formats.ts';
 import { notesOf } from './notes.ts';
 
-/** The first time has no seconds. */
+/** Sample times at every precision, from minutes to 12 fractional digits. */
 const TIMES = [
   '',
   ':00',
@@ -26,7 +26,7 @@ const SAMPLES = new Map([
   ],
 ]);
 
-/** With `lacksNotes`, one of the two schemas comes from an SDK that took the library's words as they were. */
+/** Drops the reader's constraints that stem from library versions. `lacksNotes`: one schema is from an older SDK. */
 export function withoutDrift(
   reader: Node,
   written: readonly Node[],
@@ -35,7 +35,7 @@ export function withoutDrift(
 ): Node {
   budget.spend(10 + reader.allOf.length);
   const result = Object.assign(new Node(), reader);
-  // Beside a pattern, `format` is only a label, which comes and goes.
+  // Ignore `format` beside a pattern: it is only a label, which varies between library versions.
   if ([reader, ...reader.allOf].some(({ pattern }) => pattern)) result.format = undefined;
   if (reader.pattern && written.some((part) => hasFormatOf(reader, part, budget)))
     result.pattern = undefined;

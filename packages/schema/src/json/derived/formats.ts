@@ -4,8 +4,9 @@ import type { Node } from '../node.ts';
 import { notesOf } from './notes.ts';
 
 /**
- * Schemas without notes have only the pattern. These are the digests of the patterns of zod 4.2 to
- * 4.6, Valibot 1.2 and 1.6, and ArkType 2.1 and 3.0. Later versions need no entry: a note names them.
+ * Recognizes a format by its pattern's hash, for schemas without a `relevo:format` note. It covers
+ * zod 4.2 to 4.6, Valibot 1.2 and 1.6, and ArkType 2.1 and 3.0. Later versions need no entry,
+ * because their schemas have the note.
  */
 const DIGESTS = Object.entries({
   'z.email': '1ybx6yr1xtv66 3ccb7e89j3eg3',

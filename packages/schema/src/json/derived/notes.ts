@@ -6,9 +6,9 @@
 import type { JsonObject } from '../../exact-json.ts';
 
 type Note =
-  /** At the root: the library of the definition. */
+  /** On the root schema: the library that it was derived from, such as `zod`. */
   | 'library'
-  /** At the root: the digest of the schema that an SDK without notes derives from the definition. */
+  /** On the root schema: the hash of the schema that older SDKs, which wrote no notes, derive instead. */
   | 'plain'
   /** The library's name for the format that `pattern` checks. */
   | 'format'

@@ -23,7 +23,7 @@ type Override<Name extends string> = Record<Name, Valibot> & {
 };
 
 export const VALIBOT_OPTIONS: Record<string, unknown> = {
-  /** An action without a keyword, such as `brand` or `check`, runs only in the program. */
+  /** Adjusts an action's pattern. An action without a keyword, such as `check`, runs only in the client. */
   overrideAction({ valibotAction, jsonSchema: json }: Override<'valibotAction'>): JsonObject {
     const { type, requirement } = valibotAction;
     if (!types.isRegExp(requirement) || json['pattern'] !== requirement.source) return json;

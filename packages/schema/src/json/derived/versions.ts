@@ -61,18 +61,18 @@ export const plainDigestOf = ({ raw }: Node): string =>
 
 const libraryOf = ({ raw }: Node): string | undefined => notesOf(raw, 'library')[0];
 
-/** Earlier SDKs wrote no notes. Their schemas have this draft, and closed objects. */
+/** Whether a schema looks derived by an older SDK, which wrote no notes: draft 7, with all objects closed. */
 const seemsDerived = (root: Node): boolean =>
   root.raw['$schema'] === 'http://json-schema.org/draft-07/schema#' &&
   closableObjects(root).length === 0;
 
-/** Earlier SDKs merged fewer intersections, and left the others open. */
+/** Closes an older SDK's schema by today's rules. Those SDKs merged fewer intersections, and left the rest open. */
 const reclosed = ({ raw }: Node): Node | undefined =>
   unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
 
 const rootOf = (text: string): Node => compile({ text, imports: [] }, { compilePattern }).root;
 
-/** A schema that does not compile by itself, for example because it has references, was not derived. */
+/** Returns undefined for a schema that does not compile alone, as with references. No SDK has derived it. */
 function unlessInvalid(make: () => Node): Node | undefined {
   try {
     return make();

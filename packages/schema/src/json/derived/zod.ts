@@ -71,7 +71,7 @@ export function overrideZod({ zodSchema, jsonSchema: json, path }: ZodOverride):
   else if (type === 'record') stateKeys(def, json);
 }
 
-/** Zod lists the patterns of a string in the order of its checks. */
+/** Notes which zod format each of a string's patterns checks. Zod lists the patterns in the order of its checks. */
 function nameFormats(all: readonly Zod[], json: JsonObject): void {
   const checks = [...new Map(all.map(({ _zod }) => [_zod.def.pattern, _zod])).values()].filter(
     ({ def }) => def.pattern !== undefined,
@@ -91,7 +91,7 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
       addNote(holder, 'varies', 'pattern');
     }
     if (/^(regex|includes|starts_with|ends_with)$/.test(format)) continue;
-    // A pattern that the program has chosen is part of the definition, and is compared as text.
+    // A custom pattern gets no format note, so that versions are compared by its text.
     const usual = new constr({
       ...def,
       pattern: undefined,
@@ -104,7 +104,7 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
   }
 }
 
-/** Before 4.6, zod forgets the bounds that come before `int()`, and all divisors but the first. */
+/** Restores what zod before 4.6 omits: the bounds that come before `int()`, and all divisors but the first. */
 function stateBounds(checks: readonly Zod[], json: JsonObject): void {
   const all = checks.map(({ _zod }) => _zod.def);
   const lastFormat = all.findLastIndex(({ check }) => check === 'number_format');
@@ -134,7 +134,7 @@ function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
   }
 }
 
-/** Before 4.5, zod gives a tuple no length. */
+/** Adds a tuple's length limits, which zod before 4.5 omits. */
 function stateLength({ items = [], rest }: Definition, json: JsonObject): void {
   const minItems = items.findLastIndex((item) => !isOptional(item)) + 1;
   if (minItems > 0) json['minItems'] ??= minItems;
@@ -163,7 +163,7 @@ function stateKeys({ keyType, valueType, mode, partial }: Definition, json: Json
   addNote(json, 'varies', 'required');
 }
 
-/** The type and those that it hands its input on to, down to those that decide about a missing value. */
+/** Lists a type and the types that it wraps, down to those that decide whether a value may be missing. */
 function layersOf(type: Zod): Zod[] {
   const { def } = type._zod;
   if (!/^(catch|pipe|nullable|readonly|union)$/.test(def.type ?? '')) return [type];

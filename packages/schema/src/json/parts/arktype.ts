@@ -2,7 +2,7 @@
 import { INVALID, Part, cachedParts } from './part.ts';
 import type { Shape, Step } from './part.ts';
 
-/** Each kind has only some of these fields. */
+/** An internal node of ArkType. Each kind has only some of these fields. */
 export interface ArkNode {
   readonly kind: string;
   readonly '~standard': { validate(value: unknown): { value?: unknown; issues?: unknown } };

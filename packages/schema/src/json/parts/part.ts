@@ -17,7 +17,7 @@ export type Shape =
   | Wrapper
   | { readonly kind: 'union'; readonly optionsFor: (value: unknown) => readonly Part[] }
   | { readonly kind: 'intersection'; readonly sides: readonly Part[] }
-  /** A function of the user, or the schema `next`, gets the result of `inner`. */
+  /** A transform: a user's function, or the schema `next`, gets the result of `inner`. */
   | { readonly kind: 'pipe'; readonly inner: Part; readonly next?: Part | undefined };
 
 /** An object, record, array or tuple. */
@@ -32,9 +32,9 @@ interface Container {
 interface Wrapper {
   readonly kind: 'wrapper';
   readonly inner: Part;
-  /** Whether the library keeps this value from `inner`. */
+  /** Whether the wrapper handles this value itself, such as `undefined`, without passing it to `inner`. */
   readonly intercepts?: (value: unknown) => boolean;
-  /** Makes the value that takes the place of an intercepted one. */
+  /** Makes the default for a value for which `intercepts` is true. */
   readonly makeDefault?: (() => unknown) | undefined;
   /** Whether the default is the result itself, and does not pass through `inner`. */
   readonly isOutput?: boolean;
@@ -45,7 +45,7 @@ export const INVALID: unique symbol = Symbol('invalid');
 
 interface PartOptions {
   readonly run: (value: unknown) => unknown;
-  /** It is called on first use, because a definition can contain itself. */
+  /** Returns the part's structure. It is called lazily, because a schema can contain itself. */
   readonly shape: () => Shape;
   /** Turns an output into an input, if the library has codecs. */
   readonly reverse?: (output: unknown) => unknown;
@@ -63,7 +63,7 @@ export class Part {
     return (this.#shape ??= this.#options.shape());
   }
 
-  /** Returns the output, or `INVALID`. */
+  /** Parses a value with this part of the schema. Returns the output, or `INVALID`. */
   run(value: unknown): unknown {
     return attempt(this.#options.run, value);
   }
@@ -130,7 +130,7 @@ export function attempt(convert: (value: unknown) => unknown, value: unknown): u
   try {
     return convert(value);
   } catch {
-    // Parts are tried on values that may not be theirs. The run of the whole definition reports real errors.
+    // Subschemas are probed with values that may not fit. The whole schema reports real errors.
     return INVALID;
   }
 }

@@ -31,7 +31,7 @@ const INTERCEPTED: Record<string, readonly unknown[]> = {
 };
 const MAY_BE_ABSENT = ['optional', 'exact_optional', 'nullish'];
 
-/** `toStandardJsonSchema` hides the schema. Its converter shows it last, followed by its actions up to the first transform. */
+/** Recovers the schema that `toStandardJsonSchema` hides: the converter visits it last, then its leading actions. */
 export function valibotPart({ '~standard': standard }: StandardSchema): Part {
   let items: ValibotNode[] = [];
   const onSchema = (seen: { valibotSchema: ValibotNode }): void => {
@@ -63,7 +63,7 @@ const runnerOf = (items: readonly ValibotNode[]) => (value: unknown) =>
 
 const partOf: (node: ValibotNode) => Part = cachedParts((node) => {
   const options = { run: runnerOf([node]), shape: () => shapeOf(node) };
-  // These can change more than their members.
+  // Records and fallbacks count as transforms, because they can change more than their members.
   return node.fallback !== undefined || node.type === 'record'
     ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
     : options;

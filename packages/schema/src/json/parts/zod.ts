@@ -2,7 +2,7 @@
 import { INVALID, Part, cachedParts, memberOf } from './part.ts';
 import type { Shape } from './part.ts';
 
-/** Each type has only some of these fields. */
+/** The internals of a zod schema. Each type has only some of these fields. */
 export interface ZodNode {
   readonly safeParse: (value: unknown) => { readonly success: boolean; readonly data?: unknown };
   readonly encode: (output: unknown) => unknown;
@@ -37,7 +37,7 @@ export const zodPart: (node: ZodNode) => Part = cachedParts((node) => {
     reverse: (output: unknown) => node.encode(output),
   };
   const { type, checks = [] } = node._zod.def;
-  // These can change more than their members, such as a record's keys or an array's order.
+  // Records and overwrites count as transforms, as they can change keys or an array's order.
   const rewrites = type === 'record' || checks.some(({ _zod }) => _zod.def.check === 'overwrite');
   return rewrites && type !== 'string'
     ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
