@@ -53,7 +53,7 @@ function idOf(line: string): string {
     const { id } = JSON.parse(line) as { id?: unknown };
     if (typeof id === 'string') return id;
   } catch {
-    // Not a JSON object: the same mistake, with the same message.
+    // Invalid JSON gets the same error as a missing id, below.
   }
   throw new Error(`${file}: not a JSON object with an id of type string: ${line.slice(0, 100)}`);
 }

@@ -10,14 +10,14 @@
 import { Relevo, RelevoError, serializers } from '@relevo/client';
 
 interface Minute {
-  /** `2015-07-29 19:04`. */
+  /** The minute, such as `2015-07-29 19:04`. */
   readonly minute: string;
   /** Number of lines by level. */
   readonly levels: Record<string, number>;
 }
 
 const TIME = /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)/;
-/** For lines before the first time. */
+/** The minute under which lines count until the first line with a time. */
 const NO_TIME = '0000-00-00 00:00';
 const LEVEL = /\b(debug|info|notice|warn|error|fatal)/i;
 
@@ -35,7 +35,7 @@ const logs = relevo.consumer({
   from: 'earliest',
   serializers: { value: serializers.string },
   autoCommit: false,
-  // They start at the committed offset, which is the first line of a minute.
+  // Forget partial counts: reading resumes at the committed offset, a minute's first line.
   onAssigned: ({ partitions }) => partitions.forEach(({ partition }) => current.delete(partition)),
 });
 process.once('SIGTERM', () => void relevo.close({ timeoutMs: 20_000 }));
@@ -52,7 +52,7 @@ for await (const { topic, partition, offset, value } of logs) {
   if (isNew) current.set(partition, { minute, levels });
   const level = LEVEL.exec(line)?.[1]?.toLowerCase() ?? 'other';
   levels[level] = (levels[level] ?? 0) + 1;
-  // This comes last: while it waits, the partition can be lost and assigned again.
+  // Send and commit last, because the partition can be lost and reassigned during an await.
   if (isNew && last !== undefined) {
     await counts.send({ topic: 'log-counts', key: `${last.minute} ${partition}`, value: last });
     await logs.commit([{ topic, partition, offset }]).catch(ignoreFenced);

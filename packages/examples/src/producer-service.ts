@@ -58,7 +58,7 @@ interface FieldError {
 const refusal = (message: string, field = ''): Refusal => ({ errors: [{ field, message }] });
 
 export interface ProducerService {
-  /** http://host:port. */
+  /** Starts the HTTP server, and resolves with its URL, http://host:port. */
   listen(host: string, port: number): Promise<string>;
   /** Finishes open requests for up to 2 s, then closes everything. */
   close(): Promise<void>;
@@ -147,7 +147,7 @@ function fieldErrors(issue: z.core.$ZodIssue): FieldError[] {
   }));
 }
 
-/** Also called for requests that fastify rejects before routing. */
+/** Sends the error response for a failed request, including one that fastify rejects before routing. */
 function failed(
   error: Error & { statusCode?: number },
   _: FastifyRequest,
@@ -159,7 +159,7 @@ function failed(
   void reply.code(status).send(refusal(message));
 }
 
-/** For connections without a complete HTTP request, which therefore have no reply object. */
+/** Writes an error straight to a socket that has no complete HTTP request, and so no reply object. */
 function refuseConnection(error: Error & { code?: string }, socket: Socket): void {
   if (socket.writable) {
     const [status, message] = CONNECTION_ERRORS[error.code ?? ''] ?? NOT_HTTP;

@@ -21,7 +21,7 @@ export interface ServiceContext {
   readonly relevo: Relevo;
   readonly settings: Settings;
   readonly logger: Logger;
-  /** SIGTERM or SIGINT. */
+  /** Aborted at SIGTERM or SIGINT. */
   readonly signal: AbortSignal;
 }
 
@@ -75,7 +75,7 @@ async function connect(settings: Settings, logger: Logger, signal: AbortSignal):
       return relevo;
     } catch (error) {
       if (!(error instanceof RelevoError)) throw error;
-      // Not all brokers have joined yet.
+      // These errors can mean that not all brokers have joined yet, so they are retried.
       const early = error.code === 'INVALID_REPLICATION_FACTOR' || error.retriable;
       if (!early || signal.aborted) throw error;
       if (performance.now() >= quietUntil) {

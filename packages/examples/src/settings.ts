@@ -4,7 +4,7 @@ import { z } from 'zod';
 export interface Settings {
   /** Addresses (host:port) of some brokers. Default: localhost:9093. */
   readonly RELEVO_BOOTSTRAP: readonly string[];
-  /** Default: messages. */
+  /** The topic that the services write and read. Default: messages. */
   readonly TOPIC: string;
   /** Used when the topic is created: 1 to 10,000. Default: 6. */
   readonly PARTITIONS: number;
@@ -24,7 +24,7 @@ const ADDRESS = /^(?:\[[^\]\s]+\]|[^:[\]\s/]+):(\d{1,5})$/;
 const TOPIC_NAME = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}$/;
 const DAY_MS = 86_400_000;
 
-/** Only digits, so that an empty variable is an error and not 0. */
+/** An integer setting. It needs digits, so that an empty variable is an error and not 0. */
 const integer = (min: number, max: number, byDefault: number): z.ZodType<number> => {
   const error = `must be an integer from ${min} to ${max}`;
   return z
