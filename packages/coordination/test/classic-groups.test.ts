@@ -454,7 +454,7 @@ describe('a description', () => {
         { topic: 'orders', partition: 1, memberId: b.id, reason: `member ${b.id} joined` },
       ],
       rebalances: [
-        { epoch: 2, movedPartitions: 1, waits: [{ memberId: b.id, forMemberId: a.id, ms: 700 }] },
+        { epoch: 2, movedPartitions: 1, waits: [{ memberId: a.id, forMemberId: b.id, ms: 700 }] },
         { epoch: 1, movedPartitions: 2, waits: [] },
       ],
     });

@@ -45,9 +45,9 @@ export class ClassicHistory {
     let last: readonly [string, number] | undefined;
     for (const entry of joined) if (last === undefined || entry[1] > last[1]) last = entry;
     if (last === undefined) return;
-    const [forMemberId, lastMs] = last;
+    const [memberId, lastMs] = last;
     this.#waits = [...joined]
-      .map(([memberId, readyMs]) => ({ memberId, forMemberId, ms: lastMs - readyMs }))
+      .map(([forMemberId, readyMs]) => ({ memberId, forMemberId, ms: lastMs - readyMs }))
       .filter(({ ms }) => ms > 0)
       .toSorted((a, b) => b.ms - a.ms)
       .slice(0, WAITS_KEPT);
