@@ -189,7 +189,7 @@ export class Maintenance implements BackgroundWork {
     const hasDegraded = degradedBrokers(this.#deps.image()).length > 0;
     const waits: Record<WaitNews, string[]> = { extended: [], over: [] };
     for (const partition of table.active()) {
-      partition.reviewDamage();
+      this.#deps.repairs.review(partition);
       if (partition.isDamagedInPart) counts.damaged += 1;
       if (partition.failure !== undefined) {
         counts.offline += 1;

@@ -478,8 +478,8 @@ export interface PartitionIo {
 
   /** Like `knowsLatest`, for a caller who checks afterwards that no other leader was elected. */
   knowsCommitted(at: PartitionAddress): boolean;
-  /** Keeps all high watermarks of this broker still, until the returned function is called, once. */
-  holdWatermarks(): () => void;
+  /** Keeps all high watermarks of this broker still, until the result is called or a timeout. */
+  holdWatermarks(onTimeout: () => void): () => void;
   /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
   untilCertain(): Promise<void>;
 

@@ -9,21 +9,16 @@
 import { assert, defined } from '@relevo/base/assert';
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { ErrorCode } from '@relevo/base/errors';
-import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
+import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { RackRule } from '@relevo/base/in-sync';
 import type { Logger } from '@relevo/base/ports';
-import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
+import type { PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
-import { storedPartition } from '@relevo/controller/partition-image';
-import { pointerOf } from '@relevo/controller/parts/archive';
-import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import { readOnlyTopic, rewindFloorOf } from '@relevo/controller/parts/mirrors';
+import { rewindFloorOf } from '@relevo/controller/parts/mirrors';
 import { rackPolicyOf } from '@relevo/controller/racks';
 import { rewindsOf } from '@relevo/controller/rewinds';
 import type { PartitionRewind } from '@relevo/controller/rewinds';
-import { isTiered } from '@relevo/controller/tiering';
-import type { TopicSettings } from '@relevo/controller/topic-config';
 import { labelOf } from '@relevo/controller/topic-image';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import { LogError } from '@relevo/log/files/log-error';
@@ -31,11 +26,7 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/replication/divergence';
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { LeaderReplica } from '@relevo/replication/leader-replica';
-import type {
-  IsrProposal,
-  LeaderReplicaOptions,
-  PartitionState,
-} from '@relevo/replication/leader-replica';
+import type { LeaderReplicaOptions, PartitionState } from '@relevo/replication/leader-replica';
 import { ReplicaState } from '@relevo/replication/replica-state';
 import type {
   FollowerEnd,
@@ -47,15 +38,15 @@ import { GroupCommit } from './group-commit.ts';
 import type { GroupCommitDeps } from './group-commit.ts';
 import { LeaderRole } from './leader-role.ts';
 import type { HeldPartition } from './partition-io.ts';
-import { adviceFor, logCannotCopy, logKeptInUse } from './integrity/advice.ts';
+import { adviceFor } from './integrity/advice.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
+import { PartitionMetadata } from './partition-metadata.ts';
+import type { PartitionMetadataDeps } from './partition-metadata.ts';
 
 /** Callbacks of a partition. */
 export interface PartitionEvents {
   /** As leader: the high watermark has advanced, so `bytes` more of batches can be read. */
   committed(partition: Partition, bytes: number): void;
-  /** As leader: the in-sync set may have to change. */
-  reviewIsr(partition: Partition): void;
   /** As follower: more of the log is durable. */
   followerSynced(partition: Partition): void;
   /** As follower: the disk has no room to make the log durable. */
@@ -74,22 +65,17 @@ export interface PartitionEvents {
    * again.
    */
   caughtUp(partition: Partition): void;
-  /**
-   * Begins or continues repairing a damaged log (see `repairs.ts`). Returns false if the log cannot
-   * be repaired.
-   */
-  repairs(partition: Partition, damage: LogError): boolean;
+  /** A read has found damage. Returns true if the log stays online. */
+  damaged(partition: Partition, damage: LogError): boolean;
   /** The replica is offline: note that on disk, and tell the controller. */
   failed(partition: Partition): void;
   activityChanged(partition: Partition): void;
 }
 
-export interface PartitionDeps extends GroupCommitDeps, DistanceDeps {
+export interface PartitionDeps extends PartitionMetadataDeps, GroupCommitDeps, DistanceDeps {
   readonly logger: Logger;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
-  readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly leaderOptions: LeaderReplicaOptions;
 }
 
@@ -105,19 +91,10 @@ type Activity = 'active' | 'resting' | 'quiet';
 
 const ZERO = 0 as Offset;
 
-export class Partition implements HeldPartition, EpochHistory, StatedPosition {
-  readonly topicId: Uuid;
-  /**
-   * The topic's name. Like `isHidden` and `restoredAfterEpoch`, it is updated from the image; see
-   * `StoredTopic`.
-   */
-  topic = '';
-  isHidden = false;
-  restoredAfterEpoch: number | undefined;
-  readonly storageName: string;
-  readonly number: number;
-  /** The partition's name, such as `orders-3`. */
-  readonly name: string;
+export class Partition
+  extends PartitionMetadata
+  implements HeldPartition, EpochHistory, StatedPosition
+{
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
   /** When `Quiescence` first saw the replica without new work; undefined after each piece of work. */
@@ -130,28 +107,13 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
-  /**
-   * Followers that cannot catch up because the records that they need are damaged on this leader.
-   * They are tracked so that this is logged only once.
-   */
-  #notCopied: Set<BrokerId> | undefined;
   #highWatermark: Offset = ZERO;
 
   constructor(topic: StoredTopic, number: number, deps: PartitionDeps) {
-    this.topicId = topic.id;
-    this.storageName = topic.storageName;
-    this.number = number;
-    this.name = partitionName(topic.storageName, number);
-    this.topicChanged(topic);
+    super(topic, number, deps);
     this.#deps = deps;
     this.traffic = deps.trafficOf(topic.id, labelOf(topic));
     this.state = new ReplicaState(deps.leaderOptions.localId, deps);
-  }
-
-  topicChanged(topic: StoredTopic): void {
-    this.topic = labelOf(topic);
-    this.isHidden = topic.deletion !== undefined;
-    this.restoredAfterEpoch = topic.restoredAfterEpochs?.[this.number];
   }
 
   get groupCommit(): GroupCommit {
@@ -195,16 +157,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     );
     return Math.min(stable, this.#highWatermark) as Offset;
   }
-  get pointer(): ArchivePointer {
-    return pointerOf(this.#deps.image(), this.topicId, this.number);
-  }
-  get isMirrored(): boolean {
-    return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
-  }
-  /** The wall time until which a mirror or a restore keeps expired records. */
-  get retentionPausedUntilMs(): number {
-    return this.isMirrored ? Infinity : this.pointer.pausedUntilMs;
-  }
   /** The rewinds in the metadata that the open log has yet to obey. */
   get dueRewinds(): PartitionRewind[] {
     const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
@@ -214,12 +166,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get rewindFloor(): number {
     if (this.dueRewinds.length > 0) return 0;
     return rewindFloorOf(this.#deps.image(), this.topicId, this.number);
-  }
-  /** Whether the topic's settings let uploaded records leave the disk. */
-  get isTiered(): boolean {
-    const image = this.#deps.image();
-    const topic = image.storedTopics.get(this.topicId);
-    return topic !== undefined && isTiered(image, topic, this.#deps.settingsOf(topic));
   }
   /**
    * The log start for clients. The records from here to `localLogStartOffset` are only in the
@@ -339,15 +285,14 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * because its log was truncated, may lead again. Returns true if the bar was lifted just now.
    */
   reconciled(): boolean {
-    const situation = this.state.mayLead ? undefined : this.#situation();
+    const situation = this.state.mayLead ? undefined : this.situation();
     return situation !== undefined && this.state.reconciled(situation);
   }
 
   /** What the controller must be told about this replica. */
   report(): Report | undefined {
-    const known = storedPartition(this.#deps.image(), this.topicId, this.number);
-    if (this.state.mayLead && known?.offline.length === 0) return undefined;
-    const situation = this.#situation();
+    if (this.state.mayLead && this.placement?.offline.length === 0) return undefined;
+    const situation = this.situation();
     return situation && this.state.report(situation);
   }
 
@@ -383,7 +328,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.state.beganToLead(replica, end, log.acceptsLoss, nowMs);
     this.#leader = new LeaderRole(this, replica, this.#deps);
     this.reviewPeers();
-    this.#watermarkMoved(this.#leader);
+    this.watermarkMoved();
     if (log.syncedEndOffset < log.logEndOffset) this.groupCommit.request();
     this.#deps.events.roleChanged(this);
   }
@@ -456,48 +401,15 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     logger.error('a replica is offline', {
       partition: this.name,
       reason,
-      do:
-        advice ?? adviceFor(this.name, this.#situation()?.placement, leaderOptions.localId, cause),
+      do: advice ?? adviceFor(this.name, this.placement, leaderOptions.localId, cause),
     });
     this.#deps.events.failed(this);
     this.#deps.events.roleChanged(this);
   }
 
-  /**
-   * Called by the log when a read finds damage. Starts a repair if possible. Returns true if the
-   * log stays online, because it is being repaired or no other replica can replace it. See
-   * `PartitionLogDeps.continuesAfterDamage`.
-   */
+  /** Called by the log when a read finds damage. Returns true if the log stays online. */
   damageFound(damage: LogError): boolean {
-    if (this.#log === undefined) return false;
-    this.wake();
-    if (this.#deps.events.repairs(this, damage)) return true;
-    const situation = this.#situation();
-    const need = situation === undefined ? 'none' : this.state.needOf(situation);
-    if (need === 'none') return false;
-    if (this.state.keptInUse()) logKeptInUse(this.#deps.logger, this.name, damage.message, need);
-    return true;
-  }
-
-  /**
-   * Takes a partly damaged log offline, unless it is being repaired or the partition cannot do
-   * without this replica.
-   */
-  reviewDamage(): void {
-    const damage = this.isDamagedInPart ? this.log.damage : undefined;
-    if (damage !== undefined && !this.damageFound(damage)) this.log.giveUp();
-  }
-
-  /**
-   * As leader: logs once that a follower cannot catch up, because the records from `from` on are
-   * damaged here.
-   */
-  cannotCopy(follower: BrokerId, from: Offset): void {
-    if (!this.isDamagedInPart || this.#notCopied?.has(follower) === true) return;
-    // Log nothing yet while a running repair may still succeed.
-    if (this.state.condition !== 'needed' && this.log.repair.missing.length === 0) return;
-    (this.#notCopied ??= new Set()).add(follower);
-    logCannotCopy(this.#deps.logger, this.name, follower, from);
+    return this.isOpen && this.#deps.events.damaged(this, damage);
   }
 
   /**
@@ -546,7 +458,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * replica has already stopped leading.
    */
   followerSubscribes(follower: BrokerId, position: FollowerEnd): SubscriptionEffect['kind'] {
-    const uncleanAllowed = this.#situation()?.uncleanAllowed === true;
+    const uncleanAllowed = this.situation()?.uncleanAllowed === true;
     const nowMs = this.#deps.clock.monotonicMs();
     const effect = this.state.followerSubscribes(follower, position, uncleanAllowed, nowMs);
     if (effect.kind !== 'resign') return effect.kind;
@@ -561,40 +473,20 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return effect.kind;
   }
 
-  /** A follower's report, a controller response or a new image has advanced the high watermark. */
-  watermarkMoved(): void {
-    if (this.#leader !== undefined) this.#watermarkMoved(this.#leader);
-  }
-
-  /** The image has changed, and this broker still leads the partition under the same epoch. */
-  applyLeaderState(state: PartitionState, minIsr: number, racks: RackRule): void {
-    const role = defined(this.#leader, `leadership of ${this.name}`);
-    const before = role.replica.isr;
-    if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs(), racks)) {
-      this.#watermarkMoved(role);
-    }
-    this.#noteIsr(before, role.replica.isr);
-    this.reviewPeers();
-    this.#deps.events.reviewIsr(this);
-  }
-
-  /**
-   * Applies the controller's response to an ISR proposal, unless the leadership of `replica` has
-   * ended.
-   */
-  settleProposal(
-    replica: LeaderReplica,
-    proposal: IsrProposal,
-    outcome: Parameters<LeaderReplica['isrOutcome']>[1],
-  ): void {
-    const role = this.#leader;
-    if (role?.replica !== replica) return;
-    this.wake();
-    const before = replica.isr;
-    const moved = replica.isrOutcome(proposal, outcome, this.#deps.clock.monotonicMs());
-    this.#noteIsr(before, replica.isr);
-    this.reviewPeers();
-    if (moved) this.#watermarkMoved(role);
+  /** Takes over the high watermark of the `LeaderReplica`. Call it when that may have advanced. */
+  watermarkMoved(role: LeaderRole | undefined = this.#leader): void {
+    if (role === undefined) return;
+    const { highWatermark } = role.replica;
+    assert(highWatermark >= this.#highWatermark, 'the high watermark never goes back', {
+      partition: this.name,
+      from: this.#highWatermark,
+      to: highWatermark,
+    });
+    if (highWatermark === this.#highWatermark) return;
+    this.#highWatermark = highWatermark;
+    this.log.transactions.noteHighWatermark(highWatermark);
+    if (highWatermark > role.replica.epochStartOffset) this.state.committed();
+    this.#deps.events.committed(this, Math.max(role.committed(highWatermark), 1));
   }
 
   // -------------------------------------------------------------------------------- as follower
@@ -624,7 +516,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   synced(end: Offset): void {
     const role = this.#leader;
     if (role !== undefined) {
-      if (role.synced(end)) this.#watermarkMoved(role);
+      if (role.synced(end)) this.watermarkMoved(role);
     } else if (this.#follower !== undefined) {
       this.#follower.replica.synced(end);
       this.followerMoved(this.#follower);
@@ -639,35 +531,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   syncRefused(error: LogError): void {
     if (this.#leader !== undefined) this.#leader.hasFullDisk = true;
     else if (this.#follower !== undefined) this.#deps.events.followerSyncRefused(this, error);
-  }
-
-  #watermarkMoved(role: LeaderRole): void {
-    const { highWatermark } = role.replica;
-    assert(highWatermark >= this.#highWatermark, 'the high watermark never goes back', {
-      partition: this.name,
-      from: this.#highWatermark,
-      to: highWatermark,
-    });
-    if (highWatermark === this.#highWatermark) return;
-    this.#highWatermark = highWatermark;
-    this.log.transactions.noteHighWatermark(highWatermark);
-    if (highWatermark > role.replica.epochStartOffset) this.state.committed();
-    this.#deps.events.committed(this, Math.max(role.committed(highWatermark), 1));
-  }
-
-  #noteIsr(before: readonly BrokerId[], after: readonly BrokerId[]): void {
-    if (before === after) return;
-    const left = before.filter((id) => !after.includes(id));
-    const joined = after.filter((id) => !before.includes(id));
-    const facts = { partition: this.name, isr: after, highWatermark: this.#highWatermark };
-    if (left.length > 0) {
-      this.#deps.metrics.isrShrinks.add(left.length);
-      this.#deps.logger.debug('in-sync set shrunk', { ...facts, left });
-    }
-    if (joined.length > 0) {
-      this.#deps.metrics.isrExpands.add(joined.length);
-      this.#deps.logger.debug('in-sync set grown', { ...facts, joined });
-    }
   }
 
   #leaveRole(error: ErrorCode): void {
@@ -685,7 +548,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * Collects the facts that `ReplicaState` decides on. Returns undefined if the image does not have
    * the partition any more.
    */
-  #situation(): Situation | undefined {
+  situation(): Situation | undefined {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);
     const placement = topic?.partitions[this.number];

@@ -52,6 +52,7 @@ import type { RecoveryProgress } from './integrity/recoveries.ts';
 import type { StrayDirectories } from './cleanup/stray-directories.ts';
 import { UnplacedLogs } from './cleanup/unplaced-logs.ts';
 import { Rewinds } from './rewinds.ts';
+import type { InSyncSets } from './replication/in-sync-sets.ts';
 
 /**
  * How long the reconciler may work in one event-loop turn. Heartbeats and Raft run between the
@@ -71,6 +72,7 @@ const CHECK_RETRY_MS = 1_000;
 const REGISTRATION_POLL_MS = 10;
 
 export interface ReconcilerDeps {
+  readonly inSyncSets: Pick<InSyncSets, 'applyState'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -492,7 +494,7 @@ export class Reconciler {
       const minIsr = minInSyncOf(settings, wanted);
       const racks = rackPolicyOf(this.#deps.image(), settings);
       if (partition.leader?.replica.leaderEpoch === leaderEpoch) {
-        partition.applyLeaderState(wanted, minIsr, racks);
+        this.#deps.inSyncSets.applyState(partition, wanted, minIsr, racks);
         return;
       }
       if (partition.log.needsCheck) return this.#checkFiles(partition);

@@ -93,9 +93,9 @@
 - name: watermarks-not-held
   why: The high watermarks of a restore point are from different moments.
   edits:
-    - file: replicas/src/archive/point-uploads.ts
+    - file: replicas/src/watermark-holds.ts
       right: |-
-        return this.#hold !== undefined;
+        return this.#timeouts.size > 0;
       wrong: |-
         return false;
   caughtBy: { scenario: drills, profile: busy-points, seed: 1 }

@@ -73,9 +73,9 @@
 - name: quiet-log-subscribes
   why: A quiet follower reports its end before it has checked its files.
   edits:
-    - file: replicas/src/replication/leader-link.ts
+    - file: replicas/src/replication/followed-log.ts
       right: |-
-        if (partition.log.needsCheck) return this.#checkFiles(followed);
+        if (partition.log.needsCheck) return this.#checkFiles();
       wrong: ''
   caughtBy: { scenario: drills, profile: quiet-follower, seed: 1 }
   says: 'L7: .* subscribes'
@@ -164,7 +164,7 @@
   why: A follower reports records that are not yet synced to its disk.
   mistakes: [9]
   edits:
-    - file: replicas/src/replication/leader-link.ts
+    - file: replicas/src/replication/follower-outbox.ts
       right: |-
         syncedEndOffset: role.replica.syncedEndOffset,
       wrong: |-
@@ -235,7 +235,7 @@
   why: A follower does not tell the leader that data arrived damaged.
   mistakes: [43]
   edits:
-    - file: replicas/src/replication/leader-link.ts
+    - file: replicas/src/replication/follower-outbox.ts
       right: |-
         const { topicId, number, logEndOffset: offset } = partition;
       wrong: |-

@@ -42,12 +42,9 @@ import type {
 import { groupBy } from '../copy-support.ts';
 import { NEEDS_RELEVO } from './ask-source.ts';
 
-/** Acknowledgements wait at most this long, if a broker fails between two steps. */
-const HOLD_MS = 500;
 const STEP_MS = 2_000;
 
-export interface SourceMomentsDeps
-  extends Pick<Ports, 'clock' | 'timers' | 'random'>, DistanceDeps {
+export interface SourceMomentsDeps extends Pick<Ports, 'clock' | 'random'>, DistanceDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
   readonly access: Access;
@@ -82,6 +79,7 @@ export class SourceMoments {
       route(methods.releaseMoment, async ({ id }) => {
         const release = this.#holds.get(id);
         if (release === undefined) throw noMoment('its brokers did not all answer in time');
+        this.#holds.delete(id);
         release();
         return { marks: [] };
       }),
@@ -196,15 +194,8 @@ export class SourceMoments {
   }
 
   #hold(step: wire.MomentStep): wire.PartitionMarks {
-    const { partitions, timers } = this.#deps;
     const marks = this.#marks(step);
-    const resume = partitions.holdWatermarks();
-    const release = (): void => {
-      timer.cancel();
-      this.#holds.delete(step.id);
-      resume();
-    };
-    const timer = timers.after(overDistance(this.#deps, HOLD_MS), release);
+    const release = this.#deps.partitions.holdWatermarks(() => this.#holds.delete(step.id));
     this.#holds.set(step.id, release);
     return marks;
   }

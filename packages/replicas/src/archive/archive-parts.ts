@@ -14,6 +14,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
+import type { WatermarkHolds } from '../watermark-holds.ts';
 
 export interface ArchiveOptions extends RemoteLogsOptions {
   /**
@@ -48,6 +49,7 @@ export interface ArchiveEnvironment
     Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
   readonly localId: BrokerId;
   readonly table: PartitionTable;
+  readonly holds: WatermarkHolds;
   readonly objects: Objects;
   readonly image: () => ClusterImage;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;

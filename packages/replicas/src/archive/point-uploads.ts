@@ -17,19 +17,14 @@ import { rateLimit } from '@relevo/archive/rate-limit';
 import { TailWriter, reusedBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
 import { overDistance } from '@relevo/base/distance';
-import type { TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import type { Uploader } from './uploader.ts';
+import { HOLD_MS } from '../watermark-holds.ts';
 
-/**
- * The longest time for which a restore point holds the high watermarks still. It limits how long
- * acknowledgements wait if the controller fails.
- */
-const HOLD_MS = 500;
 const IMAGE_POLL_MS = 10;
 const IMAGE_WAIT_MS = 2000;
 const PARTITIONS_AT_ONCE = 4;
@@ -95,15 +90,11 @@ export class PointUploads {
   readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
   #prepared = '';
   #attempt: Attempt | undefined;
-  #hold: TimerHandle | undefined;
+  #endHold: (() => void) | undefined;
 
   constructor(parts: ArchiveParts, uploaderOf: (partition: Partition) => Uploader) {
     this.#parts = parts;
     this.#uploaderOf = uploaderOf;
-  }
-
-  get holdsWatermarks(): boolean {
-    return this.#hold !== undefined;
   }
 
   /**
@@ -145,7 +136,7 @@ export class PointUploads {
   }
 
   hold({ pointId: id, allowPartial }: PointStep): void {
-    const { image, timers, options, random, crc32c, put, localId } = this.#parts;
+    const { image, holds, options, random, crc32c, put, localId } = this.#parts;
     if (id !== this.#prepared) throw unavailable('it is not prepared for this point');
     this.#prepared = '';
     this.cancel();
@@ -155,12 +146,12 @@ export class PointUploads {
     const tails = new TailWriter(options.rangeBytes, { newKey, crc32c, put });
     const marks = this.#marks(allowPartial);
     this.#attempt = { id, all: [...marks.values()], marks, tails };
-    this.#hold = timers.after(overDistance(this.#parts, HOLD_MS), () => this.cancel());
+    this.#endHold = holds.hold(() => this.cancel());
   }
 
   async upload({ pointId }: PointStep): Promise<UploadedPoint> {
     const attempt = this.#attempt;
-    if (attempt?.id !== pointId || this.#hold === undefined)
+    if (attempt?.id !== pointId || this.#endHold === undefined)
       throw unavailable(
         `the brokers did not all answer within ${overDistance(this.#parts, HOLD_MS)} ms`,
       );
@@ -195,11 +186,8 @@ export class PointUploads {
   }
 
   #release(): void {
-    if (this.#hold === undefined) return;
-    this.#hold.cancel();
-    this.#hold = undefined;
-    for (const partition of this.#parts.table.active())
-      if (partition.leader?.replica.released() === true) partition.watermarkMoved();
+    this.#endHold?.();
+    this.#endHold = undefined;
   }
 
   /**

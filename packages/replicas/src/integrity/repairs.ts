@@ -15,10 +15,10 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { LogError } from '@relevo/log/files/log-error';
 import { rangesText } from '@relevo/log/repair/offset-ranges';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import { RemoteReplica } from './repair-calls.ts';
+import { logCannotCopy, logKeptInUse } from './advice.ts';
 
 /** The first pause between attempts to repair a log. It doubles up to `PAUSE_MAX_MS`. */
 const PAUSE_MIN_MS = 100;
@@ -60,6 +60,7 @@ export class Repairs {
   readonly #open = new Map<Partition, Repair>();
   readonly #givenUp = new WeakSet<Partition>();
   readonly #recent = new WeakMap<Partition, { segment: Offset; atMs: number }[]>();
+  readonly #notCopied = new WeakMap<Partition, BrokerId[]>();
   #peers: readonly RemoteReplica[] = [];
   #timer: TimerHandle | undefined;
   #repaired = 0;
@@ -76,10 +77,41 @@ export class Repairs {
   }
 
   /**
+   * Starts a repair if possible. Returns true if the damaged log stays online, because it is being
+   * repaired or no other replica can replace it.
+   */
+  damageFound(partition: Partition, damage: LogError): boolean {
+    partition.wake();
+    if (this.#take(partition, damage)) return true;
+    const { state, name } = partition;
+    const situation = partition.situation();
+    const need = situation === undefined ? 'none' : state.needOf(situation);
+    if (need === 'none') return false;
+    if (state.keptInUse()) logKeptInUse(this.#deps.logger, name, damage.message, need);
+    return true;
+  }
+
+  /** Takes a partly damaged log offline, unless it is being repaired or cannot be replaced. */
+  review(partition: Partition): void {
+    const damage = partition.isDamagedInPart ? partition.log.damage : undefined;
+    if (damage !== undefined && !this.damageFound(partition, damage)) partition.log.giveUp();
+  }
+
+  /** Logs once that a follower cannot catch up, because this leader's log is damaged at `from`. */
+  cannotCopy(partition: Partition, follower: BrokerId, from: Offset): void {
+    const logged = this.#notCopied.get(partition) ?? [];
+    if (!partition.isDamagedInPart || logged.includes(follower)) return;
+    // Log nothing yet while a running repair may still succeed.
+    if (partition.state.condition !== 'needed' && partition.log.repair.missing.length === 0) return;
+    this.#notCopied.set(partition, [...logged, follower]);
+    logCannotCopy(this.#deps.logger, partition.name, follower, from);
+  }
+
+  /**
    * Begins to repair a damaged log from other replicas, unless its repair is already running.
    * Returns false if the log cannot be repaired.
    */
-  take(partition: Partition, damage: LogError): boolean {
+  #take(partition: Partition, damage: LogError): boolean {
     if (this.#open.has(partition)) return true;
     const { image, clock, logger } = this.#deps;
     const isKnown = levelOf(image().features, METADATA_VERSION) >= REPAIR_LEVEL;
@@ -209,7 +241,7 @@ export class Repairs {
       partition: partition.name,
       why,
     });
-    partition.reviewDamage();
+    this.review(partition);
   }
 
   #tryLater(repair: Repair): void {
@@ -250,7 +282,7 @@ export class Repairs {
   /** The other replicas, from which a repair can read. The in-sync ones come first. */
   #peersOf(partition: Partition): RemoteReplica[] {
     const { image, localId, transport } = this.#deps;
-    const known = storedPartition(image(), partition.topicId, partition.number);
+    const known = partition.placement;
     if (known === undefined) return [];
     return [...new Set([...known.isr, ...known.replicas])]
       .filter((id) => id !== localId)

@@ -8,7 +8,7 @@
  * One log is read at a time, the longest overdue first, in small pieces at a limited rate. The time
  * of a log's first pass depends on its name and on when the broker started. So the passes are
  * spread over the interval, and a broker that restarts often does not always skip the same logs.
- * Damage is handled as usual (`Partition.damageFound`). The checkpoints of the data directory are
+ * Damage is handled as usual (`Repairs.damageFound`). The checkpoints of the data directory are
  * checked once per interval too.
  */
 import { utf8Encode } from '@relevo/base/bytes';

@@ -26,6 +26,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/controller';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
+import type { InSyncSets } from './in-sync-sets.ts';
 
 /** The most ISR proposals in one request to the controller. */
 export const PROPOSALS_PER_REQUEST = 5_000;
@@ -36,6 +37,7 @@ export const PROPOSALS_PER_REQUEST = 5_000;
 export const UNKNOWN_RETRY_MS = 250;
 
 export interface IsrProposalsDeps {
+  readonly inSyncSets: Pick<InSyncSets, 'settle'>;
   readonly timers: Timers;
   readonly turn: LoopTurn;
   readonly logger: Logger;
@@ -180,7 +182,7 @@ export class IsrProposals {
       const settled: IsrOutcome =
         outcome === undefined ? { kind: 'unknown' } : meaningOf(outcome, item);
       if (item.kind === 'proposal') {
-        item.partition.settleProposal(item.replica, item.proposal, settled);
+        this.#deps.inSyncSets.settle(item.partition, item.replica, item.proposal, settled);
       }
       if (settled.kind === 'unknown') again.push(item);
     }

@@ -3,10 +3,10 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LogError } from '@relevo/log/files/log-error';
 import { LeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
+import type { FollowedLog } from './followed-log.ts';
 
 interface Deps extends LeaderLinkDeps {
   readonly diskHangs?: () => boolean;
@@ -47,16 +47,9 @@ export class ReplicationClient {
     this.#link(role.leaderId, image)?.follow(partition, role);
   }
 
-  /** More of the partition's log is durable. */
-  synced(partition: Partition): void {
+  find(partition: Partition): FollowedLog | undefined {
     const role = this.#followed.get(partition);
-    if (role !== undefined) this.#links.get(role.leaderId)?.synced(partition);
-  }
-
-  /** The disk has no room to make the partition's log durable. */
-  syncRefused(partition: Partition, error: LogError): void {
-    const role = this.#followed.get(partition);
-    if (role !== undefined) this.#links.get(role.leaderId)?.syncRefused(partition, error);
+    return role && this.#links.get(role.leaderId)?.find(partition);
   }
 
   /**
@@ -82,7 +75,7 @@ export class ReplicationClient {
     }
     for (const [partition, role] of this.#followed) {
       const link = this.#links.get(role.leaderId);
-      if (link !== undefined && !link.follows(partition)) link.follow(partition, role);
+      if (link !== undefined && link.find(partition) === undefined) link.follow(partition, role);
     }
   }
 

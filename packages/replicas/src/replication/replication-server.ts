@@ -27,6 +27,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/replication';
 import type { DamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
+import type { Repairs } from '../integrity/repairs.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -49,6 +50,7 @@ export interface ReplicationServerDeps extends PacedCopiesDeps {
   readonly image: () => ClusterImage;
   readonly brokerEpoch: () => BrokerEpoch;
   readonly reviewIsr: (partition: Partition) => void;
+  readonly repairs: Pick<Repairs, 'cannotCopy'>;
   readonly checks: DamageChecks;
   readonly deletions: RecordDeletions;
 }

@@ -29,6 +29,7 @@ import type { LeaderRole, Subscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import { PacedCopies } from './paced-copies.ts';
 import type { PacedCopiesDeps, PacedCopy } from './paced-copies.ts';
+import type { Repairs } from '../integrity/repairs.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
 export const MESSAGE_BYTES_AIM: number = 1024 * 1024;
@@ -62,6 +63,7 @@ const NO_GAPS = 0;
 const NO_AGES: LeaderPart['ages'] = [];
 
 export interface SessionDeps extends PacedCopiesDeps {
+  readonly repairs: Pick<Repairs, 'cannotCopy'>;
   readonly stream: MessageStream<LeaderMessage>;
 }
 
@@ -448,7 +450,8 @@ export class ReplicationSession {
     if (error.kind === 'outOfRange' && subscription.sent < partition.localLogStartOffset) {
       this.restartFollower(handle, leaderEpoch, partition);
     } else {
-      if (error.kind === 'corrupt') partition.cannotCopy(this.brokerId, subscription.sent);
+      if (error.kind === 'corrupt')
+        this.#deps.repairs.cannotCopy(partition, this.brokerId, subscription.sent);
       this.refuse(handle, leaderEpoch, 'STORAGE_ERROR');
     }
   }

@@ -1,0 +1,69 @@
+/** What the cluster's metadata says about one partition. It needs no log and no role. */
+import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
+import { storedPartition } from '@relevo/controller/partition-image';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { isTiered } from '@relevo/controller/tiering';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import { labelOf } from '@relevo/controller/topic-image';
+
+export interface PartitionMetadataDeps {
+  readonly image: () => ClusterImage;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+}
+
+/** `Partition` extends this, so that each of a broker's many replicas needs no second object. */
+export class PartitionMetadata {
+  readonly topicId: Uuid;
+  /**
+   * The topic's name. Like `isHidden` and `restoredAfterEpoch`, it is updated from the image; see
+   * `StoredTopic`.
+   */
+  topic = '';
+  isHidden = false;
+  restoredAfterEpoch: number | undefined;
+  readonly storageName: string;
+  readonly number: number;
+  /** The partition's name, such as `orders-3`. */
+  readonly name: string;
+  readonly #deps: PartitionMetadataDeps;
+
+  constructor(topic: StoredTopic, number: number, deps: PartitionMetadataDeps) {
+    this.topicId = topic.id;
+    this.storageName = topic.storageName;
+    this.number = number;
+    this.name = partitionName(topic.storageName, number);
+    this.topicChanged(topic);
+    this.#deps = deps;
+  }
+
+  topicChanged(topic: StoredTopic): void {
+    this.topic = labelOf(topic);
+    this.isHidden = topic.deletion !== undefined;
+    this.restoredAfterEpoch = topic.restoredAfterEpochs?.[this.number];
+  }
+
+  /** The partition's leader and replicas; undefined if the image does not have it any more. */
+  get placement(): PartitionImage | undefined {
+    return storedPartition(this.#deps.image(), this.topicId, this.number);
+  }
+  get pointer(): ArchivePointer {
+    return pointerOf(this.#deps.image(), this.topicId, this.number);
+  }
+  get isMirrored(): boolean {
+    return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
+  }
+  /** The wall time until which a mirror or a restore keeps expired records. */
+  get retentionPausedUntilMs(): number {
+    return this.isMirrored ? Infinity : this.pointer.pausedUntilMs;
+  }
+  /** Whether the topic's settings let uploaded records leave the disk. */
+  get isTiered(): boolean {
+    const image = this.#deps.image();
+    const topic = image.storedTopics.get(this.topicId);
+    return topic !== undefined && isTiered(image, topic, this.#deps.settingsOf(topic));
+  }
+}

@@ -1,0 +1,357 @@
+/**
+ * Creates and connects the parts of this package, gives them each new image, and stops them.
+ *
+ *     image ──> reconciler ──> partitions (log + leader or follower) <── appends, reads
+ *                                  │    ↑
+ *       replication server <───────┘    └─────── replication client
+ *     (pushes to followers)                     (copies from leaders)
+ */
+import type { BrokerEpoch } from '@relevo/base/ids';
+import type { Route } from '@relevo/base/ports';
+import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import { ClientLatency } from '@relevo/replication/client-latency';
+import { Appends } from './appends.ts';
+import { BrokerArchive } from './archive/broker-archive.ts';
+import { Cleaner } from './cleanup/cleaner.ts';
+import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
+import { Eraser } from './cleanup/eraser.ts';
+import { DamageChecks } from './integrity/damage-checks.ts';
+import { Quiescence } from './quiescence.ts';
+import { IsrProposals } from './replication/isr-proposals.ts';
+import { MinOffsetReports } from './cleanup/min-offset-reports.ts';
+import { ExtendedLeases } from './extended-leases.ts';
+import { FollowerReads } from './follower-reads.ts';
+import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
+import { LogStarts } from './replication/log-starts.ts';
+import { PartitionMetrics } from './partition-metrics.ts';
+import { PartitionTable } from './partition-table.ts';
+import { PartitionQueries } from './reading/partition-queries.ts';
+import { PartitionReader } from './reading/partition-reader.ts';
+import { ReadChecks } from './reading/read-checks.ts';
+import { RecordDeletions } from './cleanup/record-deletions.ts';
+import { ReceiptChecks } from './integrity/receipt-checks.ts';
+import { Reconciler } from './reconciler.ts';
+import { repairRoute } from './integrity/repair-calls.ts';
+import { Repairs } from './integrity/repairs.ts';
+import { ReplicaReports } from './integrity/replica-reports.ts';
+import { NewReplicas } from './replication/new-replicas.ts';
+import { ReplicationClient } from './replication/replication-client.ts';
+import { ReplicationServer } from './replication/replication-server.ts';
+import { Retention } from './cleanup/retention.ts';
+import { Scrubber } from './integrity/scrubber.ts';
+import { StrayDirectories } from './cleanup/stray-directories.ts';
+import { TopicMetrics } from './topic-metrics.ts';
+import { LoopTurn } from './loop-turn.ts';
+import { Maintenance } from './maintenance.ts';
+import { Watchers } from './watchers.ts';
+import { compactionRoute } from './rewinds.ts';
+import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager.ts';
+import { InSyncSets } from './replication/in-sync-sets.ts';
+import { WatermarkHolds } from './watermark-holds.ts';
+
+export class ReplicaParts {
+  readonly receipts: ReceiptChecks;
+  readonly newReplicas: NewReplicas;
+  readonly table: PartitionTable = new PartitionTable();
+  readonly holds: WatermarkHolds;
+  readonly extendedLeases: ExtendedLeases;
+  readonly appends: Appends;
+  readonly damageChecks: DamageChecks;
+  readonly reader: PartitionReader;
+  readonly queries: PartitionQueries;
+  readonly deletions: RecordDeletions;
+  readonly watchers: Watchers = new Watchers();
+  readonly server: ReplicationServer;
+  readonly client: ReplicationClient;
+  readonly reconciler: Reconciler;
+  readonly minOffsets: MinOffsetReports;
+  readonly retention: Retention;
+  readonly maintenance: Maintenance;
+  readonly repairs: Repairs;
+  readonly #deps: PartitionManagerDeps;
+  readonly #turn: LoopTurn;
+  readonly #archive: BrokerArchive;
+  readonly #followerReads: FollowerReads | undefined;
+  readonly #inSyncSets: InSyncSets;
+  readonly #proposals: IsrProposals;
+  readonly #reports: ReplicaReports;
+  readonly #scrubber: Scrubber;
+  readonly #cleaner: Cleaner;
+  readonly #eraser: Eraser;
+  readonly #quiescence: Quiescence;
+  readonly #strays: StrayDirectories;
+  readonly #topics: TopicMetrics;
+  #closed = false;
+
+  constructor(deps: PartitionManagerDeps, options: PartitionManagerOptions) {
+    this.#deps = deps;
+    const metrics = new PartitionMetrics(deps.metrics);
+    const turn = new LoopTurn(deps.timers);
+    this.#turn = turn;
+    const { brokerId: localId, clusterId } = options;
+    const table = this.table;
+    const image = deps.image;
+    this.#topics = new TopicMetrics({ ...deps, table }, options.topicMetricsMax);
+    const reviewIsr = (partition: Partition): void => this.#inSyncSets.review(partition);
+    const checks = new DamageChecks({ ...deps, metrics });
+    this.damageChecks = checks;
+    const { topicDefaults } = options;
+    const settingsOf = (topic: StoredTopic): TopicSettings => this.reconciler.settingsOf(topic);
+    const applyRetention = (partition: Partition): void => void this.retention.applyTo(partition);
+    this.holds = new WatermarkHolds({ ...deps, table });
+    const archive = new BrokerArchive(
+      {
+        ...deps,
+        table,
+        localId,
+        settingsOf,
+        applyRetention,
+        holds: this.holds,
+        describeErasure: () => ({
+          erasureDeadlineMs: Math.max(0, this.#eraser.deadlineMs),
+          erasureHolds: this.#eraser.holds(),
+        }),
+      },
+      options.archive,
+    );
+    this.#archive = archive;
+    this.deletions = new RecordDeletions({ ...deps, table, localId, topicDefaults, archive });
+    if (options.hasFollowerReads === true) {
+      this.#followerReads = new FollowerReads({
+        ...deps,
+        turn,
+        table,
+        localId,
+        watchers: this.watchers,
+        sessionTimeoutMs: options.sessionTimeoutMs,
+        acknowledge: (followed) => this.client.find(followed)?.synced(),
+        readableAt: (follower, led) => this.server.readableAt(follower, led),
+      });
+    }
+    const leaseDeps = { ...deps, table, localId, clusterId, settingsOf };
+    this.extendedLeases = new ExtendedLeases(options.sessionTimeoutMs, leaseDeps);
+    const shared = {
+      ...deps,
+      extendedLeases: this.extendedLeases,
+      turn,
+      metrics,
+      table,
+      localId,
+      clusterId,
+      image,
+      reviewIsr,
+      checks,
+      deletions: this.deletions,
+      followerReads: this.#followerReads,
+      starts: new LogStarts(deps),
+      latency: new ClientLatency(),
+      settingsOf,
+      archive,
+      remote: archive.reads,
+      storeLoads: archive.storeLoads,
+      prioritize: (topicId: string, number: number) => this.prioritize(topicId, number),
+    };
+    const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
+    this.appends = new Appends(shared);
+    const readChecks = new ReadChecks(shared);
+    this.reader = new PartitionReader({ ...shared, readChecks });
+    this.queries = new PartitionQueries({ ...shared, readChecks });
+    this.newReplicas = new NewReplicas({
+      ...shared,
+      sentTo: (target, led) => this.server.sentTo(target, led),
+    });
+    this.repairs = new Repairs(shared);
+    this.server = new ReplicationServer({
+      ...shared,
+      repairs: this.repairs,
+      brokerEpoch,
+      limitsOf: (led, follower) => this.newReplicas.limitsOf(led, follower),
+    });
+    const { space } = deps.directory;
+    this.client = new ReplicationClient({ ...shared, brokerEpoch, space });
+    const inSyncSets = new InSyncSets({
+      ...shared,
+      topicDefaults,
+      brokerEpoch,
+      isClosed: () => this.#closed,
+      tookUpMs: (id) => this.server.tookUpMs(id),
+      propose: (led, replica, proposal) => this.#proposals.propose(led, replica, proposal),
+    });
+    this.#inSyncSets = inSyncSets;
+    this.#proposals = new IsrProposals({ ...shared, inSyncSets });
+    this.#reports = new ReplicaReports(shared);
+    const partition: PartitionDeps = {
+      ...shared,
+      trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
+      events: this.#events(),
+      synced: deps.synced,
+      leaderOptions: {
+        localId,
+        isHeld: () => this.holds.isHeld,
+        get replicaLagMs() {
+          return options.replicaLagMs;
+        },
+      },
+    };
+    this.#strays = new StrayDirectories({ ...deps, delayMs: options.strayDelayMs });
+    const strays = this.#strays;
+    this.reconciler = new Reconciler({ ...shared, ...options, partition, strays, inSyncSets });
+    this.minOffsets = new MinOffsetReports(shared);
+    this.retention = new Retention({ ...options, ...shared, space, minOffsets: this.minOffsets });
+    this.maintenance = new Maintenance({
+      ...shared,
+      retention: this.retention,
+      repairs: this.repairs,
+      appends: this.appends,
+      proposals: this.#proposals,
+      reports: this.#reports,
+      reconciler: this.reconciler,
+      reviewPause: () => this.client.reviewPause(shared.image()),
+      reviewQuiescence: (nowMs) => this.#quiescence.review(nowMs),
+      retentionCheckMs: options.retentionCheckMs,
+      quietMs: options.quietMs,
+      fullnessOf: (id) => (id === localId ? space : this.server.fullnessOf(id)),
+    });
+    const isRecovering = (): boolean => this.reconciler.recovering !== undefined;
+    this.receipts = new ReceiptChecks(shared);
+    this.#scrubber = new Scrubber({ ...shared, isRecovering }, options.scrub);
+    const cleanerMetrics = new CleanerMetrics(deps.metrics);
+    this.#cleaner = new Cleaner(
+      {
+        ...shared,
+        cleanerMetrics,
+        isRecovering,
+        isAllowed: () => levelOf(image().features, METADATA_VERSION) >= COMPACTION_LEVEL,
+        isComplete: ({ placement }) =>
+          placement !== undefined && placement.isr.length === placement.replicas.length,
+      },
+      options.clean,
+    );
+    const isReady = (): boolean => this.reconciler.isRegistered && !isRecovering();
+    this.#eraser = new Eraser(
+      { ...shared, strays, isReady, retention: this.retention, cleaner: this.#cleaner },
+      options.erase ?? { deadlineMs: -1, bytesPerSecond: Infinity },
+    );
+    this.#quiescence = new Quiescence(shared, options.quietMs, [
+      this.maintenance,
+      this.retention,
+      this.#cleaner,
+      this.#scrubber,
+      this.#eraser,
+      archive,
+      ...(this.#followerReads ? [this.#followerReads] : []),
+    ]);
+  }
+
+  routes(): Route[] {
+    return [
+      ...this.server.routes(),
+      ...this.minOffsets.routes(),
+      ...this.#archive.routes(),
+      this.extendedLeases.route(),
+      repairRoute(this.table),
+      compactionRoute(this.table),
+    ];
+  }
+
+  start(): void {
+    this.reconciler.start();
+    this.maintenance.start();
+    this.#strays.start();
+    this.#scrubber.start();
+    this.#cleaner.start();
+    this.#eraser.review();
+    this.#followerReads?.start();
+    this.#archive.imageChanged();
+  }
+
+  applyImage(delta: MetadataDelta, image: ClusterImage): void {
+    if (this.#closed) return;
+    this.reconciler.applyImage(delta);
+    for (const { id } of delta.removedTopics) this.#hide(image.hiddenTopics.get(id));
+    this.#archive.imageChanged();
+    this.#quiescence.imageChanged(image);
+    this.#strays.imageChanged(image);
+    this.#eraser.review();
+    this.#topics.imageChanged(delta);
+    if (delta.brokers.length + delta.removedBrokers.length === 0) return;
+    this.client.applyImage(image);
+    this.#inSyncSets.brokersChanged(delta, image);
+  }
+
+  /**
+   * Makes a hidden (deleted, but restorable) topic unavailable to clients at once. A restored topic
+   * comes back with its next leader epoch.
+   */
+  #hide(topic: StoredTopic | undefined): void {
+    topic?.partitions.forEach((_, number) => {
+      const partition = this.table.find(topic.id, number);
+      if (partition === undefined) return;
+      partition.topicChanged(topic);
+      partition.wake();
+      this.watchers.roleChanged(partition);
+    });
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#archive.close();
+    this.appends.stop();
+    this.deletions.close();
+    this.reconciler.close();
+    this.maintenance.close();
+    this.extendedLeases.close();
+    this.#strays.close();
+    this.#scrubber.close();
+    this.#cleaner.close();
+    this.#eraser.close();
+    this.#followerReads?.close();
+    this.repairs.close();
+    this.client.close();
+    for (const partition of this.table.values()) partition.becomeIdle('SHUTTING_DOWN');
+    this.server.close();
+    this.#proposals.close();
+    this.#reports.close();
+    this.#turn.close();
+  }
+
+  /** A client needs the partition: has its log opened next, here and on the followers. */
+  prioritize(topicId: string, number: number): void {
+    this.reconciler.prioritize(topicId, number);
+    const partition = this.table.find(topicId, number);
+    if (partition?.leader?.replica.hasHeardInSync === false) this.server.askFor(partition);
+  }
+
+  #events(): PartitionEvents {
+    return {
+      committed: (partition, bytes) => this.watchers.committed(partition, bytes),
+      followerSynced: (partition) => this.client.find(partition)?.synced(),
+      followerSyncRefused: (partition, error) => this.client.find(partition)?.syncRefused(error),
+      followerMoved: (partition) => this.#followerReads?.changed(partition),
+      roleChanged: (partition) => {
+        this.#followerReads?.changed(partition);
+        this.client.roleChanged(partition, this.#deps.image());
+        this.server.roleChanged(partition);
+        this.watchers.roleChanged(partition);
+        if (partition.leader !== undefined) this.#inSyncSets.review(partition);
+        this.#reports.review(partition);
+      },
+      activityChanged: (partition) => {
+        this.table.activityChanged(partition);
+        this.minOffsets.activityChanged(partition);
+      },
+      ineligible: (partition) => this.#reports.review(partition),
+      caughtUp: (partition) => this.reconciler.review(partition),
+      damaged: (partition, damage) => this.repairs.damageFound(partition, damage),
+      failed: (partition) => {
+        this.#deps.directory.noteOffline(partition.name, partition.topicId);
+        this.#reports.review(partition);
+      },
+    };
+  }
+}
+
+const NOT_REGISTERED = -1 as BrokerEpoch;

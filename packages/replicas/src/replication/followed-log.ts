@@ -1,0 +1,334 @@
+/**
+ * Keeps one follower's log equal to its leader's: gives the leader's messages to the
+ * `FollowerReplica`, and appends, truncates and subscribes as that decides.
+ */
+import { errorCodeOf, messageOf } from '@relevo/base/errors';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { LogError } from '@relevo/log/files/log-error';
+import type { EpochEnd } from '@relevo/replication/divergence';
+import type { FollowerEffect } from '@relevo/replication/follower-replica';
+import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
+import {
+  appendFromLeader,
+  bytesOf,
+  isDamage,
+  isReadyFor,
+  makeReady,
+  mayLackMarkers,
+  mayLackTombstones,
+} from './leader-parts.ts';
+import type { FollowerRole, Partition } from '../partition.ts';
+import type { LeaderLink } from './leader-link.ts';
+
+/** Delay before fetching batches again for which the disk had no room. */
+const DISK_FULL_RETRY_MS = 5_000;
+
+type Link = Pick<
+  LeaderLink,
+  | 'leaderId'
+  | 'deps'
+  | 'outbox'
+  | 'find'
+  | 'byHandle'
+  | 'newHandle'
+  | 'dropHandle'
+  | 'leave'
+  | 'retryLater'
+>;
+
+export class FollowedLog {
+  readonly partition: Partition;
+  readonly role: FollowerRole;
+  /** The number that identifies this subscription on the current stream; 0 if not subscribed. */
+  handle = 0;
+  readonly #link: Link;
+  /** The leader's local log start, as it has last sent it. */
+  #leaderStart: Offset;
+  /** The last append or sync failed because the disk is full, and this was logged. */
+  #isDiskFull = false;
+  /** The last batches were damaged, and this was logged. */
+  #gotDamage = false;
+  /** Parts of the leader's messages that wait until the log is ready to append them. */
+  #held: LeaderPart[] | undefined;
+
+  constructor(partition: Partition, role: FollowerRole, link: Link) {
+    this.partition = partition;
+    this.role = role;
+    this.#link = link;
+    this.#leaderStart = partition.localLogStartOffset;
+  }
+
+  /** Ends the subscription, because its stream is down. */
+  detach(): void {
+    this.partition.wake();
+    this.handle = 0;
+    this.#held = undefined;
+    this.role.replica.detach(this.#link.deps.clock.monotonicMs());
+  }
+
+  /** More of the partition's log is durable. */
+  synced(): void {
+    const { partition } = this;
+    const { replica } = this.role;
+    if (replica.phase === 'following') {
+      this.#followStart();
+      this.#acknowledge();
+    } else if (
+      replica.phase === 'preparing' &&
+      partition.log.syncedEndOffset === partition.logEndOffset
+    ) {
+      if (partition.log.needsCheck) return this.#checkFiles();
+      const position = { lastEpoch: partition.lastEpoch, endOffset: partition.logEndOffset };
+      this.perform(replica.prepared(position, this.#link.deps.clock.monotonicMs()));
+    }
+  }
+
+  /** Checks the files of a quiet log before the follower tells where it ends (invariant L7). */
+  #checkFiles(): void {
+    const { partition, role } = this;
+    // The partition may have a new role by then, and so another `FollowedLog`.
+    partition.log.make().then(
+      () => this.#link.find(partition)?.synced(),
+      (error: unknown) => {
+        if (!(error instanceof LogError)) throw error;
+        if (role.replica.phase !== 'preparing') return;
+        this.#refused(error, 'cannot check the log');
+        this.#link.retryLater(this);
+      },
+    );
+  }
+
+  /**
+   * Handles a sync that found the disk full: unsubscribes, and retries later. This cannot be left
+   * to the next refused append, which may never come because the producers wait for the unsynced
+   * batches.
+   */
+  syncRefused(error: LogError): void {
+    if (this.role.replica.phase !== 'following') return;
+    this.dropHeld();
+    this.#refused(error, 'cannot sync what the leader sent');
+    this.#link.retryLater(this);
+  }
+
+  #acknowledge(): void {
+    if (this.#link.byHandle(this.handle) === this) this.#link.outbox.acknowledge(this);
+  }
+
+  #followStart(): void {
+    this.#link.deps.starts.follow(this.partition, this.#leaderStart, () => this.#acknowledge());
+  }
+
+  /**
+   * Buffers what the leader has sent for a partition if its log cannot append yet, and returns true
+   * if so. That is the case while the files of a new log are created, and while the log records
+   * that it may contain gaps from the leader's compaction.
+   */
+  mustHold(part: LeaderPart): boolean {
+    if (this.#held !== undefined) {
+      this.#held.push(part);
+      return true;
+    }
+    const { log } = this.partition;
+    if (part.batches.length === 0 || isReadyFor(log, part)) return false;
+    this.partition.wake();
+    const held = [part];
+    this.#held = held;
+    const { handle } = this;
+    const isCurrent = (): boolean => this.#held === held && this.#link.byHandle(handle) === this;
+    makeReady(log, held).then(
+      () => {
+        if (isCurrent()) this.#takeHeld(handle, held);
+      },
+      (error: unknown) => {
+        if (!isCurrent()) return;
+        this.dropHeld();
+        if (!(error instanceof LogError)) throw error;
+        this.#refused(error, 'cannot prepare the log');
+        this.#link.retryLater(this);
+      },
+    );
+    return true;
+  }
+
+  /**
+   * Discards the leader's data that is buffered for the partition, and returns its flow-control
+   * credit to the leader.
+   */
+  dropHeld(): void {
+    if (this.#held !== undefined) this.#link.outbox.giveCredit(bytesOf(this.#held));
+    this.#held = undefined;
+  }
+
+  #takeHeld(handle: number, held: readonly LeaderPart[]): void {
+    this.#held = undefined;
+    for (const part of held) {
+      // Check each time: handling an earlier buffered message may have ended the subscription.
+      if (this.#link.byHandle(handle) === this) this.receive(part);
+    }
+    this.#link.outbox.giveCredit(bytesOf(held));
+  }
+
+  receive(part: LeaderPart): void {
+    const { partition, role } = this;
+    const effect = role.replica.receive(
+      {
+        // Safe casts: the epochs and offsets come from this epoch's leader, and the log checks
+        // batches before appending.
+        leaderEpoch: part.leaderEpoch as LeaderEpoch,
+        error: errorCodeOf(part.error),
+        highWatermark: part.highWatermark as Offset,
+        localLogStartOffset: part.logStartOffset as Offset,
+        logEndOffset: part.logEndOffset as Offset | undefined,
+        isUnconfirmed: part.isUnconfirmed,
+        diverging: part.diverging as EpochEnd | undefined,
+        hasBatches: part.batches.length > 0,
+        mayLackMarkers:
+          mayLackMarkers(partition.log, part) ||
+          (role.isNew && mayLackTombstones(partition.log, part)),
+      },
+      partition,
+      this.#link.deps.clock.monotonicMs(),
+    );
+    partition.followerMoved(role);
+    if (part.hasLess) partition.state.leaderIsBehind(this.#link.leaderId);
+    if (role.replica.phase === 'following') {
+      this.#leaderStart = part.logStartOffset as Offset;
+      this.#followStart();
+    }
+    if (effect.kind === 'append') this.#append(part);
+    else this.perform(effect, part.producers);
+    if (role.replica.phase === 'refused') this.#link.retryLater(this);
+  }
+
+  #append(part: LeaderPart): void {
+    const { partition, role } = this;
+    try {
+      const { leaderEpoch } = role.replica;
+      const { log } = partition;
+      log.producers.learnAges(part.ages);
+      try {
+        appendFromLeader(log, part.batches, this.#link.deps.clock.wallMs(), leaderEpoch);
+      } finally {
+        // Another leader may give the later offsets to new batches.
+        if (part.ages.length > 0) log.producers.history?.truncateTo(log.logEndOffset);
+      }
+      partition.groupCommit.request();
+      this.#link.deps.followerReads?.appended(partition, role, part.batches.length);
+      this.#isDiskFull = false;
+      this.#gotDamage = false;
+    } catch (error) {
+      if (!(error instanceof LogError)) throw error;
+      if (isDamage(error)) this.#link.outbox.reportDamage(this);
+      // Some of the batches may have been appended and others not, so continuing would leave a gap.
+      this.#refused(error, 'cannot append what the leader sent');
+    }
+  }
+
+  /** The log could not append, sync or truncate. Tries again, after a delay if the disk is full. */
+  #refused(error: LogError, what: string): void {
+    const { partition, role } = this;
+    const isFull = error.kind === 'diskFull';
+    role.replica.appendFailed(this.#link.deps.clock.monotonicMs(), isFull ? DISK_FULL_RETRY_MS : 0);
+    if (isFull) this.#link.leave(this);
+    else this.#link.dropHandle(this);
+    // A full disk is logged once for each partition, not at each retry.
+    if (isFull && this.#isDiskFull) return;
+    this.#isDiskFull = isFull;
+    const facts = { partition: partition.name, leader: this.#link.leaderId, why: messageOf(error) };
+    if (!isDamage(error)) this.#link.deps.logger.error(what, facts);
+    // Warn of damaged batches only once, until intact ones arrive. The leader checks its own log
+    // for the damage, and logs the result.
+    else if (!this.#gotDamage)
+      this.#link.deps.logger.warn(
+        'the leader sent damaged records: reported this to the leader',
+        facts,
+      );
+    this.#gotDamage = isDamage(error);
+  }
+
+  /**
+   * Carries out an effect of the `FollowerReplica`. `producers` is the leader's producer snapshot,
+   * for a log that must restart at the leader's log start.
+   */
+  perform(effect: FollowerEffect, producers?: Uint8Array): void {
+    const { partition, role } = this;
+    switch (effect.kind) {
+      case 'none':
+      case 'append':
+        return;
+      case 'sync':
+        this.#link.outbox.dropAcknowledgement(this);
+        // Calls `synced` once the whole log is durable, possibly at once.
+        partition.groupCommit.request();
+        return;
+      case 'subscribe':
+        this.dropHeld();
+        this.handle = this.#link.newHandle(this);
+        this.#link.outbox.subscribe(this, effect.position);
+        this.#link.retryLater(this);
+        return;
+      case 'truncate':
+      case 'restart': {
+        if (!this.#truncate(effect, producers)) return;
+        const next = role.replica.truncated(partition.logEndOffset);
+        partition.followerMoved(role);
+        this.perform(next);
+        return;
+      }
+      case 'ownDamage':
+        partition.fail(
+          `the leader epochs in the log are damaged at offset ${effect.at}, below the high watermark ` +
+            `${effect.highWatermark}: the leader, broker ${this.#link.leaderId}, has other epochs for these records`,
+          true,
+        );
+        return;
+      case 'leaderLacks':
+        this.#refuseToTruncate(effect);
+    }
+  }
+
+  /**
+   * The leader has lost committed records. Goes offline instead of truncating, and keeps the local
+   * log.
+   */
+  #refuseToTruncate({ to, highWatermark }: Extract<FollowerEffect, { kind: 'leaderLacks' }>): void {
+    const { partition } = this;
+    const reason =
+      `the leader, broker ${this.#link.leaderId}, asks to truncate from ${partition.logEndOffset} to ${to}, ` +
+      `below the high watermark ${highWatermark}: it has lost committed records`;
+    const advice =
+      `check the disk of broker ${this.#link.leaderId}; the log here is kept unchanged. Restore the lost files ` +
+      `there, and restart this broker. If they cannot be restored: stop broker ${this.#link.leaderId}, set ` +
+      'unclean.leader.election.enable=true on the topic, and restart this broker';
+    partition.fail(reason, false, advice);
+  }
+
+  /**
+   * Truncates or restarts the log as `effect` says. Returns false if the log has failed, or if this
+   * will be tried again.
+   */
+  #truncate(
+    effect: Extract<FollowerEffect, { kind: 'truncate' | 'restart' }>,
+    producers: Uint8Array | undefined,
+  ): boolean {
+    const { partition, role } = this;
+    const from = partition.logEndOffset;
+    try {
+      if (effect.kind === 'truncate') partition.log.truncateTo(effect.to);
+      else partition.log.truncateFullyAndStartAt(effect.at, producers);
+    } catch (error) {
+      if (!(error instanceof LogError)) throw error;
+      this.#refused(error, 'cannot truncate to follow the leader');
+      return false;
+    }
+    this.#link.deps.metrics.truncations.add(1);
+    this.#link.deps.logger.info('truncated to follow the leader', {
+      partition: partition.name,
+      leader: this.#link.leaderId,
+      leaderEpoch: role.replica.leaderEpoch,
+      from,
+      to: partition.logEndOffset,
+    });
+    return true;
+  }
+}

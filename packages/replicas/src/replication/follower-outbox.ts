@@ -1,0 +1,173 @@
+/** Collects what a follower has to tell one leader, and sends it when the event-loop turn ends. */
+import type { MessageStream } from '@relevo/base/ports';
+import type { Fullness } from '@relevo/log/files/free-space';
+import type { StatedPosition } from '@relevo/replication/divergence';
+import { followerMessage, followerPosition } from '@relevo/rpc/gen/cluster/replication';
+import type {
+  DamagedPart,
+  FollowerMessage,
+  FollowerPosition,
+  LeaderMessage,
+  PartitionKey,
+} from '@relevo/rpc/gen/cluster/replication';
+import type { FollowerReads } from '../follower-reads.ts';
+import type { FollowerRole, Partition } from '../partition.ts';
+import type { FollowedLog } from './followed-log.ts';
+import type { LeaderLinkDeps } from './leader-link.ts';
+
+/** How many bytes of batches the leader may send ahead of the appends here. */
+export const CREDIT_BYTES: number = 16 * 1024 * 1024;
+/**
+ * Flow-control credit is returned to the leader in portions of this size, or with the next
+ * acknowledgement.
+ */
+const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
+/**
+ * The most partition positions (subscriptions and acknowledgements) in one message to the leader.
+ */
+const POSITIONS_MAX = 1_000;
+
+export class FollowerOutbox {
+  readonly #deps: LeaderLinkDeps;
+  readonly #stream: () => MessageStream<FollowerMessage> | undefined;
+  /**
+   * Whether the leader has sent throttled data for a new replica here. If so, messages to it report
+   * the strain: how much this broker's clients are slowed down.
+   */
+  #isPaced = false;
+  /** How full this broker's disk is, as last reported to the leader. */
+  #fullness: Fullness = { isDiskFull: false, isReserveUsed: false };
+  // Contents of the next message.
+  #positions: FollowerPosition[] = [];
+  readonly #toAcknowledge = new Set<FollowedLog>();
+  #unsubscribe: PartitionKey[] = [];
+  #damaged: DamagedPart[] = [];
+  #credit = 0;
+  #answersKeepAlive = false;
+
+  constructor(deps: LeaderLinkDeps, stream: () => MessageStream<FollowerMessage> | undefined) {
+    this.#deps = deps;
+    this.#stream = stream;
+  }
+
+  /** Answers a message of the leader, if the leader needs a sign of life or news of the disk. */
+  received(message: LeaderMessage): void {
+    this.#isPaced ||= message.pace > 0;
+    this.#answersKeepAlive ||= message.parts.length === 0 && this.#deps.followerReads !== undefined;
+    if (this.#hasDiskNews || this.#answersKeepAlive) this.#deps.turn.atEnd(this.#flush);
+  }
+
+  subscribe({ handle, partition, role }: FollowedLog, position: StatedPosition): void {
+    this.#positions.push({
+      handle,
+      subscribe: { topicId: partition.topicId, partition: partition.number },
+      leaderEpoch: role.replica.leaderEpoch,
+      syncedEndOffset: position.endOffset,
+      lastEpoch: position.lastEpoch,
+      hadCleanEnd: partition.state.hadCleanEnd,
+      ...this.#startsOf(partition, role),
+    });
+    this.#deps.turn.atEnd(this.#flush);
+  }
+
+  unsubscribe({ topicId, number }: Partition): void {
+    this.#unsubscribe.push({ topicId, partition: number });
+    this.#deps.turn.atEnd(this.#flush);
+  }
+
+  /** Tells the leader how much of the log is durable at the end of this turn. */
+  acknowledge(followed: FollowedLog): void {
+    this.#toAcknowledge.add(followed);
+    this.#deps.turn.atEnd(this.#flush);
+  }
+
+  dropAcknowledgement(followed: FollowedLog): void {
+    this.#toAcknowledge.delete(followed);
+  }
+
+  /** Reports damaged batches to the leader, which then checks its log. */
+  reportDamage({ partition, role }: FollowedLog): void {
+    const { topicId, number, logEndOffset: offset } = partition;
+    const { leaderEpoch } = role.replica;
+    this.#damaged.push({ partition: { topicId, partition: number }, leaderEpoch, offset });
+    this.#deps.turn.atEnd(this.#flush);
+  }
+
+  giveCredit(bytes: number): void {
+    this.#credit += bytes;
+    if (this.#credit >= CREDIT_PORTION_BYTES) this.#deps.turn.atEnd(this.#flush);
+  }
+
+  /** Forgets what only the broken stream could use. Reports of damage wait for the next one. */
+  clear(): void {
+    this.#positions = [];
+    this.#toAcknowledge.clear();
+    this.#unsubscribe = [];
+    this.#credit = 0;
+  }
+
+  get #hasDiskNews(): boolean {
+    const { isDiskFull, isReserveUsed } = this.#deps.space;
+    return (
+      isDiskFull !== this.#fullness.isDiskFull || isReserveUsed !== this.#fullness.isReserveUsed
+    );
+  }
+
+  #startsOf(partition: Partition, role: FollowerRole): ReturnType<FollowerReads['report']> {
+    const localLogStartOffset = this.#deps.starts.saved(partition);
+    const reported = this.#deps.followerReads?.report(partition, role, localLogStartOffset);
+    return reported ?? { logStartOffset: localLogStartOffset, readableFrom: undefined };
+  }
+
+  readonly #flush = (): void => {
+    const stream = this.#stream();
+    if (stream === undefined) return;
+    for (const { handle, role, partition } of this.#toAcknowledge) {
+      this.#positions.push(
+        followerPosition({
+          handle,
+          leaderEpoch: role.replica.leaderEpoch,
+          syncedEndOffset: role.replica.syncedEndOffset,
+          ...this.#startsOf(partition, role),
+        }),
+      );
+    }
+    this.#toAcknowledge.clear();
+    const positions = this.#positions;
+    const unsubscribe = this.#unsubscribe;
+    const damaged = this.#damaged;
+    const creditBytes = this.#credit;
+    const isIdle = positions.length === 0 && unsubscribe.length === 0 && damaged.length === 0;
+    if (isIdle && creditBytes === 0 && !this.#hasDiskNews && !this.#answersKeepAlive) return;
+    this.#answersKeepAlive = false;
+    const { isDiskFull, isReserveUsed } = this.#deps.space;
+    this.#fullness = { isDiskFull, isReserveUsed };
+    this.#positions = [];
+    this.#unsubscribe = [];
+    this.#damaged = [];
+    this.#credit = 0;
+    const { clock, latency } = this.#deps;
+    const strainPercent = this.#isPaced ? Math.ceil(100 * latency.strain(clock.monotonicMs())) : 0;
+    // The leader handles unsubscriptions first, so a partition may be in both lists.
+    stream.send(
+      followerMessage({
+        positions: positions.splice(0, POSITIONS_MAX),
+        unsubscribe,
+        creditBytes,
+        damaged,
+        strainPercent,
+        isDiskFull,
+        isReserveUsed,
+      }),
+    );
+    while (positions.length > 0) {
+      stream.send(
+        followerMessage({
+          positions: positions.splice(0, POSITIONS_MAX),
+          strainPercent,
+          ...this.#fullness,
+        }),
+      );
+    }
+  };
+}

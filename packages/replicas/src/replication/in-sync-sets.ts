@@ -1,0 +1,154 @@
+/**
+ * Keeps the in-sync sets of the partitions led here up to date: asks each `LeaderReplica` for a
+ * proposal, and gives it what the controller has decided. `IsrProposals` carries the requests.
+ */
+import { defined } from '@relevo/base/assert';
+import type { RackRule } from '@relevo/base/in-sync';
+import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { degradedBrokers } from '@relevo/controller/degradation';
+import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
+import type { ClusterImage } from '@relevo/controller/image';
+import { addingOf } from '@relevo/controller/moves';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type {
+  BrokerView,
+  IsrOutcome,
+  IsrProposal,
+  LeaderReplica,
+  PartitionState,
+} from '@relevo/replication/leader-replica';
+import type { IsrProposals } from './isr-proposals.ts';
+import type { Partition } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+import type { PartitionTable } from '../partition-table.ts';
+import type { ReplicationServer } from './replication-server.ts';
+
+interface InSyncSetsDeps extends Pick<Ports, 'clock' | 'logger'> {
+  readonly metrics: PartitionMetrics;
+  readonly table: PartitionTable;
+  readonly localId: BrokerId;
+  readonly topicDefaults: TopicSettings;
+  readonly image: () => ClusterImage;
+  readonly brokerEpoch: () => BrokerEpoch;
+  readonly isClosed: () => boolean;
+  readonly tookUpMs: ReplicationServer['tookUpMs'];
+  readonly propose: IsrProposals['propose'];
+}
+
+export class InSyncSets {
+  readonly #deps: InSyncSetsDeps;
+
+  constructor(deps: InSyncSetsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Proposes another in-sync set, if this broker leads the partition and a change is due. */
+  review(partition: Partition): void {
+    const replica = partition.leader?.replica;
+    if (replica === undefined || this.#deps.isClosed()) return;
+    const nowMs = this.#deps.clock.monotonicMs();
+    const handsOver = replica.isMoving && this.#awaitsHandOver(partition);
+    // A leader with a full disk can resign only if enough others are in sync, so it spares nobody.
+    const spares = partition.leader?.hasFullDisk === false;
+    const proposal = replica.proposeIsr(
+      (id) => this.#brokerView(id, spares),
+      nowMs,
+      partition.state.admits(nowMs),
+      handsOver,
+    );
+    if (proposal === undefined) return;
+    partition.wake();
+    this.#deps.propose(partition, replica, proposal);
+  }
+
+  brokersChanged(delta: MetadataDelta, image: ClusterImage): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const restarted = delta.brokers.filter(({ before, after }) => before?.epoch !== after.epoch);
+    const hasDegraded = degradedBrokers(image).length > 0;
+    // Restarted brokers may join in-sync sets again.
+    for (const partition of this.#deps.table.values()) {
+      const replica = partition.leader?.replica;
+      if (replica === undefined) continue;
+      for (const { after } of restarted) replica.restarted(after.id, after.epoch, nowMs);
+      if (hasDegraded || replica.isr.length < replica.replicas.length) this.review(partition);
+      if (!replica.isAtRest) partition.wake();
+    }
+  }
+
+  /** The image has changed, and this broker still leads the partition under the same epoch. */
+  applyState(partition: Partition, state: PartitionState, minIsr: number, racks: RackRule): void {
+    const role = defined(partition.leader, `leadership of ${partition.name}`);
+    const before = role.replica.isr;
+    if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs(), racks)) {
+      partition.watermarkMoved(role);
+    }
+    this.#noteIsr(partition, before, role.replica.isr);
+    partition.reviewPeers();
+    this.review(partition);
+  }
+
+  /**
+   * Applies the controller's response to an ISR proposal, unless the leadership of `replica` has
+   * ended.
+   */
+  settle(
+    partition: Partition,
+    replica: LeaderReplica,
+    proposal: IsrProposal,
+    outcome: IsrOutcome,
+  ): void {
+    const role = partition.leader;
+    if (role?.replica !== replica) return;
+    partition.wake();
+    const before = replica.isr;
+    const moved = replica.isrOutcome(proposal, outcome, this.#deps.clock.monotonicMs());
+    this.#noteIsr(partition, before, replica.isr);
+    partition.reviewPeers();
+    if (moved) partition.watermarkMoved(role);
+  }
+
+  #noteIsr(partition: Partition, before: readonly BrokerId[], after: readonly BrokerId[]): void {
+    if (before === after) return;
+    const left = before.filter((id) => !after.includes(id));
+    const joined = after.filter((id) => !before.includes(id));
+    const facts = { partition: partition.name, isr: after, highWatermark: partition.highWatermark };
+    if (left.length > 0) {
+      this.#deps.metrics.isrShrinks.add(left.length);
+      this.#deps.logger.debug('in-sync set shrunk', { ...facts, left });
+    }
+    if (joined.length > 0) {
+      this.#deps.metrics.isrExpands.add(joined.length);
+      this.#deps.logger.debug('in-sync set grown', { ...facts, joined });
+    }
+  }
+
+  #awaitsHandOver({ topicId, number }: Partition): boolean {
+    const image = this.#deps.image();
+    const topic = image.storedTopics.get(topicId);
+    const known = topic?.partitions[number];
+    if (topic === undefined || known === undefined) return false;
+    // A reassignment cannot hand over leadership until its new replicas are in sync. Check this
+    // common case first, because this code runs for each progress report of a follower.
+    if (addingOf(known).some((id) => !known.isr.includes(id))) return false;
+    const rules = rulesOf(image, topic.config, this.#deps.topicDefaults);
+    return awaitsHandOver({ image: known, conditions: conditionsOf(image), rules });
+  }
+
+  /**
+   * Returns a broker's epoch and whether it is fenced. Both come from the current metadata, because
+   * invariant P4 lets a follower join the ISR only if that shows it as unfenced. For the local
+   * broker, its own knowledge of its state is used instead.
+   */
+  #brokerView(id: BrokerId, sparesDegraded: boolean): BrokerView | undefined {
+    const broker = this.#deps.image().brokers.get(id);
+    if (broker === undefined) return undefined;
+    if (id === this.#deps.localId) {
+      return { epoch: this.#deps.brokerEpoch(), fenced: false };
+    }
+    const fenced = broker.fenced || broker.shuttingDown;
+    const isDegraded = sparesDegraded && broker.degradation !== undefined;
+    return { epoch: broker.epoch, fenced, isDegraded, tookUpMs: this.#deps.tookUpMs(id) };
+  }
+}

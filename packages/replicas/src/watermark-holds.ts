@@ -1,0 +1,42 @@
+/**
+ * Keeps all high watermarks of a broker still, so that a restore point or a mirror's moment gets
+ * offsets that were current at one time. Appends and replication go on; acknowledgements wait.
+ */
+import { overDistance } from '@relevo/base/distance';
+import type { DistanceDeps } from '@relevo/base/distance';
+import type { TimerHandle, Timers } from '@relevo/base/ports';
+import type { PartitionTable } from './partition-table.ts';
+
+/** The longest hold. It limits how long acknowledgements wait if the node that asked fails. */
+export const HOLD_MS = 500;
+
+type Deps = DistanceDeps & { readonly timers: Timers; readonly table: PartitionTable };
+
+export class WatermarkHolds {
+  readonly #deps: Deps;
+  readonly #timeouts = new Set<TimerHandle>();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  get isHeld(): boolean {
+    return this.#timeouts.size > 0;
+  }
+
+  /** Returns the function that ends this hold. High watermarks advance when no hold is left. */
+  hold(onTimeout: () => void): () => void {
+    const release = (): void => {
+      if (!this.#timeouts.delete(timeout)) return;
+      timeout.cancel();
+      for (const partition of this.#deps.table.active())
+        if (partition.leader?.replica.released() === true) partition.watermarkMoved();
+    };
+    const timeout = this.#deps.timers.after(overDistance(this.#deps, HOLD_MS), () => {
+      onTimeout();
+      release();
+    });
+    this.#timeouts.add(timeout);
+    return release;
+  }
+}
