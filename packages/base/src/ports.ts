@@ -331,6 +331,7 @@ export interface Channel {
   /**
    * Call this after answers that may come from the wrong node: stale DNS can lead to one that has
    * taken over the peer's old IP address. Breaks the connection if the name leads elsewhere now.
+   * A node's channels do it themselves when a call fails or a stream ends.
    */
   checkAddress?(): void;
   /** If set, it gives each call its header `relevo-seen-starts`. */

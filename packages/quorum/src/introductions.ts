@@ -294,8 +294,6 @@ export class Introductions {
       peer.answer = undefined;
       peer.trouble = messageOf(error);
       return undefined;
-    } finally {
-      if (peer.answer === undefined) peer.channel?.checkAddress?.();
     }
   }
 
@@ -315,6 +313,7 @@ export class Introductions {
     if (refusal !== '' || condition === undefined) {
       peer.answer = undefined;
       peer.trouble = refusal === '' ? 'its answer is invalid' : refusal;
+      peer.channel?.checkAddress?.();
       return undefined;
     }
     if (laterIncarnation === '') this.#acceptedBy.add(peer.id);

@@ -167,14 +167,12 @@ export class PeerLink {
     this.#pieces = undefined;
     this.#retryAtMs = clock.monotonicMs() + backoffMs(NODE_STREAM_RETRY, this.#failures, random);
     this.#failures++;
-    this.#channel.checkAddress?.();
     if (!this.#closed) onBroken();
   }
 
   /** The connection may be dead without an error: open a new stream. */
   #giveUpMute(nowMs: number): void {
     this.#unansweredSinceMs = nowMs;
-    this.#channel.checkAddress?.();
     const stream = this.#stream;
     if (stream === undefined) return;
     this.#stream = undefined;

@@ -38,6 +38,7 @@ import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supp
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { expectingCluster } from '@relevo/node/peers/own-cluster';
+import { checkingAddresses } from '@relevo/node/peers/stale-addresses';
 import { createMembers } from '@relevo/node/security/create-members';
 import { StartError } from '@relevo/node/start-error';
 import { createClusterServices } from '@relevo/services/core/cluster-services';
@@ -76,7 +77,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     isLost: () => publisher.controller() === undefined || follower?.knowsLeader === false,
   });
   const members = createMembers(config, opened, publisher, known);
-  const transport = members?.transport ?? opened.transport;
+  const transport = checkingAddresses(members?.transport ?? opened.transport);
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };

@@ -2,6 +2,8 @@ import { CheckedCluster } from '#compiled/cluster/checked-cluster';
 import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
 import { plannedRestartsRun } from '#compiled/scenarios/planned-restarts';
 import { connectClient } from '#compiled/workloads/workload';
+import { RpcError, route } from '@relevo/base/ports';
+import { checkingAddresses } from '@relevo/node/peers/stale-addresses';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -113,6 +115,43 @@ function misdirect(world: World, host: string): void {
   addresses.resolve = (asker, name) =>
     resolve(asker, asker === host && name !== host && world.nowMs < endMs ? 'broker-1' : name);
 }
+
+test.each([
+  ['unary', 'call'],
+  ['serverStream', 'subscribe'],
+  ['bidi', 'open'],
+])('a node leaves the wrong node after a failed %s call', async (kind, how) => {
+  const world = new World({ seed: 1 });
+  const empty = { encode: () => new Uint8Array(0), decode: () => ({}) };
+  const method = {
+    path: '/test.Test/Ask',
+    kind,
+    audience: 'cluster',
+    request: empty,
+    response: empty,
+  };
+  await world.run(async () => {
+    for (const name of ['broker-1', 'broker-2']) {
+      const refusing = route(method, () => {
+        throw new RpcError('UNAVAILABLE', `refused by ${name}`);
+      });
+      await (await world.boot(name)).transport.listen(`${name}:1`, [refusing]);
+    }
+    const channel = checkingAddresses((await world.boot('node')).transport).dial('broker-2:1');
+    const ask = () =>
+      new Promise((onEnd) => {
+        if (how === 'call') channel.call(method, {}, { deadlineMs: 1000 }).catch(onEnd);
+        else if (how === 'open') channel.open(method, { onEnd });
+        else channel.subscribe(method, {}, { onEnd });
+      });
+    misdirect(world, 'node');
+    // DNS is right again before the second call, whose failure ends the connection.
+    for (const name of ['broker-1', 'broker-1', 'broker-2']) {
+      expect(await ask()).toMatchObject({ message: `refused by ${name}` });
+      await world.sleep(3_000);
+    }
+  });
+});
 
 test('a worker leaves a broker that it took for the leader', () =>
   withCluster({}, async ({ world, cluster, client }) => {

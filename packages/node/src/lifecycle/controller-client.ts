@@ -101,7 +101,6 @@ export class ControllerClient {
    * controller, which may be asked at once.
    */
   failed(channel: Channel, error: unknown): boolean {
-    channel.checkAddress?.();
     return this.#locator.failed(channel.address, error);
   }
 

@@ -81,7 +81,6 @@ export class Connections {
       onDrain: () => events.onDrain?.(),
       onEnd: (error) => {
         connection.streams.delete(stream);
-        if (error !== undefined) this.#checkAddress(connection);
         if (error !== undefined || !isShared) this.#closeIfUnused(connection);
         events.onEnd(error);
       },
@@ -105,7 +104,6 @@ export class Connections {
       return await connection.channel.call(method, request, { deadlineMs });
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      connection.channel.checkAddress?.();
       if (error.code !== undefined) throw new ApiError(error.code, error.message);
       isLost = true;
       throw new NoAnswer(broker, error.message);

@@ -132,7 +132,6 @@ export class EpochWitness {
       return await this.#channel.call(methods.confirmEpochs, request, limits);
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      if (!this.#isClosed) this.#channel.checkAddress?.();
       return undefined;
     }
   }
