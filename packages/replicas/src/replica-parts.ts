@@ -48,7 +48,7 @@ import { LoopTurn } from './loop-turn.ts';
 import { Maintenance } from './maintenance.ts';
 import { Watchers } from './watchers.ts';
 import { compactionRoute } from './rewinds.ts';
-import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager.ts';
+import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager-options.ts';
 import { InSyncSets } from './replication/in-sync-sets.ts';
 import { WatermarkHolds } from './watermark-holds.ts';
 

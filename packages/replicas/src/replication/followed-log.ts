@@ -3,7 +3,8 @@
  * `FollowerReplica`, and appends, truncates and subscribes as that decides.
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
-import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { FollowerEffect } from '@relevo/replication/follower-replica';
@@ -18,23 +19,29 @@ import {
   mayLackTombstones,
 } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import type { LeaderLink } from './leader-link.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+import type { FollowerOutbox, FollowerOutboxDeps } from './follower-outbox.ts';
 
 /** Delay before fetching batches again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
 
-type Link = Pick<
-  LeaderLink,
-  | 'leaderId'
-  | 'deps'
-  | 'outbox'
-  | 'find'
-  | 'byHandle'
-  | 'newHandle'
-  | 'dropHandle'
-  | 'leave'
-  | 'retryLater'
->;
+export interface FollowedLogDeps extends FollowerOutboxDeps {
+  readonly logger: Logger;
+  readonly metrics: PartitionMetrics;
+}
+
+/** The members of `LeaderLink` that its logs use. */
+interface Link {
+  readonly leaderId: BrokerId;
+  readonly deps: FollowedLogDeps;
+  readonly outbox: FollowerOutbox;
+  find(partition: Partition): FollowedLog | undefined;
+  byHandle(handle: number): FollowedLog | undefined;
+  newHandle(followed: FollowedLog): number;
+  dropHandle(followed: FollowedLog): void;
+  leave(followed: FollowedLog): void;
+  retryLater(followed: FollowedLog): void;
+}
 
 export class FollowedLog {
   readonly partition: Partition;

@@ -1,5 +1,5 @@
 /** Collects what a follower has to tell one leader, and sends it when the event-loop turn ends. */
-import type { MessageStream } from '@relevo/base/ports';
+import type { Clock, MessageStream } from '@relevo/base/ports';
 import type { Fullness } from '@relevo/log/files/free-space';
 import type { StatedPosition } from '@relevo/replication/divergence';
 import { followerMessage, followerPosition } from '@relevo/rpc/gen/cluster/replication';
@@ -12,8 +12,9 @@ import type {
 } from '@relevo/rpc/gen/cluster/replication';
 import type { FollowerReads } from '../follower-reads.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import type { FollowedLog } from './followed-log.ts';
-import type { LeaderLinkDeps } from './leader-link.ts';
+import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { LogStarts } from './log-starts.ts';
+import type { LoopTurn } from '../loop-turn.ts';
 
 /** How many bytes of batches the leader may send ahead of the appends here. */
 export const CREDIT_BYTES: number = 16 * 1024 * 1024;
@@ -27,8 +28,23 @@ const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
  */
 const POSITIONS_MAX = 1_000;
 
+export interface FollowerOutboxDeps {
+  readonly clock: Clock;
+  readonly turn: LoopTurn;
+  readonly starts: LogStarts;
+  readonly latency: ClientLatency;
+  readonly space: Fullness;
+  readonly followerReads: FollowerReads | undefined;
+}
+
+interface Subscribed {
+  readonly handle: number;
+  readonly partition: Partition;
+  readonly role: FollowerRole;
+}
+
 export class FollowerOutbox {
-  readonly #deps: LeaderLinkDeps;
+  readonly #deps: FollowerOutboxDeps;
   readonly #stream: () => MessageStream<FollowerMessage> | undefined;
   /**
    * Whether the leader has sent throttled data for a new replica here. If so, messages to it report
@@ -39,13 +55,13 @@ export class FollowerOutbox {
   #fullness: Fullness = { isDiskFull: false, isReserveUsed: false };
   // Contents of the next message.
   #positions: FollowerPosition[] = [];
-  readonly #toAcknowledge = new Set<FollowedLog>();
+  readonly #toAcknowledge = new Set<Subscribed>();
   #unsubscribe: PartitionKey[] = [];
   #damaged: DamagedPart[] = [];
   #credit = 0;
   #answersKeepAlive = false;
 
-  constructor(deps: LeaderLinkDeps, stream: () => MessageStream<FollowerMessage> | undefined) {
+  constructor(deps: FollowerOutboxDeps, stream: () => MessageStream<FollowerMessage> | undefined) {
     this.#deps = deps;
     this.#stream = stream;
   }
@@ -57,7 +73,7 @@ export class FollowerOutbox {
     if (this.#hasDiskNews || this.#answersKeepAlive) this.#deps.turn.atEnd(this.#flush);
   }
 
-  subscribe({ handle, partition, role }: FollowedLog, position: StatedPosition): void {
+  subscribe({ handle, partition, role }: Subscribed, position: StatedPosition): void {
     this.#positions.push({
       handle,
       subscribe: { topicId: partition.topicId, partition: partition.number },
@@ -76,17 +92,17 @@ export class FollowerOutbox {
   }
 
   /** Tells the leader how much of the log is durable at the end of this turn. */
-  acknowledge(followed: FollowedLog): void {
+  acknowledge(followed: Subscribed): void {
     this.#toAcknowledge.add(followed);
     this.#deps.turn.atEnd(this.#flush);
   }
 
-  dropAcknowledgement(followed: FollowedLog): void {
+  dropAcknowledgement(followed: Subscribed): void {
     this.#toAcknowledge.delete(followed);
   }
 
   /** Reports damaged batches to the leader, which then checks its log. */
-  reportDamage({ partition, role }: FollowedLog): void {
+  reportDamage({ partition, role }: Subscribed): void {
     const { topicId, number, logEndOffset: offset } = partition;
     const { leaderEpoch } = role.replica;
     this.#damaged.push({ partition: { topicId, partition: number }, leaderEpoch, offset });

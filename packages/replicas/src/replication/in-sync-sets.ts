@@ -19,7 +19,6 @@ import type {
   LeaderReplica,
   PartitionState,
 } from '@relevo/replication/leader-replica';
-import type { IsrProposals } from './isr-proposals.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -34,7 +33,7 @@ interface InSyncSetsDeps extends Pick<Ports, 'clock' | 'logger'> {
   readonly brokerEpoch: () => BrokerEpoch;
   readonly isClosed: () => boolean;
   readonly tookUpMs: ReplicationServer['tookUpMs'];
-  readonly propose: IsrProposals['propose'];
+  readonly propose: (led: Partition, replica: LeaderReplica, proposal: IsrProposal) => void;
 }
 
 export class InSyncSets {

@@ -16,8 +16,6 @@ import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { RpcError } from '@relevo/base/ports';
 import type {
   Channel,
-  Clock,
-  Logger,
   MessageStream,
   Random,
   TimerHandle,
@@ -25,21 +23,16 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import type { Fullness } from '@relevo/log/files/free-space';
-import type { ClientLatency } from '@relevo/replication/client-latency';
 import {
   ReplicationService as methods,
   followerMessage,
 } from '@relevo/rpc/gen/cluster/replication';
 import type { FollowerMessage, LeaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import { bytesOf } from './leader-parts.ts';
-import type { LogStarts } from './log-starts.ts';
-import type { FollowerReads } from '../follower-reads.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import type { PartitionMetrics } from '../partition-metrics.ts';
 import { SILENCE_MAX_MS } from './replication-session.ts';
-import type { LoopTurn } from '../loop-turn.ts';
 import { FollowedLog } from './followed-log.ts';
+import type { FollowedLogDeps } from './followed-log.ts';
 import { CREDIT_BYTES, FollowerOutbox } from './follower-outbox.ts';
 
 /** How many partitions subscribe to a new stream in one turn. Each may have to check its files first. */
@@ -52,23 +45,15 @@ const UNANSWERED_PER_MS = 100;
  */
 const GRACE_MS_PER_THOUSAND = 5_000;
 
-export interface LeaderLinkDeps extends LocalHealthDeps {
-  readonly clock: Clock;
+export interface LeaderLinkDeps extends FollowedLogDeps, LocalHealthDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly transport: Transport;
-  readonly turn: LoopTurn;
-  readonly logger: Logger;
-  readonly metrics: PartitionMetrics;
   readonly clusterId: string;
   readonly localId: BrokerId;
   readonly brokerEpoch: () => BrokerEpoch;
-  readonly starts: LogStarts;
-  readonly latency: ClientLatency;
-  readonly space: Fullness;
   /** If the partition's log is queued to be opened, opens it next. */
   readonly prioritize: (topicId: string, partition: number) => void;
-  readonly followerReads: FollowerReads | undefined;
 }
 
 export class LeaderLink {

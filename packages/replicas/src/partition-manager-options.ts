@@ -1,0 +1,77 @@
+/** What the replicas of a broker need from their node. */
+import type { Objects } from '@relevo/archive/objects';
+import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import type { ThrottleOf } from '@relevo/controller/copy-limits';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import type {
+  ReportReplicasRequest,
+  ReportReplicasResponse,
+} from '@relevo/rpc/gen/cluster/controller';
+import type { ArchiveOptions } from './archive/archive-parts.ts';
+import type { PointerCommitsDeps } from './archive/pointer-commits.ts';
+import type { CleanerOptions } from './cleanup/cleaner.ts';
+import type { EraserOptions } from './cleanup/eraser.ts';
+import type { AlterPartitions } from './replication/isr-proposals.ts';
+import type { Lease } from './lease.ts';
+import type { ScrubberOptions } from './integrity/scrubber.ts';
+
+export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
+  readonly objects: Objects;
+  readonly codecs: CompressionCodecs;
+  /** The broker's data directory. The caller opens and closes it. */
+  readonly directory: LogDirectory;
+  /** Proposes in-sync sets to the active controller. Rejects if the outcome is unknown. */
+  readonly alterPartitions: AlterPartitions;
+  /**
+   * Reports offline replicas of this broker to the active controller. Rejects if the outcome is
+   * unknown.
+   */
+  readonly reportReplicas: (request: ReportReplicasRequest) => Promise<ReportReplicasResponse>;
+  readonly image: () => ClusterImage;
+  /** The broker epoch since this start; undefined until the broker is registered. */
+  readonly brokerEpoch: () => BrokerEpoch | undefined;
+  /** Valid while the controller has answered a heartbeat within the session timeout. */
+  readonly lease: Lease;
+  /** Called with the duration of a successful sync of a log, which shows that the disk works. */
+  readonly synced: (tookMs: number) => void;
+  /** Measures a write to the disk, off the event loop. Default: 0. */
+  readonly writeMs?: () => Promise<number>;
+  /** Whether the disk is too slow for this broker to be unfenced. Default: never. */
+  readonly diskHangs?: () => boolean;
+  /** Looks up a broker's throttle for reassignments. Default: no broker has a throttle. */
+  readonly throttleOf?: ThrottleOf;
+}
+
+export interface PartitionManagerOptions {
+  readonly brokerId: BrokerId;
+  readonly clusterId: string;
+  readonly topicDefaults: TopicSettings;
+  /** `replica.lag.time.max.ms`. */
+  readonly replicaLagMs: number;
+  /** `broker.session.timeout.ms`. */
+  readonly sessionTimeoutMs: number;
+  /** Whether `replica.selector.class` lets clients read from followers. Default: false. */
+  readonly hasFollowerReads?: boolean;
+  /** `replica.quiet.ms`. */
+  readonly quietMs: number;
+  /** `log.retention.check.interval.ms`. */
+  readonly retentionCheckMs: number;
+  /** `producer.id.expiration.ms`. */
+  readonly producerIdExpirationMs: number;
+  /**
+   * How long the leftover directory of a deleted topic is kept
+   * (`deleted.topic.directory.retention.ms`).
+   */
+  readonly strayDelayMs: number;
+  readonly scrub: ScrubberOptions;
+  readonly clean: CleanerOptions;
+  /** Default: no deadline for erasure. */
+  readonly erase?: EraserOptions;
+  readonly archive: ArchiveOptions;
+  /** `metrics.topics.max`. */
+  readonly topicMetricsMax: number;
+}
