@@ -101,3 +101,7 @@ export function uuidFromBytes(bytes: Uint8Array): Uuid {
 
 /** `orders-3`: the name of a partition in logs, errors and on disk. */
 export const partitionName = (topic: string, partition: number): string => `${topic}-${partition}`;
+
+/** Names a node among those of all clusters. No node has the name of an unknown `id`. */
+export const nodeName = (clusterId: string, id: number | undefined): string =>
+  `${id ?? 'unknown'}@${encodeURIComponent(clusterId)}`;

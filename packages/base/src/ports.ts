@@ -329,11 +329,11 @@ export interface Channel {
     events: StreamEvents<Response>,
   ): MessageStream<Request>;
   /**
-   * Call this after answers that may come from the wrong node: stale DNS can lead to one that has
-   * taken over the peer's old IP address. Breaks the connection if the name leads elsewhere now.
-   * A node's channels do it themselves when a call fails or a stream ends.
+   * Gives the `nodeName` that each call expects at this address, or undefined if any node will do.
+   * Stale DNS can lead to a node that has taken over another's IP address. So until the peer confirms
+   * the name, its answers make the channel resolve the address again, and reconnect if that has changed.
    */
-  checkAddress?(): void;
+  expectedNode?: () => string | undefined;
   /** If set, it gives each call its header `relevo-seen-starts`. */
   seenStarts?: () => string;
   /** Ends all calls and streams with CANCELLED. */
@@ -411,6 +411,8 @@ export type Route = {
    * throws or rejects, the call is refused.
    */
   readonly admit?: (context: CallContext) => CallContext | Promise<CallContext>;
+  /** The `nodeName` of the node that serves the route. The listener confirms it to callers that expect it. */
+  readonly node?: string;
   /** A lower limit for the size of a request. */
   readonly requestBytesMax?: number;
 } & (

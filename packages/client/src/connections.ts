@@ -24,6 +24,8 @@ export class Connections {
   onLeaderAnswer: ((address: string) => void) | undefined;
   /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
   clusterId: string | undefined;
+  /** Names the node that calls to an address expect. Undefined: any broker will do. */
+  nodeAt: ((address: string) => string | undefined) | undefined;
   readonly seenStarts: SeenStarts = new SeenStarts();
   /** How long one attempt to connect may take. */
   readonly connectMs: number;
@@ -77,15 +79,11 @@ export class Connections {
     const channel = this.#transport.dial(address, (path) =>
       this.#watched === undefined && SEARCH_PATHS.has(path) ? undefined : this.clusterId,
     );
+    channel.expectedNode = () => this.nodeAt?.(address);
     channel.seenStarts = () => this.seenStarts.headerFor(address);
     if (this.#closed) channel.close();
     else this.#channels.set(address, channel);
     return channel;
-  }
-
-  /** Drops the connection to a broker if stale DNS has led it to another node. */
-  checkAddress(address: string): void {
-    this.#channels.get(address)?.checkAddress?.();
   }
 
   /** Closes the channels to all other addresses. */

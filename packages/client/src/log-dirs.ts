@@ -57,7 +57,6 @@ export function describeLogDirs(
           const channel = connections.channel(address);
           const answer = await channel.call(AdminService.describeLogDirs, request, options);
           if (answer.nodeId === id) return logDir(id, answer);
-          channel.checkAddress?.();
           const why = `node ${answer.nodeId} answers there; if that lasts, check DNS and advertised.grpc`;
           throw new RpcError('UNAVAILABLE', why);
         } catch (error) {

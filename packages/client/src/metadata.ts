@@ -13,10 +13,11 @@
  * The watched broker may be cut off from the controllers without knowing it. So after errors the client
  * calls `refresh`, which asks another broker. If others repeatedly have newer metadata, it switches too.
  */
-import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
+import { nodeName } from '@relevo/base/ids';
 import { nearest } from '@relevo/base/nearest';
 import type { TimerHandle } from '@relevo/base/ports';
+import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
@@ -116,6 +117,7 @@ export class Metadata {
   constructor(ports: ClientPorts, connections: Connections, bootstrap: readonly string[]) {
     this.#ports = ports;
     this.#connections = connections;
+    connections.nodeAt = (address) => this.#nodeAt(address);
     this.#bootstrap = bootstrap;
     this.anyBroker = new AnyBroker(ports, connections, () => this.#candidates());
     const { view, anyBroker } = this;
@@ -200,7 +202,6 @@ export class Metadata {
     const now = this.#ports.clock.monotonicMs();
     if (this.#closed || this.#refreshing || now < this.#nextRefreshMs) return;
     this.#refreshing = true;
-    this.#checkAddresses();
     const avoid = this.#watch?.address;
     const timeoutMs = this.#connections.allowing(REFRESH_TIMEOUT_MS);
     const options = { what: 'refreshing the metadata', timeoutMs, avoid };
@@ -327,8 +328,12 @@ export class Metadata {
     );
   }
 
-  #checkAddresses(): void {
-    for (const { address } of this.view.brokers()) this.#connections.checkAddress(address);
+  #nodeAt(address: string): string | undefined {
+    const [broker, another] = this.view.brokers().filter((one) => one.address === address);
+    // Behind a proxy, several brokers share an address.
+    if (another !== undefined || (broker === undefined && !this.#otherClusters.has(address)))
+      return undefined;
+    return nodeName(this.view.clusterId, broker?.id);
   }
 
   /** Unfenced brokers first, then the bootstrap addresses. */
@@ -401,7 +406,6 @@ export class Metadata {
       if (!update.full || !this.#isReplacedBy(update.clusterId)) {
         const reason = `it belongs to another cluster (${update.clusterId}, not ${known})`;
         this.#ports.logger.error('this broker belongs to another cluster', { address, reason });
-        this.#connections.checkAddress(address);
         this.#watch?.cancel(reason);
         return;
       }
@@ -460,7 +464,6 @@ export class Metadata {
     if (brokersChanged) {
       const addresses = this.view.brokers().map((broker) => broker.address);
       this.#connections.keepOnly(new Set([...addresses, ...this.#bootstrap]));
-      this.#checkAddresses();
     }
     const count = partitions.length + inSync.length + topics.length + deleted.length;
     if (count === 0 && !brokersChanged) return;

@@ -313,7 +313,6 @@ export class Introductions {
     if (refusal !== '' || condition === undefined) {
       peer.answer = undefined;
       peer.trouble = refusal === '' ? 'its answer is invalid' : refusal;
-      peer.channel?.checkAddress?.();
       return undefined;
     }
     if (laterIncarnation === '') this.#acceptedBy.add(peer.id);

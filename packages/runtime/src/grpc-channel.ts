@@ -21,7 +21,7 @@ import type {
 import { timeoutAfterInput } from './clock.ts';
 import { GrpcConnection } from './grpc-connection.ts';
 import type { ConnectionOptions } from './grpc-connection.ts';
-import { MESSAGE_BYTES_MAX } from './grpc-options.ts';
+import { MESSAGE_BYTES_MAX, NODE_HEADER } from './grpc-options.ts';
 import { Frame, HEADER_BYTES } from './grpc-frame.ts';
 import { directWriterOf, http2StreamOf } from './grpc-internals.ts';
 import type { DirectWriter } from './grpc-internals.ts';
@@ -57,6 +57,7 @@ export type Authorize = (path: string) => Promise<string | undefined>;
 export class GrpcClientChannel implements Channel {
   readonly address: string;
   seenStarts?: () => string;
+  expectedNode?: () => string | undefined;
   readonly #options: DialOptions;
   readonly #peer: HostPort;
   readonly #authorize: Authorize | undefined;
@@ -115,10 +116,6 @@ export class GrpcClientChannel implements Channel {
     return this.#start(method, method.request, method.response, events, {});
   }
 
-  checkAddress(): void {
-    void this.#connection?.checkAddress();
-  }
-
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -138,6 +135,7 @@ export class GrpcClientChannel implements Channel {
       address: this.address,
       clientId: this.#options.clientId,
       clusterId: this.#expected?.(path),
+      node: this.expectedNode?.(),
       seenStarts: this.seenStarts?.(),
       released: (released) => this.#streams.delete(released),
       usesCertificate: audience !== 'client' && this.#options.tls !== undefined,
@@ -185,6 +183,7 @@ interface ClientStreamOptions {
   readonly clientId: string | undefined;
   /** The cluster that the call is meant for. */
   readonly clusterId: string | undefined;
+  readonly node: string | undefined;
   readonly seenStarts: string | undefined;
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** Whether the peer may authorize the call by this node's certificate. */
@@ -229,13 +228,16 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   startOn(channel: ChannelInterface): void {
     const call = this.#options.createCall(channel);
     this.#call = call;
-    const { clientId, clusterId, seenStarts } = this.#options;
+    const { clientId, clusterId, node, seenStarts } = this.#options;
     const headers = header('client-id', clientId);
     if (clusterId) headers.set('relevo-cluster-id', encodeURIComponent(clusterId));
+    if (node && node !== this.#connection?.confirmedNode) headers.set(NODE_HEADER, node);
     if (seenStarts) headers.set('relevo-seen-starts', seenStarts);
     if (this.#leftMs <= TOLD_TIMEOUT_MS_MAX) headers.set('grpc-timeout', `${this.#leftMs}m`);
     call.start(headers, {
-      onReceiveMetadata: () => {
+      onReceiveMetadata: (answer) => {
+        if (this.#connection && answer.get(NODE_HEADER).length > 0)
+          this.#connection.confirmedNode = node;
         this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
         this.#connection?.runsOn(http2StreamOf(call).session);
         this.#connection?.heard();
@@ -262,6 +264,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
 
   protected override delivering(): void {
     this.#connection?.heard();
+    this.#connection?.verify(this.#options.node);
   }
 
   protected override write(messages: Buffer, done: () => void): void {
@@ -319,6 +322,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     const error = fromGrpcStatus(status, this.#options.address);
     // Only the peer sends Relevo's error codes, and it may do so without headers.
     if (error?.code !== undefined) this.#connection?.heard();
+    this.#connection?.verify(this.#options.node);
     // A certificate is judged once per connection, so correcting it or the peer's CAs helps only on a new one.
     if (error?.code === 'CLUSTER_AUTHORIZATION_FAILED' && this.#options.usesCertificate)
       this.#connection?.close();

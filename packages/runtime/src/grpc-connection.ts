@@ -55,6 +55,8 @@ interface Attempt {
 }
 
 export class GrpcConnection {
+  /** The name that the peer has confirmed as its own. Older releases confirm none. */
+  confirmedNode: string | undefined;
   readonly #address: string;
   readonly #peer: HostPort;
   readonly #options: ConnectionOptions;
@@ -90,10 +92,15 @@ export class GrpcConnection {
     return this.#ended;
   }
 
+  /** Checks the address after an answer, unless the peer is known to be the expected node. */
+  verify(expectedNode: string | undefined): void {
+    if (expectedNode !== undefined && expectedNode !== this.confirmedNode) void this.checkAddress();
+  }
+
   /** Breaks the connection if the name has only other addresses, and somebody listens at one. */
   async checkAddress(): Promise<void> {
     const nowMs = performance.now();
-    if (this.#connected === undefined || nowMs < this.#nextCheckMs) return;
+    if (this.#ended || this.#connected === undefined || nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = nowMs + SILENCE_MS;
     const { ip, startMs } = this.#connected;
     const ips = (await addressesOf(this.#peer.host)) ?? [];

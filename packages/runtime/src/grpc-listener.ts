@@ -44,6 +44,7 @@ import {
   RESET_TIMEOUT_MS,
   SERVER_OPTIONS,
   WINDOW_BYTES,
+  NODE_HEADER,
 } from './grpc-options.ts';
 import { isExpected, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
@@ -347,6 +348,9 @@ class ServerCall extends GrpcStream<unknown, unknown> {
       onReceiveMetadata: (metadata) => {
         const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
         this.#userAgent = header('user-agent');
+        const { node } = this.#route;
+        if (node !== undefined && node === header(NODE_HEADER))
+          this.#call.sendMetadata(Metadata.fromHttp2Headers({ [NODE_HEADER]: node }));
         const told = {
           authorization: header('authorization'),
           clientId: header('client-id'),

@@ -56,3 +56,6 @@ export const SERVER_OPTIONS: ChannelOptions = {
   // For messages that gRPC itself compresses: their size is not known before. The listener allows others more.
   'grpc.max_receive_message_length': EARLIER_RPC_MESSAGE_BYTES_MAX,
 };
+
+/** A caller names the node that it expects in this header. That node, and no other, sends the header back. */
+export const NODE_HEADER = 'relevo-node';

@@ -3,6 +3,7 @@ import dns from 'node:dns';
 import { once } from 'node:events';
 import { connect, createServer, isIP } from 'node:net';
 import { pipeline } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer as createTlsServer } from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
@@ -33,14 +34,15 @@ beforeEach(async () => {
 });
 
 /** Starts a server that answers calls with its IP address, and echoes streams. */
-async function serve(ip: string) {
-  const listener = await transport.listen(`${ip}:${port}`, [
+async function serve(ip: string, node?: string) {
+  const routes = [
     route(echo, (text) => new Promise((resolve) => text === 'hang' || resolve(ip))),
     route(echoStream, (stream) => ({
       onMessage: (text) => void stream.send(text),
       onEnd: () => stream.end(),
     })),
-  ]);
+  ].map((one) => ({ ...one, node }));
+  const listener = await transport.listen(`${ip}:${port}`, routes);
   onTestFinished(() => listener.close(0));
   return listener;
 }
@@ -156,12 +158,28 @@ describe.runIf(process.platform === 'linux')('a peer with a host name', () => {
     expect([await ask(), seen]).toEqual([OLD, []]);
   });
 
-  test('is looked for again if stale DNS has led to another node', async () => {
-    await Promise.all([serve(OLD), serve(NEW)]);
+  test('is not looked up again once it has confirmed its name', async () => {
+    await Promise.all([serve(OLD, '2@a'), serve(NEW)]);
+    const { channel, ask } = dial();
+    channel.expectedNode = () => '2@a';
+    await ask();
+    records = () => [NEW];
+    for (let round = 0; round < 12; round++) {
+      expect(await ask()).toBe(OLD);
+      await sleep(100);
+    }
+  });
+
+  test.each([
+    ['another node', '1@a'],
+    ['a node of an older release', undefined],
+  ])('is looked for again if stale DNS has led to %s', async (_, node) => {
+    await Promise.all([serve(OLD, node), serve(NEW, '2@a')]);
     const { channel, ask, open } = dial();
+    channel.expectedNode = () => '2@a';
     const { seen } = open();
     expect(await ask()).toBe(OLD);
-    const checking = setInterval(() => channel.checkAddress?.(), 20);
+    const checking = setInterval(() => void ask().catch(String), 20);
     onTestFinished(() => clearInterval(checking));
     // Nobody listens there, so it is this answer that is wrong.
     records = () => [BEHIND];

@@ -51,7 +51,7 @@ export class Listeners {
       )
         .map((route) => budgeted(route, this.#deps.fetchBudget.responses))
         .map((route) => onlyWithSeenStarts(route, this.#deps))
-        .map((route) => onlyForCluster(route, this.#config['cluster.id']));
+        .map((route) => onlyForCluster(route, this.#config['cluster.id'], this.#config['node.id']));
       const listener = await transport.listen(address, served, name);
       this.#open.push(listener);
       logger.info('listening', {

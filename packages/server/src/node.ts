@@ -37,8 +37,7 @@ import { createQuorumNames } from '@relevo/node/metadata/quorum-names';
 import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { expectingCluster } from '@relevo/node/peers/own-cluster';
-import { checkingAddresses } from '@relevo/node/peers/stale-addresses';
+import { expectingCluster, expectingNodes } from '@relevo/node/peers/own-cluster';
 import { createMembers } from '@relevo/node/security/create-members';
 import { StartError } from '@relevo/node/start-error';
 import { createClusterServices } from '@relevo/services/core/cluster-services';
@@ -76,8 +75,12 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     dial: (address) => transport.dial(address),
     isLost: () => publisher.controller() === undefined || follower?.knowsLeader === false,
   });
-  const members = createMembers(config, opened, publisher, known);
-  const transport = checkingAddresses(members?.transport ?? opened.transport);
+  const idAt = (address: string): number | undefined =>
+    known.voters().find((voter) => voter.address === address)?.id ??
+    [...image().brokers.values()].find(({ peerAddress }) => peerAddress === address)?.id;
+  const toNodes = expectingNodes(opened.transport, config['cluster.id'], idAt);
+  const members = createMembers(config, { ...opened, transport: toNodes }, publisher, known);
+  const transport = members?.transport ?? toNodes;
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };

@@ -3,7 +3,7 @@ import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
 import { plannedRestartsRun } from '#compiled/scenarios/planned-restarts';
 import { connectClient } from '#compiled/workloads/workload';
 import { RpcError, route } from '@relevo/base/ports';
-import { checkingAddresses } from '@relevo/node/peers/stale-addresses';
+import { expectingNodes } from '@relevo/node/peers/own-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -137,7 +137,9 @@ test.each([
       });
       await (await world.boot(name)).transport.listen(`${name}:1`, [refusing]);
     }
-    const channel = checkingAddresses((await world.boot('node')).transport).dial('broker-2:1');
+    const channel = expectingNodes((await world.boot('node')).transport, 'test', () => 2).dial(
+      'broker-2:1',
+    );
     const ask = () =>
       new Promise((onEnd) => {
         if (how === 'call') channel.call(method, {}, { deadlineMs: 1000 }).catch(onEnd);

@@ -1,9 +1,12 @@
 /** Brokers that serve gRPC, HTTP and Kafka clients, and each other, on one port (`listener.any`). */
+import { once } from 'node:events';
+import { connect } from 'node:http2';
 import { Relevo } from '@relevo/client';
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
+import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { otherProtocolAt } from '@relevo/runtime/other-protocol';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 
@@ -58,4 +61,25 @@ test('it stops and starts like others', async () => {
 
 test('the SDK does not take it for a Kafka or HTTP port', async () => {
   expect(await otherProtocolAt(cluster.broker(1).address, undefined)).toBeUndefined();
+});
+
+test.each([
+  ['2@test-cluster', '2@test-cluster'],
+  ['1@test-cluster', undefined],
+  ['2@another', undefined],
+])('broker 2 answers a call that expects %s, and confirms %s', async (expected, confirmed) => {
+  const session = connect(`http://${cluster.broker(2).address}`);
+  onTestFinished(() => session.destroy());
+  const call = session.request({
+    ':method': 'POST',
+    ':path': MetadataService.getMetadata.path,
+    'content-type': 'application/grpc',
+    'relevo-node': expected,
+  });
+  call.end(Buffer.alloc(5)).resume();
+  const [[headers], [trailers]] = await Promise.all([
+    once(call, 'response'),
+    once(call, 'trailers'),
+  ]);
+  expect([headers['relevo-node'], trailers['grpc-status']]).toEqual([confirmed, '0']);
 });

@@ -143,18 +143,7 @@ export class JobFeed {
 const sessionDeps = ({ ports, metadata, connections }: LinkDeps): SessionDeps => ({
   ...ports,
   leadersOf: (topic) => leadersOf(metadata, topic),
-  open: (address, events) => {
-    let hadJobs = false;
-    return connections.channel(address).open(QueuesService.workAtLeader, {
-      ...events,
-      onMessage: (response) => {
-        // A broker that has taken over the leader's IP address answers as if the queue were empty.
-        hadJobs ||= response.jobs.length > 0;
-        if (!hadJobs) connections.checkAddress(address);
-        events.onMessage(response);
-      },
-    });
-  },
+  open: (address, events) => connections.channel(address).open(QueuesService.workAtLeader, events),
 });
 
 const leadersOf = (metadata: Metadata, topic: string): readonly PartitionLeader[] =>

@@ -16,8 +16,6 @@ import { openLocalStream } from './local-stream.ts';
  * many on each.
  */
 const USERS_MAX = 100;
-/** A connection on which messages arrive checks its address this often. */
-const CHECK_ADDRESS_MS = 5000;
 
 /**
  * Another broker did not answer a call. The call may still be carried out, even after later calls.
@@ -45,7 +43,6 @@ interface Connection {
   readonly isShared: boolean;
   readonly streams: Set<MessageStream<never>>;
   calls: number;
-  nextCheckMs: number;
 }
 
 export class Connections {
@@ -74,10 +71,7 @@ export class Connections {
       });
     }
     const stream = connection.channel.open(method, {
-      onMessage: (message) => {
-        this.#checkAddress(connection);
-        events.onMessage(message);
-      },
+      onMessage: (message) => events.onMessage(message),
       onDrain: () => events.onDrain?.(),
       onEnd: (error) => {
         connection.streams.delete(stream);
@@ -119,7 +113,6 @@ export class Connections {
       const broker = brokers.get(connection.broker);
       const isUp = broker?.fenced === false && broker.peerAddress === connection.channel.address;
       if (!isUp) this.#close(connection, 'it is fenced');
-      else connection.channel.checkAddress?.();
     }
   }
 
@@ -143,18 +136,9 @@ export class Connections {
       isShared,
       streams: new Set(),
       calls: 0,
-      nextCheckMs: 0,
     };
     this.#all.add(connection);
     return connection;
-  }
-
-  /** Any message may be the refusal of a broker that has taken over the peer's IP address. */
-  #checkAddress(connection: Connection): void {
-    const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs < connection.nextCheckMs) return;
-    connection.nextCheckMs = nowMs + CHECK_ADDRESS_MS;
-    connection.channel.checkAddress?.();
   }
 
   /**

@@ -2,6 +2,7 @@
  * Keeps calls inside their cluster. A stopped node's IP address may go to a node of another cluster
  * while DNS still gives it. So callers name the cluster that they mean, and other clusters refuse.
  */
+import { nodeName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { ExpectedCluster, Route, Transport } from '@relevo/base/ports';
 
@@ -12,11 +13,27 @@ export const expectingCluster = (transport: Transport, expected: ExpectedCluster
   probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
 });
 
+/** Returns a transport whose calls name the node that `idAt` expects at their address. */
+export const expectingNodes = (
+  transport: Transport,
+  clusterId: string,
+  idAt: (address: string) => number | undefined,
+): Transport => ({
+  dial: (address, expected) => {
+    const channel = transport.dial(address, expected);
+    channel.expectedNode = () => nodeName(clusterId, idAt(address));
+    return channel;
+  },
+  listen: (address, routes, name) => transport.listen(address, routes, name),
+  probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
+});
+
 /** Refuses calls for other clusters. That comes before the login, whose failure would stop a client. */
-export function onlyForCluster(route: Route, clusterId: string): Route {
+export function onlyForCluster(route: Route, clusterId: string, nodeId: number): Route {
   const own = encodeURIComponent(clusterId);
   return {
     ...route,
+    node: nodeName(clusterId, nodeId),
     admit: (context) => {
       const { expectedCluster = own } = context;
       if (expectedCluster === own) return route.admit?.(context) ?? context;

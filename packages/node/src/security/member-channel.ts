@@ -115,10 +115,6 @@ export class MemberChannel implements Channel {
     return this.#start(method, events);
   }
 
-  checkAddress(): void {
-    this.#inner.checkAddress?.();
-  }
-
   close(): void {
     this.#inner.close();
   }

@@ -166,7 +166,6 @@ export class LeaderLink {
       if (replica.deadlineMs === Infinity) this.#unanswered.delete(followed);
       nextMs = Math.min(nextMs, replica.deadlineMs);
     }
-    if (this.#unanswered.size > 0) this.#channel?.checkAddress?.();
     const pauseMs = this.#unanswered.size / UNANSWERED_PER_MS;
     if (nextMs < Infinity) this.#retryAt(Math.max(nextMs, nowMs + pauseMs));
   };
@@ -249,7 +248,6 @@ export class LeaderLink {
       logger.info('replication stream broke', { leader: this.leaderId, why });
     }
     this.#attempts += 1;
-    this.#channel?.checkAddress?.();
     this.#redial = timers.after(waitMs, () => this.#dial());
   }
 

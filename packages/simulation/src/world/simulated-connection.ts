@@ -26,6 +26,8 @@ export type Packet =
       readonly authority: string;
       readonly authorization?: string | undefined;
       readonly seenStarts?: string | undefined;
+      /** Gets the name of the node that serves the call. Stands for the header of a real answer. */
+      readonly onNode?: (node: string | undefined) => void;
       /** The request, if there is exactly one. */
       readonly body: Uint8Array | undefined;
     }

@@ -162,6 +162,7 @@ class ServerSession implements PacketHandler {
       const error = new RpcError('UNIMPLEMENTED', `${packet.path} is not served here`);
       return this.#reply(packet.stream, error, undefined);
     }
+    packet.onNode?.(route.node);
     const { stream: id, authority, authorization, seenStarts } = packet;
     const context = {
       address: this.#peerAddress,

@@ -88,6 +88,7 @@ const NOTHING: Codec<never> = {
 
 interface PendingStream {
   readonly id: number;
+  readonly expectedNode: string | undefined;
   readonly open: Extract<Packet, { kind: 'open' }>;
   readonly stream: SimulatedStream<unknown, unknown>;
 }
@@ -95,11 +96,14 @@ interface PendingStream {
 class SimulatedChannel implements Channel, PacketHandler {
   readonly address: string;
   seenStarts?: () => string;
+  expectedNode?: () => string | undefined;
   readonly #network: SimulatedNetwork;
   readonly #host: NetworkHost;
   readonly #owner: EventOwner;
   readonly #authorize: ReturnType<Login> | undefined;
   #end: ConnectionEnd | undefined;
+  /** The name of the node at the other end of each connection. */
+  readonly #nodes = new WeakMap<ConnectionEnd, string | undefined>();
   #dialling = false;
   #nextCheckMs = 0;
   /** When the last call began, if the peer has sent nothing since. */
@@ -182,7 +186,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     return this.#start(method.path, method.response, method.request, undefined, events);
   }
 
-  checkAddress(): void {
+  #checkAddress(): void {
     const { addresses, scheduler } = this.#network;
     const end = this.#end;
     if (end === undefined || scheduler.nowMs < this.#nextCheckMs) return;
@@ -209,6 +213,9 @@ class SimulatedChannel implements Channel, PacketHandler {
   onPacket(packet: Packet): void {
     const entry = this.#streams.get(packet.stream);
     if (packet.kind !== 'credit') this.#unansweredSinceMs = undefined;
+    const isDoubtful =
+      entry?.expectedNode !== undefined && entry.expectedNode !== this.#nodes.get(entry.end);
+    if (isDoubtful && packet.kind !== 'credit') this.#checkAddress();
     if (packet.kind === 'message') entry?.stream.onMessage(packet.body);
     else if (packet.kind === 'credit') entry?.stream.onCredit(packet.bytes);
     else if (packet.kind === 'status') {
@@ -267,7 +274,12 @@ class SimulatedChannel implements Channel, PacketHandler {
       body: body?.slice(),
     };
     // The entry does not keep the message types. The stream's own codecs do.
-    const entry = { id, open, stream: stream as SimulatedStream<unknown, unknown> };
+    const entry = {
+      id,
+      open,
+      expectedNode: this.expectedNode?.(),
+      stream: stream as SimulatedStream<unknown, unknown>,
+    };
     if (this.#authorize === undefined) this.#send(entry);
     else {
       // Authorize in a later microtask, because a login opens a stream of its own.
@@ -326,7 +338,7 @@ class SimulatedChannel implements Channel, PacketHandler {
 
   #begin(entry: PendingStream, end: ConnectionEnd): void {
     this.#streams.set(entry.id, { ...entry, end });
-    end.send(entry.open);
+    end.send({ ...entry.open, onNode: (node) => this.#nodes.set(end, node) });
     entry.stream.attach(end);
   }
 
