@@ -365,10 +365,9 @@
   edits:
     - file: replicas/src/cleanup/retention.ts
       right: |-
-        const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
+        log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
       wrong: |-
-        if (isUploaded) hold = keepFrom(highWatermark);
-        const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
+        log.applyRetention(clock.wallMs(), highWatermark, isUploaded ? keepFrom(highWatermark) : hold, limits);
   caughtBy: { scenario: swarm, profile: archive, seed: 3 }
   says: B1|wrong-upload
 

@@ -233,7 +233,7 @@ export class Retention implements BackgroundWork {
     if (settings === undefined) return;
     const isUploaded =
       role !== undefined && hasRemotePart(pointer) && pointer.endOffset <= partition.rewindFloor;
-    let hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
+    const hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
     log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
     if (partition.localLogStartOffset > before) role?.boundsMoved();
