@@ -61,7 +61,7 @@ export const actorKey = (actor: Actor | undefined): string =>
 export interface DeadLetterRight {
   readonly queue: string;
   readonly topic: string;
-  /** Empty: nobody is known, so no rule applies. */
+  /** Empty: nobody is known. Then no rule applies, unless a mirror has imported the setting. */
   readonly user: string;
   /** False: failed jobs stay unfinished. */
   readonly allowed: boolean;

@@ -17,13 +17,15 @@ import {
 import type { CallerFor, LocalAcls } from './broker-services.ts';
 import { callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';
+import { ownTopics } from './living-here.ts';
+import { copiedBy, isPattern, offeredRules, ruleFinding, ruleText } from './offered-rules.ts';
+import type { OfferedRulesDeps } from './offered-rules.ts';
 import { SourceError } from './source/source.ts';
 
 const RULES_PER_CHANGE = 500;
 const USERS_SHOWN_MAX = 200;
 
-export interface AclCopyDeps {
-  readonly image: () => ClusterImage;
+export interface AclCopyDeps extends OfferedRulesDeps {
   readonly acls: LocalAcls;
   readonly callerFor: CallerFor;
 }
@@ -38,11 +40,7 @@ export class AclCopy {
   async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
     const { image, acls } = this.#deps;
     const warnings = await usersAndQuotas(link, image());
-    // A hosted source may lack DescribeAcls, or have kinds of ACLs that Kafka does not.
-    const { rules, code } = await readRules(link).catch((error: unknown) => {
-      if (!(error instanceof ApiError)) throw error;
-      return { rules: [], code: error.message };
-    });
+    const { rules, code } = await tryRules(link);
     if (!link.options.acls) {
       if (rules.length > 0 || !['NONE', 'SECURITY_DISABLED'].includes(code))
         warnings.push('the source may have ACLs: they are copied only with --acls');
@@ -51,23 +49,46 @@ export class AclCopy {
     if (code !== 'NONE') return { warnings, blockers: [refusal(code)] };
     if (!acls.isEnforced())
       warnings.push('the copied ACLs have no effect until acl.mode is enforce');
-    const { changes, warnings: more } = plan(image(), acls, link, rules, [...topics]);
-    warnings.push(
-      ...more,
-      ...finding(
+    return { warnings: [...warnings, ...(await this.#report(link, rules, topics))], blockers: [] };
+  }
+
+  /** Names the source's rules that would be missing after a promotion. */
+  async preview(link: Link): Promise<string[]> {
+    if (!link.options.acls) return [];
+    const { rules, code } = await tryRules(link);
+    return code === 'NONE' ? this.#report(link, rules, this.#followed(link)) : [refusal(code)];
+  }
+
+  async #report(link: Link, rules: readonly Acl[], topics: Iterable<string>): Promise<string[]> {
+    const { image, acls } = this.#deps;
+    const offer = await offeredRules(this.#deps, link, rules);
+    const { changes, warnings, unselected } = plan(image(), acls, link, offer.rules, [...topics]);
+    const isOfCluster = ({ type }: Acl): boolean => type === 'cluster';
+    return [
+      ...warnings,
+      ...offer.warnings,
+      ...ruleFinding(
         "these ACLs will also apply to this cluster's own resources with such names",
-        changes.filter(isPattern).map(ruleText),
+        changes.filter(isPattern),
       ),
-      ...finding(
-        'ACLs on the cluster are not copied',
-        rules.filter(({ type }) => type === 'cluster').map(ruleText),
+      ...ruleFinding('ACLs on the cluster are not copied', rules.filter(isOfCluster)),
+      ...ruleFinding(
+        'these ACLs are not copied, because they concern nothing that the mirror selects',
+        unselected.filter((rule) => !isOfCluster(rule)),
       ),
       ...finding(
         'the members of these principals are not copied',
-        changes.map(({ principal }) => principal).filter((one) => !one.startsWith('User:')),
+        [...copiedBy(image(), link), ...changes]
+          .map(({ principal }) => principal)
+          .filter((one) => !one.startsWith('User:')),
       ),
-    );
-    return { warnings, blockers: [] };
+    ];
+  }
+
+  #followed({ name }: Link): string[] {
+    return topicsOfMirror(this.#deps.image(), name)
+      .filter(followsSource)
+      .map((one) => one.name);
   }
 
   /** Adds and removes copied ACLs so that they match the source. Returns warnings. */
@@ -80,22 +101,14 @@ export class AclCopy {
       );
     const { rules, code } = await readRules(link);
     if (code !== 'NONE') throw new SourceError(refusal(code));
-    const current = (): Plan => {
-      const followed = topicsOfMirror(image(), link.name).filter(followsSource);
-      return plan(
-        image(),
-        acls,
-        link,
-        rules,
-        followed.map(({ name }) => name),
-      );
-    };
+    const offer = await offeredRules(this.#deps, link, rules);
+    const current = (): Plan => plan(image(), acls, link, offer.rules, this.#followed(link));
     const { changes, warnings } = current();
     for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
       await acls.alter(callerOf(link, this.#deps.callerFor), () =>
         current().changes.slice(0, RULES_PER_CHANGE),
       );
-    return warnings;
+    return [...warnings, ...offer.warnings];
   }
 }
 
@@ -108,6 +121,8 @@ interface Plan {
    */
   readonly changes: AccessRule[];
   readonly warnings: string[];
+  /** The source's ACLs that have nothing to do with the mirror, and that this cluster lacks. */
+  readonly unselected: Acl[];
 }
 
 function plan(
@@ -117,15 +132,11 @@ function plan(
   rules: readonly Acl[],
   followed: readonly string[],
 ): Plan {
-  if (followed.length === 0) return { changes: [], warnings: [] };
+  if (followed.length === 0) return { changes: [], warnings: [], unselected: [] };
   const promoted = new Set(
     topicsOfMirror(image, link.name).flatMap((one) => (followsSource(one) ? [] : one.name)),
   );
-  const own = new Set(
-    [...image.topicsByName.values()].flatMap(({ id, name, internal }) =>
-      internal || image.mirroredTopics.get(id)?.mirror === link.name ? [] : name,
-    ),
-  );
+  const own = new Set(ownTopics(image, link.name));
   // The topics whose ACLs are not kept in sync with the source cluster: promoted (no longer
   // mirrored) topics, and this cluster's own. An earlier mirror with the same name may have copied
   // ACLs for the latter.
@@ -148,6 +159,7 @@ function plan(
       ? isLeftAlone(rule)
       : moved.has(rule.principal) && !staying.has(rule.principal);
   const isSelected = (rule: Acl): boolean => {
+    if (rule.type === 'subject') return true;
     if (rule.type !== 'group' && rule.type !== 'transactionalId') return covers(rule, mirrored);
     if (rule.type === 'group' && !isPattern(rule)) return link.selectsGroup(rule.name);
     return (
@@ -173,7 +185,13 @@ function plan(
   });
   const byKey = new Map(wanted.map((rule) => [aclKey(rule), rule]));
   const revoked = copied.filter((rule) => !byKey.has(aclKey(rule)));
-  const missing = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
+  const absent = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
+  // A later user of the same name must not inherit a deleted user's rights.
+  const isOfDeleted = ({ deny, principal }: Acl): boolean =>
+    !deny &&
+    principal.startsWith('User:') &&
+    image.deletedUsers.has(principal.slice('User:'.length));
+  const missing = absent.filter((rule) => !isOfDeleted(rule));
   const kept = revoked
     .filter((rule) => !isFrozen(rule))
     .flatMap((rule) => perTopic(rule, promoted).map((one) => acls.recordOf(one, link.name)))
@@ -195,7 +213,14 @@ function plan(
   );
   return {
     changes: [...kept, ...changes],
+    unselected: rules.filter(
+      (rule) => !isSelected(rule) && !byKey.has(aclKey(rule)) && !image.acls.has(aclKey(rule)),
+    ),
     warnings: [
+      ...ruleFinding(
+        'these ACLs are not copied, because their user was deleted here; if the name means the same user again, grant them here',
+        absent.filter(isOfDeleted),
+      ),
       ...finding(
         "these ACLs would cover this cluster's own topics, so they are copied for each mirrored topic instead",
         narrowed.map(ruleText),
@@ -220,9 +245,6 @@ function plan(
   };
 }
 
-const copiedBy = ({ acls }: ClusterImage, { name }: Link): AccessRule[] =>
-  [...acls.values()].filter(({ mirror }) => mirror === name);
-const isPattern = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
 const overlap = (a: Acl, b: Acl): boolean =>
   a.type === b.type && (coversName(a, b.name) || coversName(b, a.name));
 const granteesOf = (rules: readonly Acl[]): Set<string> =>
@@ -234,10 +256,15 @@ const perTopic = (rule: Acl, topics: ReadonlySet<string>): Acl[] =>
 const covers = (rule: Acl, topics: ReadonlySet<string>): boolean =>
   rule.type === 'topic' &&
   (isPattern(rule) ? topicsOf(rule, topics).length > 0 : topics.has(rule.name));
-const ruleText = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
-  `${principal} may ${deny ? 'not ' : ''}${action} ${type} ${name}${prefixed ? '*' : ''}`;
 const refusal = (code: string): string =>
   `the source does not show its ACLs (${code}): it needs an authorizer, and the mirror's user the right to describe the cluster; or leave out --acls`;
+
+/** A hosted source may lack DescribeAcls, or have kinds of ACLs that Kafka does not. */
+const tryRules = (link: Link): ReturnType<typeof readRules> =>
+  readRules(link).catch((error: unknown) => {
+    if (!(error instanceof ApiError)) throw error;
+    return { rules: [], code: error.message };
+  });
 
 export async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string }> {
   const { errorCode, resources } = await source.call('any', DescribeAclsApi, () => ({

@@ -35,13 +35,13 @@ export interface Access {
   /** Throws an ApiError if the caller lacks the rights for the operation. */
   readonly check: (
     caller: Caller,
-    operation: 'describeMirrors' | 'alterMirrors' | 'alterSettings',
+    operation: 'describeMirrors' | 'alterMirrors' | 'alterSettings' | 'readMaskedState',
     type: 'cluster',
   ) => void;
   readonly allows: (
     caller: Caller,
-    operation: 'fetch' | 'listOffsets' | 'describeGroup',
-    type: 'topic' | 'group',
+    operation: 'fetch' | 'listOffsets' | 'describeGroup' | 'describeRights' | 'readMaskedState',
+    type: 'topic' | 'group' | 'cluster',
     name: string,
   ) => boolean;
   /** Records a change and its outcome in the audit log. Returns `outcome`. */

@@ -130,6 +130,7 @@ export class GroupOffsets {
             'the state of share groups (queues) is not copied',
             listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
           )),
+      ...(await this.#import.compareSettings(link, topics).catch(asWarning)),
       ...finding(
         'these groups also exist here; keep their members here stopped, or they get no offsets from the source',
         found.flatMap(({ group }) => (here.has(group) ? group : [])),

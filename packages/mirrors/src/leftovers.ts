@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   checkpointOf,
@@ -16,7 +17,6 @@ import { timelineOf } from '@relevo/domain/timeline';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsets, SourceGroup } from './group-offsets.ts';
-import { STRANDED_PREFIX } from './handover/stranded-records.ts';
 import type { Link } from './link.ts';
 import { describeAtSource } from './moments/ask-source.ts';
 import { boundsOf, selectedTopics } from './source-topics.ts';

@@ -252,6 +252,7 @@ export async function planPromotion(
   );
   const warnings = reports.flatMap((report) => [...report.problems, ...report.warnings]);
   warnings.push(...(await deps.groupOffsets.check(link, planned)).warnings);
+  warnings.push(...(await deps.aclCopy.preview(link)).filter((one) => !warnings.includes(one)));
   if (isAll) warnings.push(...deletedCopies(deps, link, metadata));
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))

@@ -45,6 +45,7 @@ import type { Backups } from '@relevo/services/core/backups';
 import type { Balancing } from '@relevo/services/core/balancing';
 import type { BrokerSettings } from '@relevo/services/core/broker-settings';
 import { callerFor } from '@relevo/services/core/caller';
+import { ownerMayWrite } from '@relevo/services/core/owners';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
 import type { Moves } from '@relevo/services/core/moves';
@@ -201,7 +202,14 @@ function buildServices(wiring: Wiring): Services {
   const shares = buildShares(wiring, { records });
   const queues = buildQueues(wiring, { relay, coordinators, shares });
   const groups = buildGroups(wiring, { relay, coordinators, transactions, queues });
-  const mirrors = buildMirrors(wiring, { schemas, records, relay, coordinators, transactions });
+  const mirrors = buildMirrors(wiring, {
+    shares,
+    schemas,
+    records,
+    relay,
+    coordinators,
+    transactions,
+  });
   const stateless = buildStateless(wiring, { schemas, records, relay, queues });
   const mqtt = buildMqtt(wiring, { records, relay });
   const inspection = buildInspection(wiring, {
@@ -328,7 +336,11 @@ function buildShares({ config, node }: Wiring, built: Built<'records'>) {
     topicDefaults,
     producerIds,
     readBytes: () => fetchBudget.responses.readBytes,
-    mayWrite: (actor, topic) => !access.refusal(callerFor(actor), 'produce', 'topic', topic),
+    mayWrite: (actor, topic) => {
+      // The audit log and `acl suggest` learn of a user's missing right.
+      if (actor.user !== '') access.refusal(callerFor(actor), 'produce', 'topic', topic);
+      return ownerMayWrite(access, actor, topic);
+    },
   });
 }
 
@@ -393,7 +405,7 @@ function buildGroups(
 
 function buildMirrors(
   { config, node, nodeId, env }: Wiring,
-  built: Built<'schemas' | 'records' | 'relay' | 'coordinators' | 'transactions'>,
+  built: Built<'schemas' | 'records' | 'relay' | 'coordinators' | 'transactions' | 'shares'>,
 ) {
   const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
@@ -415,7 +427,12 @@ function buildMirrors(
     offsets,
     groups,
     securityAdmin,
-    localState: localState({ ...built.records.coordinatorDeps, controller }),
+    localState: localState({
+      ...built.records.coordinatorDeps,
+      controller,
+      access,
+      queues: built.shares.coordinators,
+    }),
     registryGet: node.registryGet,
     sourceLogins: node.sourceLogins,
     awsIdentityHosts: node.settings.configured['mirror.aws.identity.hosts'],

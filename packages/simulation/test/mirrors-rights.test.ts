@@ -9,6 +9,7 @@ const USUAL = ['read topic t', 'describeConfigs topic t', 'describe group g', 'd
 /** docs/failover.md adds these. */
 const STATE_TOPICS = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
 const FOR_MOMENTS = STATE_TOPICS.map((name) => `read topic ${name}`);
+const FOR_ONE_TEAM = 'clusterAction cluster kafka-cluster';
 const FOR_MQTT = ['read topic __relevo_mqtt_sessions', 'read topic __relevo_mqtt_retained'];
 const FOR_SWITCH = 'alterConfigs topic t';
 
@@ -79,6 +80,7 @@ test('the usual rights allow a promotion, and a switch names the right that it l
 test.each([
   ['alone', []],
   ['with the rights for moments', FOR_MOMENTS],
+  ['with --mirror', [FOR_ONE_TEAM]],
 ])('AlterConfigs %s allows a switch, which aborts an open transaction', (_, more) =>
   withRights([...USUAL, FOR_SWITCH, ...more], async (stage) => {
     const end = await stage.openTransaction('t', 'open');
@@ -90,6 +92,16 @@ test.each([
 
 test("Read on the coordinators' topics makes a failover exact", () =>
   withRights([...USUAL, ...FOR_MOMENTS], async (stage) => {
+    stage.separate();
+    expect(await stage.mirrors.failover('old')).toMatchObject([
+      { handover: { moment: { isExact: true } } },
+    ]);
+  }));
+
+test('--mirror makes a failover exact, also for a queue that its user may see only later', () =>
+  withRights([...USUAL.slice(0, -1), FOR_ONE_TEAM], async (stage) => {
+    await stage.source.admin.security.alterAcls({ add: [rule('describe group q')] });
+    await stage.untilMoment();
     stage.separate();
     expect(await stage.mirrors.failover('old')).toMatchObject([
       { handover: { moment: { isExact: true } } },

@@ -64,6 +64,12 @@ export function queueCommand(host: Host): Command {
       'send back at most this many jobs',
       integerBetween(1, Number.MAX_SAFE_INTEGER),
     )
+    .option(
+      '--to <topic>',
+      'also send jobs to this topic, which the queue does not read; may be repeated',
+      collect,
+      [],
+    )
     .option('--dry-run', 'only count the jobs')
     .action(action(host, redrive));
   add('pause <queue...>', 'deliver no more jobs; workers finish those that they have').action(
@@ -180,10 +186,16 @@ async function showJob(
 async function redrive(
   { connect, out, signal }: CommandContext,
   group: string,
-  { topic, max, dryRun = false }: { topic?: string; max?: number; dryRun?: boolean },
+  {
+    topic,
+    to,
+    max,
+    dryRun = false,
+  }: { topic?: string; to: string[]; max?: number; dryRun?: boolean },
 ): Promise<void> {
   const { admin } = await connect();
   const result = await admin.queues.redrive(group, {
+    to,
     dryRun,
     signal,
     ...(topic !== undefined && { deadLetterTopic: topic }),
@@ -194,9 +206,16 @@ async function redrive(
     { group, ...result, dryRun },
     (shown) =>
       `${dryRun ? 'would send' : 'sent'} ${plural(redriven, 'job')} back from ${deadLetterTopic}` +
+      (shown.topics?.length ? ` to ${shown.topics.map((one) => one.topic).join(', ')}` : '') +
       (skipped === 0
         ? ''
-        : `; skipped ${plural(skipped, 'record')} that did not come from ${shown.group}`),
+        : `; skipped ${plural(skipped, 'record')} that did not come from ${shown.group}`) +
+      (shown.withheld ?? [])
+        .map(
+          (one) =>
+            `\nwithheld ${plural(one.count, 'job')} for ${one.topic}, which ${shown.group} does not read: if they are genuine, name that topic with --to`,
+        )
+        .join(''),
   );
 }
 

@@ -78,7 +78,7 @@ export function judgeDeadLetters({ given }: Facts): Finding[] {
     .map((right) =>
       trouble('warn', 'rights', `queue ${right.queue}`, {
         found: `it ${deadLetterText(right)}`,
-        change: right.allowed ? again : `grant that with "relevo acl allow", or ${again}`,
+        change: right.user === '' ? again : `grant that with "relevo acl allow", or ${again}`,
       }),
     );
 }

@@ -28,6 +28,8 @@ export const withQueues = (text: string, queues: readonly DeadLetterRight[]): st
   [text, ...queues.map((one) => `queue ${one.queue} ${deadLetterText(one)}`)].join('\n');
 
 export function deadLetterText({ topic, user, allowed }: DeadLetterRight): string {
+  if (!allowed && user === '')
+    return `keeps its failed jobs unfinished: its dead-letter topic ${topic} comes from a mirror, and nobody here has confirmed it`;
   if (!allowed)
     return `keeps its failed jobs unfinished: ${user} has set its dead-letter topic ${topic}, and may not write to it`;
   return user === ''

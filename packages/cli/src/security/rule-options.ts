@@ -50,6 +50,10 @@ export const withRuleOptions = (command: Command): Command =>
     )
     .option('--mqtt-subscribe <filter>', 'receive these MQTT names', repeated)
     .option('--monitor', 'see the cluster, its metrics, all topics and groups, but no records')
+    .option(
+      '--mirror',
+      "as another cluster's mirror, get the exact state of the groups and topics that it may see",
+    )
     .option('--operate', 'change the cluster, and also users and rights')
     .option(
       '--right <action:type:name>',
@@ -105,7 +109,14 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
     mqttPublish = [],
     mqttSubscribe = [],
   } = options;
-  const { monitor = false, operate = false, right = [], rightPrefix = [], host } = options;
+  const {
+    monitor = false,
+    mirror = false,
+    operate = false,
+    right = [],
+    rightPrefix = [],
+    host,
+  } = options;
   const lists = {
     produce,
     consume,
@@ -120,9 +131,9 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
     mqttSubscribe,
     rights: [...right, ...rightPrefix],
   };
-  if (!monitor && !operate && Object.values(lists).every(({ length }) => length === 0))
+  if (!monitor && !mirror && !operate && Object.values(lists).every(({ length }) => length === 0))
     throw usageError('name a task, for example --produce TOPIC, or --consume TOPIC --group GROUP');
-  return { ...lists, monitor, operate, ...(host !== undefined && { host }) };
+  return { ...lists, monitor, mirror, operate, ...(host !== undefined && { host }) };
 }
 
 export type Who = { readonly user: string } | { readonly role: string };

@@ -94,6 +94,8 @@ export type PeekedJob = JobStatus & ConsumedRecord<DefaultData, DefaultData>;
 export interface QueueRedrive extends AdminCallOptions {
   /** Default: the dead-letter topic of the queue. */
   readonly deadLetterTopic?: string;
+  /** Where ACLs are enforced, jobs go back only to topics that the queue reads, and to these. Default: none. */
+  readonly to?: readonly string[];
   /** The most jobs to send back. Default: all. */
   readonly limit?: number;
   /** Only counts the jobs. Default: false. */
@@ -105,4 +107,8 @@ export interface RedrivenJobs {
   readonly redriven: number;
   /** Records that are not dead letters of this queue. */
   readonly skipped: number;
+  /** Where the jobs went. */
+  readonly topics?: readonly { readonly topic: string; readonly count: number }[];
+  /** The dead letters that keep waiting, because the queue does not read their topic. Missing: none. */
+  readonly withheld?: readonly { readonly topic: string; readonly count: number }[];
 }

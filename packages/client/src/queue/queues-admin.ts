@@ -1,8 +1,11 @@
 /** `admin.queues`: calls for operators of queues, and for producers who follow their jobs. Any broker answers. */
+import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
+import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
+import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { checkCall, checkConfig, configMap } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError } from '../errors.ts';
@@ -210,18 +213,40 @@ export class QueuesAdmin {
       deadLetterTopic: given,
       limit = Number.MAX_SAFE_INTEGER,
       dryRun = false,
+      to = [],
       ...options
     } = wanted;
     checkCall('call of queues.redrive', options);
     wholeWithin('limit', limit, 1, Number.MAX_SAFE_INTEGER);
     flag('dryRun', dryRun);
+    for (const name of list('to', to)) text('a topic', name);
     const queue = await this.describe(group, options);
     const topic = given ?? queue.deadLetterTopic;
     if (topic === undefined) {
       const message = `queue "${group}" has no dead-letter topic; if it had one before, name that topic`;
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
-    return redrive({ group, topic, limit, dryRun, options }, this.#deps);
+    const allowed = [...queue.partitions.map((one) => one.topic), ...to];
+    const targets = new RedriveTargets((await this.#enforcesAcls(options)) ? allowed : 'all');
+    return redrive({ group, topic, targets, limit, dryRun, options }, this.#deps);
+  }
+
+  async #enforcesAcls(options: AdminCallOptions): Promise<boolean> {
+    const what = 'asking whether ACLs are enforced';
+    try {
+      const { mode } = await this.#call(
+        SecurityService.checkRights,
+        checkRightsRequest({}),
+        what,
+        options,
+      );
+      return mode === 'enforce';
+    } catch (error) {
+      // Brokers from before ACLs do not know the call.
+      const cause = error instanceof RelevoError && error.cause;
+      if (cause instanceof RpcError && cause.status === 'UNIMPLEMENTED') return false;
+      throw error;
+    }
   }
 }
 

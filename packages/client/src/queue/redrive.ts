@@ -5,6 +5,7 @@
  */
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
+import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { readRange } from './job-records.ts';
 import type { RawRecord, RecordsDeps } from './job-records.ts';
@@ -20,6 +21,7 @@ export interface RedriveTask {
   readonly group: string;
   /** The dead-letter topic. */
   readonly topic: string;
+  readonly targets: RedriveTargets;
   readonly limit: number;
   readonly dryRun: boolean;
   readonly options: AdminCallOptions;
@@ -28,8 +30,10 @@ export interface RedriveTask {
 interface Step {
   readonly jobs: readonly NewJob[];
   readonly skipped: number;
-  /** The offset after these records. */
+  /** The offset after these records, or that of the first withheld letter. */
   readonly offset: number;
+  /** The offsets of the jobs that come after a withheld letter. */
+  readonly later: readonly number[];
 }
 
 /** Continues at the committed positions. */
@@ -49,14 +53,15 @@ export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<Red
       const { offset } = position;
       if (offset >= until || total.redriven === limit) continue;
       const letters = readRange(deps, { topic, partition, offset, until }, reading);
-      for await (const step of stepsOf(letters, task.group, position, limit - total.redriven)) {
+      for await (const step of stepsOf(letters, task, position, limit - total.redriven)) {
         position.settleBefore(step.offset);
+        position.settleOffsets(step.later);
         if (!dryRun) await writer.write(step.jobs, { topic, partition, ...position.toCommit() });
         total.redriven += step.jobs.length;
         total.skipped += step.skipped;
       }
     }
-    return total;
+    return { ...total, ...task.targets.counts };
   } finally {
     await writer.close();
   }
@@ -64,15 +69,22 @@ export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<Red
 
 async function* stepsOf(
   letters: AsyncIterable<readonly RawRecord[]>,
-  group: string,
+  { group, targets }: RedriveTask,
   position: RedrivePosition,
   limit: number,
 ): AsyncGenerator<Step, void, undefined> {
-  let step = { jobs: new Array<NewJob>(), skipped: 0, offset: -1, bytes: 0 };
+  let step = {
+    jobs: new Array<NewJob>(),
+    later: new Array<number>(),
+    skipped: 0,
+    offset: -1,
+    bytes: 0,
+  };
   let left = limit;
+  let firstWithheld: number | undefined;
   for await (const batch of letters) {
     for (const { offset, key, value, headers } of batch) {
-      step.offset = offset + 1;
+      step.offset = firstWithheld ?? offset + 1;
       const letter = deadLetterIn({
         headers: headers.map(([name, bytes]) => ({ key: name, value: bytes ?? undefined })),
       });
@@ -81,6 +93,11 @@ async function* stepsOf(
         continue;
       }
       if (position.isSettled(offset, letter)) continue;
+      if (!targets.admit(letter)) {
+        step.offset = firstWithheld ??= offset;
+        continue;
+      }
+      if (firstWithheld !== undefined) step.later.push(offset);
       const own = letter.headers.map((header) => [header.key, header.value ?? null] as const);
       step.jobs.push({
         topic: letter.topic,
@@ -93,7 +110,7 @@ async function* stepsOf(
       if (--left > 0 && step.jobs.length < STEP_JOBS && step.bytes < STEP_BYTES) continue;
       yield step;
       if (left === 0) return;
-      step = { jobs: [], skipped: 0, offset: -1, bytes: 0 };
+      step = { jobs: [], later: [], skipped: 0, offset: -1, bytes: 0 };
     }
   }
   if (step.offset >= 0) yield step;

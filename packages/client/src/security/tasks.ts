@@ -40,6 +40,8 @@ export interface Tasks {
   readonly mqttSubscribe?: Names;
   /** Sees the cluster, its metrics, and all topics, groups and transactions, but no records. */
   readonly monitor?: boolean;
+  /** Is the login of another cluster's mirror, and gets the exact state of the groups that it may describe, in the topics that it may read. */
+  readonly mirror?: boolean;
   /** Changes the cluster: its settings, brokers and replicas, and also users and rights. */
   readonly operate?: boolean;
   /** Single rights, where a task would give too much. */
@@ -70,6 +72,7 @@ const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[
     ['group', 'describe', 'describeConfigs'],
     ['transactionalId', 'describe'],
   ],
+  mirror: [['cluster', 'clusterAction']],
   operate: [['cluster', 'alter', 'alterConfigs']],
 };
 
@@ -114,7 +117,7 @@ function single(right: RightPattern): NeededRight {
 }
 
 function patternsOf(task: Task, tasks: Tasks): Pick<Acl, 'name' | 'prefixed'>[] {
-  if (task === 'monitor' || task === 'operate')
+  if (task === 'monitor' || task === 'mirror' || task === 'operate')
     return flag(task, tasks[task] ?? false) ? [{ name: '*', prefixed: false }] : [];
   const given = tasks[task] ?? [];
   return (typeof given === 'string' ? [given] : list(task, given)).map((one) => {

@@ -51,12 +51,13 @@ export function contextsWithUse(
 /**
  * Returns the context of a schema id or GUID in a record of `topic`, whose reader expects `subject`.
  * Throws INVALID_CONFIG if it could mean different schemas, because the wrong one may decode the
- * record without an error.
+ * record without an error. The error names only contexts in which the reader `mayRead` the schema.
  */
 export function contextOfRecord(
   image: SchemasState & Topics,
   id: number | string,
   { topic, subject }: Readonly<Record<'topic' | 'subject', string>>,
+  mayRead: (subject: string) => boolean = () => true,
 ): string {
   const named = contextOf(subject) || contextOfTopic(image, topic);
   if (named !== undefined) return named;
@@ -66,7 +67,11 @@ export function contextOfRecord(
   );
   if (found.every(({ digest }) => digest === found[0]?.digest))
     return found.find(({ text }) => text !== '')?.context ?? '';
-  const names = found.map(({ context }) => `"${contextName(context)}"`).join(', ');
+  const isHidden = (context: string): boolean =>
+    !mayRead(context + subject) && !usesOf(image, id, context).some((use) => mayRead(use.subject));
+  const names = found
+    .map(({ context }) => (isHidden(context) ? '(hidden)' : `"${contextName(context)}"`))
+    .join(', ');
   throw new ApiError(
     'INVALID_CONFIG',
     `schema ${id} differs between the contexts ${names}: set ${CONTEXT_SETTING} on topic "${topic}" to the one that its producers use`,

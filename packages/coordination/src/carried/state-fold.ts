@@ -11,23 +11,19 @@ import {
   shareDelayPageRecord,
   shareJobNoteRecord,
   shareSnapshotRecord,
-  shareUpdateRecord,
-  shareWriterRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import { NEVER_MS, decodeOffset } from '../groups/offset-codec.ts';
 import { PendingOffsets } from '../groups/pending-offsets.ts';
 import { unpackRow } from '../mqtt/table.ts';
 import type { CoordinatorRecord, ReplayedAt, Shard } from '../shard.ts';
 import type { SharePartitionId } from '../shares/share-calls.ts';
-import { ShareStates, storedWindow, valueIn } from '../shares/share-states.ts';
+import { ShareStates, WINDOW_TYPES, storedWindow, valueIn } from '../shares/share-states.ts';
 import { TransactionTable } from '../transactions/transaction-table.ts';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from './entries.ts';
 import type { Entry } from './entries.ts';
+import { replayDecision } from './masks.ts';
 import { SelectedRows } from './selected-rows.ts';
 
-const WINDOW_TYPES = [shareSnapshotRecord, shareUpdateRecord, shareWriterRecord].map(
-  ({ type }) => type,
-);
 const REMOVALS_MAX = 100_000;
 
 export type LogReader = Pick<Shard<never, unknown, unknown>, 'replay' | 'replayMarker'>;
@@ -46,6 +42,8 @@ export class StateFold {
   readonly #selectsGroup: (group: string) => boolean;
   readonly #rows = new SelectedRows();
   readonly #transactions = new TransactionTable();
+  /** The committing producers of a masked log, which has no transactional ids. */
+  readonly #decided = new Set<number>();
   readonly #pending: PendingOffsets[] = [];
   /** The committed offsets by the storage name of their topic, and then by partition and group. */
   readonly #offsets = new Map<string, Map<string, OffsetCommitKey & OffsetCommitValue>>();
@@ -61,9 +59,9 @@ export class StateFold {
 
   /** The producers whose commit is decided, but may lack markers. */
   get committing(): number[] {
-    return [...this.#transactions.open.values()].flatMap(({ state, producerId }) =>
-      state === 'PrepareCommit' ? producerId : [],
-    );
+    return [...this.#transactions.open.values()]
+      .flatMap(({ state, producerId }) => (state === 'PrepareCommit' ? producerId : []))
+      .concat([...this.#decided]);
   }
 
   get hasPendingOffsets(): boolean {
@@ -72,7 +70,13 @@ export class StateFold {
 
   /** Returns undefined for a topic whose state is not carried. Call it once for each partition. */
   readerOf(topic: string, shard: number): LogReader | undefined {
-    if (topic === TRANSACTIONS_TOPIC) return this.#transactions;
+    if (topic === TRANSACTIONS_TOPIC)
+      return {
+        replay: (record) => {
+          this.#transactions.replay(record);
+          replayDecision(this.#decided, record);
+        },
+      };
     if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
     if (topic === SESSIONS_TOPIC || topic === RETAINED_TOPIC)
       return { replay: (record) => this.#replayMqtt(record, shard) };

@@ -1,6 +1,7 @@
 /**
  * Makes the sessions that read mirrored topics what the source's are. A session moves as a whole,
- * with the first of its topics. If both clusters have one, that of the later connection counts.
+ * with the first of its topics. If both clusters have one, that of the later connection counts,
+ * unless the one here belongs to another user.
  */
 import { cutsLogs, ofType, splitKey } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
@@ -19,6 +20,7 @@ interface Sessions {
   readonly find: (clientId: string) => WholeSession | undefined;
   /** Returns the records that replace or delete a session, and drop its will. */
   readonly write: (clientId: string, session?: WholeSession) => CoordinatorRecord[];
+  readonly mayReplace: (user: string, session: StoredClient) => boolean;
   readonly userEpoch: (user: string) => number;
 }
 
@@ -39,7 +41,12 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
     const source = { client, progress: progresses.get(id), subscriptions: filters.get(id) ?? [] };
     const read = source.progress?.topics ?? [];
     if (read.length > 0 && !reads(source)) continue;
-    if ((sessions.find(id)?.client.connectedMs ?? 0) > client.connectedMs) {
+    const here = sessions.find(id)?.client;
+    if (here && here.state !== 'ended' && !sessions.mayReplace(client.user, here)) {
+      note('these MQTT client ids belong to other users here, who keep their sessions', id);
+      continue;
+    }
+    if ((here?.connectedMs ?? 0) > client.connectedMs) {
       note('these MQTT clients have connected here since, and keep their session here', id);
       continue;
     }

@@ -201,6 +201,7 @@ export class SessionShard implements Shard<
     yield* this.#outbox.adopt(adoption);
     yield* adoptSessions(adoption, {
       ids: [...this.#clients.rows.keys()],
+      mayReplace: (user, session) => this.#owners.mayReplace(user, session),
       userEpoch: (user) => this.#owners.epochOf(user),
       find: (id) => {
         const client = this.#clients.rows.get(id);

@@ -125,6 +125,8 @@ export type ShareCalls = {
   ];
   /** The share partitions with failed jobs whose dead letters are not written yet. */
   readonly withDeadLetters: [null, readonly SharePartitionId[]];
+  /** The share partition that each store of delayed jobs and notes belongs to. */
+  readonly stores: [null, readonly (SharePartitionId & { readonly storeId: string })[]];
   /** The start offsets in these topics, and in other partitions where the group has ever had a delayed job. */
   readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
 };

@@ -179,6 +179,12 @@ export class ShareShard implements Shard<
       }
       case 'withDeadLetters':
         return { response: this.#states.all().filter(hasDeadLetters).map(idOf) };
+      case 'stores':
+        return {
+          response: this.#states
+            .all()
+            .map((one) => ({ ...idOf(one), storeId: one.writer.storeId })),
+        };
       case 'lowestOffsets':
         return { response: this.#startsIn(new Set(request.topics)) };
     }

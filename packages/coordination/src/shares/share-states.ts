@@ -29,6 +29,13 @@ import { PageTable } from './page-table.ts';
 import type { SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
 import { batchesOf, changedBatches, isArchiving, windowOf } from './state-batches.ts';
 
+/** The types of a share partition's three records. */
+export const WINDOW_TYPES: readonly number[] = [
+  shareSnapshotRecord,
+  shareUpdateRecord,
+  shareWriterRecord,
+].map(({ type }) => type);
+
 const EPOCH_COUNT = 2 ** 31;
 
 interface Parts {

@@ -120,7 +120,20 @@ export const DEAD_LETTER_ROUTES = {
     path: '/v1/topics/{topic}/dead-letters/redrive',
     summary:
       'Send all or some dead letters of a queue or group back to where they came from, each exactly once',
-    ...settling,
+    input: settling.input.extend({
+      to: z
+        .array(name)
+        .max(500)
+        .optional()
+        .describe(
+          'Where ACLs are enforced, letters go back only to topics that the group reads, and to these.',
+        ),
+    }),
+    output: settling.output.extend({
+      withheld: settling.output.shape.topics
+        .optional()
+        .describe('These keep waiting, unless `to` names their topic.'),
+    }),
   },
   discardDeadLetters: {
     method: 'POST',

@@ -7,6 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
 import { matchesError } from '@relevo/client-core/work/redrive-position';
 import type { ErrorFilter } from '@relevo/client-core/work/redrive-position';
+import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { sizeOf } from '@relevo/services/relay/consumed-messages';
 import { copyOf } from '@relevo/services/relay/decoded-batches';
@@ -62,9 +63,13 @@ export class RedriveSteps {
    * selected. The stored offset below which all letters count as handled must not pass it.
    */
   #firstLeft: number | undefined;
+  readonly #targets: RedriveTargets;
+  /** Whether a selected letter keeps waiting, so that the filter must not be stored as handled. */
+  #hasWithheld = false;
 
-  constructor(backlog: Backlog, selection: Selection) {
+  constructor(backlog: Backlog, selection: Selection, targets: RedriveTargets) {
     const { scan, position } = backlog;
+    this.#targets = targets;
     this.#backlog = backlog;
     this.#group = selection.group;
     this.#filter = errorFilterOf(selection);
@@ -96,7 +101,8 @@ export class RedriveSteps {
       if (letter?.group !== this.#group || position.isSettled(offset, letter)) return true;
       const isChosen =
         this.#offsets?.includes(offset) ?? (filter === undefined || matchesError(filter, letter));
-      if (!isChosen) {
+      if (!isChosen || !this.#targets.admit(letter)) {
+        this.#hasWithheld ||= isChosen;
         this.#firstLeft ??= offset;
         return true;
       }
@@ -112,7 +118,11 @@ export class RedriveSteps {
     // Mark the redriven dead letters as handled. If they are few, store their offsets; if many,
     // store the error filter that selected them. An unfinished scan always stores the filter, with
     // the offset where the next request continues.
-    if (filter !== undefined && (taken.length > OFFSET_MARKS_MAX || !this.isDone))
+    if (
+      filter !== undefined &&
+      !this.#hasWithheld &&
+      (taken.length > OFFSET_MARKS_MAX || !this.isDone)
+    )
       position.settleMatching(filter, scan.to);
     else position.settleOffsets(taken);
     position.settleBefore(this.#firstLeft ?? scan.to);

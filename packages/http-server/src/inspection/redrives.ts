@@ -7,6 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
+import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import { METADATA_VERSION, REDRIVE_MARKS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
@@ -21,6 +22,7 @@ import type { Access } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { buildBatch } from '@relevo/services/relay/plain-jobs';
 import { portionsOf } from '@relevo/services/relay/portions';
 import type { PlainRecord } from '@relevo/services/relay/records';
@@ -45,6 +47,8 @@ const TRANSACTION_MS = 30_000;
 
 export interface Redrive extends Selection {
   readonly topic: string;
+  /** Further topics that letters may go to, beside those that the group reads. */
+  readonly to?: readonly string[] | undefined;
   readonly discards?: boolean;
   readonly limit?: number | undefined;
   readonly execute: boolean;
@@ -52,6 +56,7 @@ export interface Redrive extends Selection {
 
 export interface Redriven {
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
+  readonly withheld?: Redriven['topics'];
   readonly isComplete: boolean;
 }
 
@@ -64,6 +69,7 @@ export interface RedrivesDeps extends RetryDeps {
   readonly relay: Relay;
   readonly leaders: Leaders;
   readonly groups: GroupHost;
+  readonly queues: QueueAdmin;
   readonly transactions: Transactions;
   readonly brokerCalls: BrokerCalls;
 }
@@ -189,12 +195,12 @@ export class Redrives {
   ): Promise<Redriven> {
     const { clock, scanner } = this.#deps;
     const backlogs = await this.#backlogs(topic, request);
+    const targets = await withRetries(this.#deps, () => this.#targets(request));
     const untilMs = clock.monotonicMs() + REQUEST_MS;
-    const counts = new Map<string, number>();
     let left = request.limit ?? Infinity;
     let isComplete = true;
     for (const backlog of backlogs) {
-      const steps = new RedriveSteps(backlog, request);
+      const steps = new RedriveSteps(backlog, request, targets);
       while (!steps.isDone && left > 0 && clock.monotonicMs() < untilMs) {
         const { hasMarks } = backlog.position;
         const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
@@ -202,14 +208,23 @@ export class Redrives {
         // Commit no progress for a finished scan that has found no dead letters. Otherwise a
         // request with a mistyped group name would leave a committed offset behind.
         if (step.size > 0 || !steps.isDone || hasMarks) await write?.(step, backlog);
-        for (const [name, { length }] of step) {
-          counts.set(name, (counts.get(name) ?? 0) + length);
-          left -= length;
-        }
+        for (const { length } of step.values()) left -= length;
       }
       isComplete &&= steps.isDone;
     }
-    return { topics: [...counts].map(([name, count]) => ({ topic: name, count })), isComplete };
+    return { ...targets.counts, isComplete };
+  }
+
+  async #targets({ group, discards, to = [] }: Redrive): Promise<RedriveTargets> {
+    const { access, queues, groups } = this.#deps;
+    if (discards === true || access.mode !== 'enforce') return new RedriveTargets('all');
+    if (group === '') return new RedriveTargets(to);
+    const ofQueue = await queues.offsets(CLUSTER, group);
+    const read =
+      ofQueue.length > 0
+        ? ofQueue
+        : await groups.call('fetchOffsets', { ...NO_MEMBER, group, topics: undefined });
+    return new RedriveTargets([...read.map(({ topic }) => topic), ...to]);
   }
 
   async #write(

@@ -46,7 +46,10 @@ export async function planSwitch(
       blockers: [`${NEEDS_RELEVO}: use "relevo mirror promote"`],
     };
   const names = new Set(entries.map(({ name }) => name));
-  const { warnings } = await deps.groupOffsets.check(link, names);
+  const warnings = [
+    ...(await deps.groupOffsets.check(link, names)).warnings,
+    ...(await deps.aclCopy.preview(link)),
+  ];
   const groups = (await deps.groupOffsets.read(link, names)).map(({ group }) => group);
   const metadata = await link.source.metadata();
   const blockers = entries.flatMap((entry) => {

@@ -3,6 +3,7 @@
  * their timelines part.
  */
 import { Semaphore } from '@relevo/base/semaphore';
+import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { TopicTransition } from '@relevo/controller/mirror-changes';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
@@ -23,7 +24,7 @@ import { unlessRefused } from '../source/source.ts';
 import type { SourceMetadata } from '../source/source.ts';
 import { countOffsets, courseOf, warningsOf } from './rejoin-course.ts';
 import { rewindOffsets } from './rewind-offsets.ts';
-import { savedTopicFor, STRANDED_PREFIX } from './stranded-records.ts';
+import { savedTopicFor } from './stranded-records.ts';
 
 const TOPICS_AT_ONCE = 16;
 

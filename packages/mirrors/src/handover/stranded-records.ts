@@ -13,6 +13,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
+import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Cut } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
@@ -30,8 +31,6 @@ import type {
 import { LogCursor } from '../comparison/log-cursor.ts';
 import type { CursorDeps } from '../comparison/log-cursor.ts';
 
-/** It comes first in the name, so that no pattern or ACL for the original topic covers the saved one. */
-export const STRANDED_PREFIX = 'stranded.';
 const OFFSET_HEADER = 'relevo-stranded-offset';
 const TRANSACTION_HEADER = 'relevo-stranded-transaction';
 const NAME_LENGTH_MAX = 200;

@@ -21,11 +21,14 @@ export const NEEDS_RELEVO = 'the source must be a Relevo cluster with metadata.v
 export async function askSource(
   source: Source,
   question: Partial<SourceQuestion>,
+  node: number | 'any' = 'any',
 ): Promise<SourceAnswer | undefined> {
-  const request = { authBytes: SourceQuestionCodec.encode(sourceQuestion(question)) };
+  const request = {
+    authBytes: SourceQuestionCodec.encode(sourceQuestion({ takesMasked: true, ...question })),
+  };
   try {
     const { errorCode, errorMessage, authBytes } = await source.call(
-      'any',
+      node,
       MirrorSourceApi,
       () => request,
     );

@@ -5,8 +5,7 @@
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
 import type { DescribedTopic, SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { finding } from '../copy-support.ts';
 import type { Link } from '../link.ts';
@@ -16,7 +15,6 @@ import { readInexactState, SourceState } from '../state/source-state.ts';
 import type { CarriedState, SourceStateDeps, StateChanges } from '../state/source-state.ts';
 import { askSource } from './ask-source.ts';
 
-const NEEDED_TOPICS: readonly string[] = [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 const FINAL_READS_MAX = 5;
 
 export type MomentReaderDeps = SourceStateDeps &
@@ -113,8 +111,8 @@ const byName = (topics: readonly TopicAtMoment[]): Map<string, TopicAtMoment> =>
 
 const whyInexact = ({ topics, deniedTopics }: SourceAnswer): string[] => [
   ...finding(
-    "a failover would not be one moment, because the mirror's user lacks the right Read on",
-    deniedTopics.filter((name) => NEEDED_TOPICS.includes(name)),
+    "a failover would not be one moment, because the mirror's user has no --mirror, and lacks the right Read on",
+    deniedTopics.filter((name) => MOMENT_TOPICS.includes(name)),
   ),
   ...finding(
     'a failover would not be one moment, because the source itself only mirrors',

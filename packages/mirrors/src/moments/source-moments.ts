@@ -21,11 +21,11 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { isFrozen } from '@relevo/controller/mirror-rules';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/topic-image';
+import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { timelineOf } from '@relevo/domain/timeline';
-import type { PartitionIo } from '@relevo/replicas/partition-io';
 import {
   MomentPeersService as methods,
   sourceAnswer,
@@ -41,35 +41,36 @@ import type {
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
 import { NEEDS_RELEVO } from './ask-source.ts';
+import { MaskedLogs } from './masked-logs.ts';
+import type { MaskedLogsDeps } from './masked-logs.ts';
 
 const STEP_MS = 2_000;
 
-export interface SourceMomentsDeps extends Pick<Ports, 'clock' | 'random'>, DistanceDeps {
+export interface SourceMomentsDeps
+  extends Pick<Ports, 'clock' | 'random'>, DistanceDeps, MaskedLogsDeps {
   readonly nodeId: BrokerId;
-  readonly image: () => ClusterImage;
-  readonly access: Access;
   readonly admin: ImageWaits;
   readonly freshness: MetadataFreshness;
   readonly brokerCalls: BrokerCalls;
-  readonly partitions: PartitionIo;
-  readonly localState: { readonly flush: () => Promise<void> };
   /** Has the coordinators abort the open transactions of these producers. */
   readonly abortTransactions: (producerIds: readonly number[]) => Promise<void>;
 }
 
 type Allows = (
   operation: Parameters<Access['allows']>[1],
-  type: 'topic' | 'group',
+  type: 'topic' | 'group' | 'cluster',
   name: string,
 ) => boolean;
 
 export class SourceMoments {
   readonly #deps: SourceMomentsDeps;
+  readonly #masked: MaskedLogs;
   /** The moments that hold this broker's high watermarks, each with the function that releases them. */
   readonly #holds = new Map<string, () => void>();
 
   constructor(deps: SourceMomentsDeps) {
     this.#deps = deps;
+    this.#masked = new MaskedLogs(deps);
   }
 
   routes(): Route[] {
@@ -86,8 +87,18 @@ export class SourceMoments {
     ];
   }
 
-  answer(caller: Caller, question: wire.SourceQuestion): Promise<wire.SourceAnswer> {
-    return this.#answer(question, (...right) => this.#deps.access.allows(caller, ...right));
+  async answer(caller: Caller, question: wire.SourceQuestion): Promise<wire.SourceAnswer> {
+    const allows: Allows = (...right) => this.#deps.access.allows(caller, ...right);
+    const answer =
+      question.positions.length > 0
+        ? sourceAnswer({ reads: await this.#masked.read(caller, question.positions) })
+        : await this.#answer(question, allows);
+    const isMasked = answer.reads.length + answer.maskedTopics.length > 0;
+    const hasRules = question.wantsRules && allows('describeRights', 'cluster', '');
+    const rules = (hasRules ? [...this.#deps.image().acls.values()] : []).filter(
+      ({ type }) => type === 'subject' || type === 'mqttTopic',
+    );
+    return { ...answer, hasRules, rules, maskId: isMasked ? this.#masked.maskId(caller) : '' };
   }
 
   /** Finds a moment for this cluster's own use, with all that its coordinators have accepted. */
@@ -107,14 +118,18 @@ export class SourceMoments {
     if (!question.wantsMoment || topics.length === 0)
       return sourceAnswer({ lastClaim, topics: topics.map((one) => described(image, one)) });
 
-    const mayRead = (name: string): boolean => allows('fetch', 'topic', name);
+    const mayMask = question.takesMasked && allows('readMaskedState', 'cluster', '');
+    const maskedTopics = MOMENT_TOPICS.filter((name) => mayMask && !allows('fetch', 'topic', name));
+    const mayRead = (name: string): boolean =>
+      maskedTopics.includes(name) || allows('fetch', 'topic', name);
     const allState = stateTopicsOf(image);
     const state = allState.filter(({ name }) => mayRead(name));
     const timeMs = clock.wallMs();
     // Only a caller who can use an exact moment may delay the acknowledgements of others.
     const options = { isFinal: question.isFinal, holds: mayRead(GROUPS_TOPIC) };
     const marks = await this.#find(image, [...topics, ...state], options);
-    return {
+    return sourceAnswer({
+      maskedTopics,
       lastClaim,
       timeMs,
       topics: topics.map((one) => described(image, one, marks.get(one.id))),
@@ -129,7 +144,7 @@ export class SourceMoments {
           settings,
           deadLetterOwner: image.deadLetterOwners.get(group)?.user ?? '',
         })),
-    };
+    });
   }
 
   /** Returns the offsets of each topic's partitions, in their order. */
@@ -257,6 +272,7 @@ function described(
     promotedMs: image.mirroredTopics.get(id)?.cut?.timeMs ?? -1,
     isMirrored: readOnlyTopic(image, id) !== undefined,
     isFrozen: isFrozen(image, id),
+    leaders: topic.partitions.map(({ leader }) => leader),
     starts: marks.map(({ logStart }) => logStart),
     stables: marks.map(({ lastStable }) => lastStable),
     ends: marks.map(({ highWatermark }) => highWatermark),

@@ -8,6 +8,7 @@ import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { unpackEntry } from '@relevo/coordination/carried/entries';
 import type { AdoptedTopic, Adoption, Entry } from '@relevo/coordination/carried/entries';
 import { packRow } from '@relevo/coordination/mqtt/table';
+import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
 import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
@@ -33,6 +34,12 @@ export interface LocalState {
     adoption: Adoption,
     check: () => void,
   ) => Promise<void>;
+  /** The stores of a share coordinator of this broker. */
+  readonly stores: (partition: number) => Promise<ShareCalls['stores'][1]>;
+  /** The ids of the topics in which a queue has state. */
+  readonly topicsOfQueue: (group: string) => Promise<readonly string[]>;
+  /** Whether a queue with these settings of the source would lack the right to write dead letters. */
+  readonly wouldWait: (settings: Entry<'settings'>) => boolean;
   /** Replaces the settings of a queue. */
   readonly configure: (settings: Entry<'settings'>, check: () => void) => Promise<void>;
   /** Repeats `call` while it fails as during a failover, for a few seconds. */

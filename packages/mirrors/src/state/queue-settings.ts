@@ -1,25 +1,33 @@
 /**
  * Carries over the settings of queues. A queue gets the source's with the first of its topics that
  * is promoted. One that has read none gets them with the mirror's first part, unless it has some here.
+ * A queue that lives here keeps its own.
  */
 import { ApiError } from '@relevo/base/errors';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { MOVED_QUEUES, ofType } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
+import type { Link } from '../link.ts';
+import { keepsSettings } from '../living-here.ts';
+import { askSource } from '../moments/ask-source.ts';
 import { checkScope } from './adoptions.ts';
 import type { AdoptionsDeps } from './adoptions.ts';
+import { settingsEntries } from './inexact-state.ts';
 
+const WAITING =
+  'these queues keep their failed jobs unfinished, until a user who may configure them and write to their dead-letter topic sets errors.deadletterqueue.topic.name here';
 const KEPT = "these queues keep their settings here, which differ from the source's";
 
 /** `queues` are those of the scope. Takes the coordinators' findings, and returns those for the operator. */
 export async function carrySettings(
-  { image, localState }: AdoptionsDeps,
+  deps: AdoptionsDeps,
   scope: StateScope,
   all: readonly Entry[],
   queues: readonly Entry<'queue'>[],
   found: readonly StateFinding[],
 ): Promise<StateFinding[]> {
+  const { image, localState } = deps;
   const findings = found.filter(({ text }) => text !== MOVED_QUEUES);
   const moved = new Set(
     found.flatMap(({ text, subject }) => (text === MOVED_QUEUES ? subject : [])),
@@ -34,15 +42,13 @@ export async function carrySettings(
     if (!entries.has(group) && image().groupSettings.has(group))
       findings.push({ text: KEPT, subject: group });
   const carry = async (entry: Entry<'settings'>): Promise<void> => {
-    const { group, settings } = entry;
-    const here = image().groupSettings.get(group);
-    if (moving.has(group) ? !moved.has(group) : isFirstPart && here === undefined)
-      await localState.configure(entry, () => checkScope(image(), scope));
-    else if (
-      here?.size !== settings.length ||
-      settings.some(([name, value]) => here.get(name) !== value)
-    )
-      findings.push({ text: KEPT, subject: group });
+    const { group } = entry;
+    const isDue = moving.has(group)
+      ? !moved.has(group)
+      : isFirstPart && !image().groupSettings.has(group);
+    const isKept = !isDue || (await keepsSettings(deps, scope.mirror, entry));
+    findings.push(...findingsOn(deps, entry, isKept));
+    if (!isKept) await localState.configure(entry, () => checkScope(image(), scope));
   };
   const due = [...entries.values()].filter(({ group }) => moving.has(group) || !reading.has(group));
   await Promise.all(
@@ -55,6 +61,33 @@ export async function carrySettings(
     ),
   );
   return findings;
+}
+
+/** Tells before a promotion which of the source's settings would not take effect. */
+export async function previewSettings(
+  deps: AdoptionsDeps,
+  link: Link,
+  topics: ReadonlySet<string>,
+): Promise<StateFinding[]> {
+  const answer = await askSource(link.source, { topics: [...topics], wantsMoment: true });
+  const entries = answer ? ofType([...settingsEntries(link, answer).values()], 'settings') : [];
+  const findings = entries.map(async (entry) =>
+    findingsOn(deps, entry, await keepsSettings(deps, link.name, entry)),
+  );
+  return (await Promise.all(findings)).flat();
+}
+
+function findingsOn(
+  { image, localState }: AdoptionsDeps,
+  entry: Entry<'settings'>,
+  isKept: boolean,
+): StateFinding[] {
+  const { group: subject, settings } = entry;
+  const here = image().groupSettings.get(subject);
+  const differs =
+    here?.size !== settings.length || settings.some(([name, value]) => here.get(name) !== value);
+  if (isKept && differs) return [{ text: KEPT, subject }];
+  return localState.wouldWait(entry) ? [{ text: WAITING, subject }] : [];
 }
 
 const groupsOf = (queues: readonly Entry<'queue'>[]): Set<string> =>

@@ -11,6 +11,7 @@ import type { GroupOffsets } from '../group-offsets.ts';
 import type { Link } from '../link.ts';
 import { gapsOf } from './gaps.ts';
 import { settingsEntries } from './inexact-state.ts';
+import { maskedSource } from './masked-source.ts';
 import { ITEMS_PER_TURN, StateLogs } from './state-logs.ts';
 import type { StateLogsDeps } from './state-logs.ts';
 
@@ -41,6 +42,7 @@ export class SourceState {
   readonly #link: Link;
   readonly #deps: SourceStateDeps;
   #logs: StateLogs | undefined;
+  #maskId = '';
   /** The fold that `state` comes from. */
   #fold: StateFold | undefined;
 
@@ -52,8 +54,13 @@ export class SourceState {
   /** Reads on to the moment. Calls must not overlap. After a rejection, `state` is unchanged. */
   async advance(moment: SourceAnswer): Promise<StateStep> {
     const [link, deps] = [this.#link, this.#deps];
-    if (this.#logs?.leadsTo(moment) !== true)
-      this.#logs = new StateLogs(link.source, new StateFold(link.selectsGroup), deps);
+    if (this.#logs?.leadsTo(moment) !== true || this.#maskId !== moment.maskId)
+      this.#logs = new StateLogs(
+        maskedSource(link.source, moment),
+        new StateFold(link.selectsGroup),
+        deps,
+      );
+    this.#maskId = moment.maskId;
     const { fold } = this.#logs;
     const isExact = await this.#logs.readTo(moment);
     if (isExact) fold.finishCommits();

@@ -21,7 +21,7 @@ import type { Link } from '../link.ts';
 import { sendEntries } from './adoptions.ts';
 import type { AdoptionsDeps } from './adoptions.ts';
 import { sourceKeyOf } from './inexact-state.ts';
-import { carrySettings } from './queue-settings.ts';
+import { carrySettings, previewSettings } from './queue-settings.ts';
 import { ITEMS_PER_TURN } from './state-logs.ts';
 
 /** The notes are stored in the metadata, with each topic. */
@@ -103,6 +103,13 @@ export class StateImport {
     queues: readonly Entry<'queue'>[],
   ): Promise<string[]> {
     return this.#whileMirroring(link, topics, SHARE_STATE_TOPIC, queues);
+  }
+
+  /** Warns of the queues whose settings at the source would not take effect here. */
+  async compareSettings(link: Link, topics: ReadonlySet<string>): Promise<string[]> {
+    return hasTimelines(this.#deps.image())
+      ? notesOf(await previewSettings(this.#deps, link, topics))
+      : [];
   }
 
   /** Takes all offsets of the source, and warns of groups that have further copied ones here. */

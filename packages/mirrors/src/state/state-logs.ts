@@ -70,7 +70,7 @@ export class StateLogs {
   }
 
   /** Returns whether the fold is then exactly the state at the moment. */
-  async readTo({ stateTopics }: SourceAnswer): Promise<boolean> {
+  async readTo({ stateTopics, maskedTopics }: SourceAnswer): Promise<boolean> {
     const currentMs = this.#deps.clock.monotonicMs();
     for (const { name: topic, id: topicId, starts, ends } of stateTopics) {
       for (const [partition, end] of ends.entries()) {
@@ -84,10 +84,17 @@ export class StateLogs {
     }
     const tails = [...this.#tails.values()];
     if (tails.some(isBehind)) {
-      const { topics } = await this.#source.metadata(stateTopics.map(({ name }) => name));
+      // Only brokers that can mask name the leaders themselves.
+      const metadata =
+        maskedTopics.length > 0
+          ? undefined
+          : await this.#source.metadata(stateTopics.map(({ name }) => name));
       const led = groupBy(
         tails,
-        (one) => topics.get(one.topic)?.partitions[one.partition]?.leader ?? -1,
+        ({ topic, partition }) =>
+          metadata?.topics.get(topic)?.partitions[partition]?.leader ??
+          stateTopics.find(({ name }) => name === topic)?.leaders[partition] ??
+          -1,
       );
       // No read may still be running when the next step begins.
       for (const outcome of await Promise.allSettled(led.map((one) => this.#read(...one))))

@@ -26,11 +26,11 @@ import type { Caller } from '@relevo/services/core/caller';
 import { checkCount, distinct } from '@relevo/services/core/request-limits';
 import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
 import type { ShareIo, ShareStart } from '../shares/share-io.ts';
+import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
   authorizeDeadLetters,
   checkNotOwnTopic,
   checkReadable,
-  deadLetterOwner,
   deadLetterTopicIn,
   whyUnreadable,
 } from './queue-checks.ts';

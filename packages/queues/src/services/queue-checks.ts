@@ -4,13 +4,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { Actor } from '@relevo/base/rights';
 import { DEAD_LETTER_SETTING } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import type { Refusal } from '@relevo/replicas/partition-io';
 import { existingTopic, type Access, type Known } from '@relevo/services/core/access';
-import { actorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 
 /** Throws an ApiError unless a share group can read the partition. Returns the topic's id. */
@@ -59,14 +57,6 @@ export function authorizeDeadLetters(
   const topic = deadLetterTopicIn(settings);
   if (topic !== '') access.check(caller, 'produce', 'topic', topic);
 }
-
-/**
- * Returns the identity whose ACLs will be checked when dead letters are written. An anonymous
- * caller is recorded only while ACLs are enforced. Otherwise, turning ACLs on later would deny
- * those writes, and stop the share groups that were set up before.
- */
-export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefined =>
-  caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 
 /**
  * Throws if the dead-letter topic in `settings` is among the `topics` that the share group reads,

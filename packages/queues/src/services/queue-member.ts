@@ -5,11 +5,11 @@
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { retrying } from '@relevo/node/coordinators/retries';
+import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
   authorizeDeadLetters,
   checkNotOwnTopic,
   checkReadable,
-  deadLetterOwner,
   deadLetterTopicIn,
 } from './queue-checks.ts';
 import type { QueueCall, WorkerDeps } from './queue-stream.ts';

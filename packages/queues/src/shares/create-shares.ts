@@ -49,7 +49,11 @@ type CreateSharesDeps = CreateGroupsDeps &
 export function createShares(
   config: NodeConfig,
   nodeDeps: CreateSharesDeps,
-): { readonly shares: ShareIo; readonly component: Component } {
+): {
+  readonly shares: ShareIo;
+  readonly coordinators: ShareDeps['coordinators'];
+  readonly component: Component;
+} {
   const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
   const defaults = shareDefaultsOf(config);
   const deps: ShareDeps = {
@@ -94,7 +98,7 @@ export function createShares(
       coordinators.stop();
     },
   };
-  return { shares, component };
+  return { shares, coordinators, component };
 }
 
 function createCoordinators(

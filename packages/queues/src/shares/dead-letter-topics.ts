@@ -63,7 +63,10 @@ export class DeadLetterTopics {
   checkRight(group: string, name: string): void {
     const owner = this.#image().deadLetterOwners.get(group);
     if (owner === undefined || this.#mayWrite(owner, name)) return;
-    const message = `user "${owner.user}" has set the dead-letter topic "${name}", and may no longer write to it: grant that right, or set the topic as another user`;
+    const message =
+      owner.user === ''
+        ? `the dead-letter topic "${name}" comes from a mirror, and waits until a user who may configure the queue and write there sets it again`
+        : `user "${owner.user}" has set the dead-letter topic "${name}", and may no longer write to it: grant that right, or set the topic as another user`;
     throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
   }
 

@@ -1,23 +1,32 @@
 /** Gives mirrors access to the coordinators of this broker, and to the settings of queues. */
 import { defined } from '@relevo/base/assert';
+import type { Actor } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
+import { shareSettingsOf } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { Entry } from '@relevo/coordination/carried/entries';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import type { InternalTopics, TopicCoordinators } from '@relevo/node/coordinators/internal-topics';
 import { retrying } from '@relevo/node/coordinators/retries';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
+import type { ShareDeps } from '@relevo/queues/shares/share-deps';
+import type { Access } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import { importedOwner, ownerMayWrite } from '@relevo/services/core/owners';
+import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
 
 const RETRY_TIMEOUT_MS = 5_000;
 
 interface Deps extends RetryDeps {
   readonly image: () => ClusterImage;
+  readonly access: Access;
+  readonly queues: ShareDeps['coordinators'];
   readonly internalTopics: InternalTopics;
   readonly controller: ControllerAdminClient;
 }
 
 export function localState(deps: Deps): CreateMirrorsDeps['localState'] {
-  const { image, clock, controller } = deps;
+  const { image, clock, controller, access, queues } = deps;
   const { coordinators } = deps.internalTopics;
   const of = (topic: string): TopicCoordinators =>
     defined(coordinators.get(topic), `the coordinators of ${topic}`);
@@ -33,19 +42,41 @@ export function localState(deps: Deps): CreateMirrorsDeps['localState'] {
       )),
     create: async (topic) => void (await retry(() => of(topic).create())),
     adopt: (topic, partition, adoption, check) => of(topic).host.adopt(partition, adoption, check),
-    async configure({ group, settings, owner: user }, check) {
+    stores: (partition) => queues.callShard(partition, 'stores', null),
+    topicsOfQueue: async (group) =>
+      queues.topic === undefined
+        ? []
+        : (await retry(() => queues.call(group, 'describe', { group }))).map(
+            ({ topicId }) => topicId,
+          ),
+    wouldWait(entry) {
+      const [owner, topic] = [ownerOf(deps, entry), deadLetterTopicIn(new Map(entry.settings))];
+      return topic !== '' && owner !== undefined && !ownerMayWrite(access, owner, topic);
+    },
+    async configure(entry, check) {
+      const { group, settings } = entry;
       const set = new Map(settings);
       const unset = [...(image().groupSettings.get(group)?.keys() ?? [])].filter(
         (name) => !set.has(name),
       );
-      // The source cannot vouch for roles here, so a new owner has only the rights of its name.
-      const known = image().deadLetterOwners.get(group);
-      const owner =
-        user === '' || known?.user === user ? known : { user, roles: [], isAdmin: false, host: '' };
+      const owner = ownerOf(deps, entry);
       const change = { group, set, unset, onlyIfUnset: false, owner };
       check();
       if (decideAlterGroupConfig(image(), change).records.length > 0)
         await controller.for({}).alterGroupConfig(change);
     },
   };
+}
+
+/** A site that gets its queue back keeps the owner that it knows, unless another user has taken over. */
+function ownerOf(
+  { image, access }: Deps,
+  { group, settings, owner: user }: Entry<'settings'>,
+): Actor | undefined {
+  const known = image().deadLetterOwners.get(group);
+  const isSame =
+    user === ''
+      ? shareSettingsOf(image(), group).deadLetterTopic === deadLetterTopicIn(new Map(settings))
+      : known?.user === user;
+  return isSame ? known : importedOwner(access, group, user);
 }

@@ -41,6 +41,7 @@ import {
 import type { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { existingTopic, refusalOf } from './access.ts';
 import type { Access } from './access.ts';
+import { checkContextChoice } from './schema-rights.ts';
 import type { Caller } from './caller.ts';
 import { describeNode } from './node-description.ts';
 import type { NodeDescription, NodeState } from './node-description.ts';
@@ -160,10 +161,19 @@ export class Admin {
     access.check(caller, 'createTopic', 'topic', name);
   }
 
+  /** Throws unless the caller may take this topic from its owner: purge, erase or rename it. */
+  checkDeletes(caller: Caller, name: string): void {
+    const { access } = this.#deps;
+    checkNameLength(name);
+    if (access.holdsOnCluster(caller, 'deleteTopic')) return;
+    access.check(caller, 'deleteTopic', 'topic', name);
+  }
+
   async createTopic(caller: Caller, topic: NewTopic): Promise<CreatedTopic> {
     const { access, controller, random, defaults } = this.#deps;
     this.checkCreates(caller, topic.name);
     checkCount('settings', topic.config.size, SETTINGS_MAX);
+    checkContextChoice(this.#deps, caller, topic.name, topic.config);
     const assignment = checkedAssignment(topic.assignment);
     const count = access.beginMutation(caller);
     // The id is drawn once, so that a retry at another controller creates the same topic.
@@ -283,6 +293,7 @@ export class Admin {
     const values = typeof wanted === 'function' ? wanted(await this.#settingsOf(topic)) : wanted;
     const change = { topic, ...values };
     checkCount('settings', change.set.size + change.unset.length, SETTINGS_MAX);
+    checkContextChoice(this.#deps, caller, topic, change.set);
     if (!validateOnly) {
       await this.#deps.access.audited(
         caller,

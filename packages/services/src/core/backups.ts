@@ -130,13 +130,13 @@ export class Backups {
    * may purge it may learn where its records remain.
    */
   async topicPoints(caller: Caller, topic: string): AnswerOf<'listTopicPoints'> {
-    this.#checkDeletes(caller, topic);
+    this.#deps.admin.checkDeletes(caller, topic);
     return this.#controller.listTopicPoints({ topic });
   }
 
   async eraseTopic(caller: Caller, topic: string): AnswerOf<'eraseTopic'> {
     const { access, settings } = this.#deps;
-    this.#checkDeletes(caller, topic);
+    this.#deps.admin.checkDeletes(caller, topic);
     access.check(caller, 'alterBackups', 'cluster');
     checkDeletionEnabled(settings.current);
     return access.audited(
@@ -181,12 +181,5 @@ export class Backups {
       request,
       this.#controller.releaseFolder(request),
     );
-  }
-
-  #checkDeletes(caller: Caller, topic: string): void {
-    const { access } = this.#deps;
-    checkNameLength(topic);
-    if (!access.holdsOnCluster(caller, 'deleteTopic'))
-      access.check(caller, 'deleteTopic', 'topic', topic);
   }
 }

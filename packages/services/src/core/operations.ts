@@ -26,7 +26,8 @@ export const OPERATIONS = {
   // Either right is enough: the one on the cluster, or the one on the topic.
   createTopic: { cluster: 'create', topic: 'create' },
   deleteTopic: { cluster: 'delete', topic: 'delete' },
-  // This right is needed on the topic's old name. The new name needs `createTopic`.
+  // This right is needed on the topic's old name. The new name needs `createTopic`. An undo under
+  // another name also needs `deleteTopic` on the old one.
   restoreTopic: { topic: 'read' },
   createPartitions: { topic: 'alter' },
 
@@ -55,6 +56,8 @@ export const OPERATIONS = {
   alterBackups: { cluster: 'alter' },
   describeMirrors: { cluster: 'describe' },
   alterMirrors: { cluster: 'alter' },
+  // At a source: the coordinators' logs, with all masked that the caller may not see.
+  readMaskedState: { cluster: 'clusterAction' },
 
   // Users, rights and quotas
   describeRights: { cluster: 'describe' },

@@ -10,6 +10,7 @@ import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Admin, AdminDeps } from './admin.ts';
 import type { Caller } from './caller.ts';
+import { checkContextChoice } from './schema-rights.ts';
 
 export interface TopicUndoDeps extends Pick<AdminDeps, 'access' | 'controller' | 'image'> {
   readonly admin: Admin;
@@ -69,18 +70,20 @@ export class TopicUndo {
     checkNameLength(name);
     access.check(caller, 'restoreTopic', 'topic', name);
     admin.checkCreates(caller, newName);
+    if (newName !== name) admin.checkDeletes(caller, name);
     await freshness.untilCurrent();
     const live = image().topicsByName.get(newName);
     // The topic is restored already: this is a retry by a caller that missed the first answer.
     if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
       return { topic: newName, topicId: live.id, partitions: live.partitions.length };
-    const [{ id: topicId, deletion, partitions }, ...others] = this.#find(wanted);
+    const [{ id: topicId, deletion, partitions, config }, ...others] = this.#find(wanted);
     // If several deleted topics had this name, the caller must choose. The latest is no safe
     // default: it is often an empty topic that a client's request has auto-created.
     if (others.length > 0) {
       const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
       throw new ApiError('INVALID_REQUEST', message);
     }
+    if (newName !== name) checkContextChoice(this.#deps, caller, newName, config);
     const count = access.beginMutation(caller);
     const restoring = controller
       .for(caller)
@@ -92,11 +95,9 @@ export class TopicUndo {
   }
 
   async purge(caller: Caller, wanted: NamedTopic): Promise<void> {
-    const { access, controller, settings, freshness } = this.#deps;
+    const { access, admin, controller, settings, freshness } = this.#deps;
     const { topic: name } = wanted;
-    checkNameLength(name);
-    if (!access.holdsOnCluster(caller, 'deleteTopic'))
-      access.check(caller, 'deleteTopic', 'topic', name);
+    admin.checkDeletes(caller, name);
     checkDeletionEnabled(settings.current);
     await freshness.untilCurrent();
     for (const { id: topicId, deletion } of this.#find(wanted)) {

@@ -26,8 +26,8 @@ import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import { comparable, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema } from '@relevo/schema/schema';
 import { canonicalJson, meansSame, withVersion } from './contracts.ts';
-import { parseWithImports } from './parsed-schemas.ts';
-import type { ParsedSchemas } from './parsed-schemas.ts';
+import { importsOf, parseWithImports } from './parsed-schemas.ts';
+import type { Import, ParsedSchemas } from './parsed-schemas.ts';
 
 const FINDINGS_MAX = 100;
 const REASON_LENGTH_MAX = 400;
@@ -91,6 +91,11 @@ export class Candidate {
     const { unchecked } = this.#schema;
     if (unchecked && this.#offer.id === 0 && this.registered(withDeleted) === undefined)
       throw invalidSchema(unchecked.reason);
+  }
+
+  /** All schemas that the offered one refers to, directly or not. */
+  get imports(): Import[] {
+    return importsOf(this.state, this.#offer);
   }
 
   /** The latest version that has this schema. */

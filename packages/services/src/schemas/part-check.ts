@@ -18,6 +18,8 @@ import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import { PayloadError, findingText } from '@relevo/schema/schema';
 import type { Payload, Schema } from '@relevo/schema/schema';
+import type { MayRead } from '../core/schema-rights.ts';
+import { importsOf } from './parsed-schemas.ts';
 import type { ParsedSchemas } from './parsed-schemas.ts';
 
 /**
@@ -29,6 +31,7 @@ const PLAIN_VERSIONS_MAX = 20;
  * of the registry.
  */
 const REMEMBERED_MAX = 8;
+const HIDDEN = 'to learn why, you need the right to read the schema and those that it refers to';
 const HEADERS = {
   key: utf8Encode(SCHEMA_ID_HEADERS.key),
   value: utf8Encode(SCHEMA_ID_HEADERS.value),
@@ -54,19 +57,23 @@ interface Named {
   readonly schema: Schema;
   /** The subjects that have this schema in a version that is not deleted, without their context. */
   readonly subjects: ReadonlySet<string>;
+  /** Whether the producer may read the schema and its references, so that an error may quote them. */
+  readonly isShown: () => boolean;
 }
 
 export class PartCheck {
   readonly rule: PartRule;
   readonly #state: ClusterImage;
   readonly #parsed: ParsedSchemas;
+  readonly #mayRead: MayRead;
   readonly #subject: string;
   /** The context of the schemas. If it is undefined, any context that has the subject will do. */
   readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
   #latest: ReturnType<typeof versionsOf> | undefined;
 
-  constructor(rule: PartRule, state: ClusterImage, parsed: ParsedSchemas) {
+  constructor(rule: PartRule, state: ClusterImage, parsed: ParsedSchemas, mayRead: MayRead) {
+    this.#mayRead = mayRead;
     this.rule = rule;
     this.#state = state;
     this.#parsed = parsed;
@@ -99,7 +106,20 @@ export class PartCheck {
           : `names schema ${id}, which is not registered here, or is deleted`,
         true,
       );
-    const { schema, subjects } = named;
+    const mismatch = this.#checkFramed(id, named, data, header);
+    if (mismatch === undefined || named.isShown()) return mismatch;
+    return this.#mismatch(
+      `is not valid here with schema ${id}: ${HIDDEN}`,
+      mismatch.dependsOnRegistry,
+    );
+  }
+
+  #checkFramed(
+    id: SchemaId,
+    { schema, subjects }: Named,
+    data: Uint8Array,
+    header: Uint8Array | undefined,
+  ): Mismatch | undefined {
     let payload: Payload;
     try {
       const asFramed = payloadOf(schema.type, data, header);
@@ -128,7 +148,12 @@ export class PartCheck {
 
   #searchContext(id: SchemaId): string {
     if (contextsWithUse(this.#state, id, this.#subject).length === 0) return '';
-    return contextOfRecord(this.#state, id, { topic: this.rule.topic, subject: this.#subject });
+    return contextOfRecord(
+      this.#state,
+      id,
+      { topic: this.rule.topic, subject: this.#subject },
+      this.#mayRead,
+    );
   }
 
   *#load(id: SchemaId): Work<Named | undefined> {
@@ -136,8 +161,16 @@ export class PartCheck {
       ({ deleted }) => !deleted,
     );
     if (uses[0] === undefined) return undefined;
-    const schema = this.#parsed.get(this.#state, schemaOf(this.#state, uses[0]));
-    const named = { schema, subjects: new Set(uses.map(({ subject }) => unqualified(subject))) };
+    const stored = schemaOf(this.#state, uses[0]);
+    const schema = this.#parsed.get(this.#state, stored);
+    const isShown = (): boolean =>
+      uses.some(({ subject }) => this.#mayRead(subject)) &&
+      importsOf(this.#state, stored).every(({ subject }) => this.#mayRead(subject));
+    const named = {
+      schema,
+      isShown,
+      subjects: new Set(uses.map(({ subject }) => unqualified(subject))),
+    };
     if (this.#named.size === REMEMBERED_MAX) this.#named.clear();
     this.#named.set(id, named);
     yield;
@@ -160,7 +193,7 @@ export class PartCheck {
       if (named?.schema.type !== 'JSON') break;
       const finding = named.schema.check({ bytes, message: [] });
       if (finding === undefined) return undefined;
-      why ??= `does not fit version ${version} of "${this.#subject}": ${findingText(finding)}`;
+      why ??= `does not fit version ${version} of "${this.#subject}": ${named.isShown() ? findingText(finding) : HIDDEN}`;
       yield;
     }
     why ??=

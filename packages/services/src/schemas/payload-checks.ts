@@ -21,6 +21,7 @@ import { CLUSTER } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
+import { subjectsOpenTo } from '../core/schema-rights.ts';
 import { loadFormats } from './parsed-schemas.ts';
 import { PartCheck } from './part-check.ts';
 import type { PartRule } from './part-check.ts';
@@ -32,7 +33,7 @@ const MESSAGE_LENGTH_MAX = 400;
 /** Time limit for checking one batch of records. After it, no client still waits for the answer. */
 const CHECK_MAX_MS = 30_000;
 
-export interface PayloadChecksDeps extends Omit<SchemasDeps, 'access'>, RetryDeps {
+export interface PayloadChecksDeps extends SchemasDeps, RetryDeps {
   readonly violations: Violations;
 }
 
@@ -95,10 +96,18 @@ export class PayloadChecks {
     const rules = this.#rulesOf(topic);
     await loadFormats();
     try {
-      let found = await threadBudget.run(caller, 'payload check', this.#scan(rules, open(), false));
+      let found = await threadBudget.run(
+        caller,
+        'payload check',
+        this.#scan(caller, rules, open(), false),
+      );
       if (found === undefined) {
         await catchUp();
-        found = await threadBudget.run(caller, 'payload check', this.#scan(rules, open(), true));
+        found = await threadBudget.run(
+          caller,
+          'payload check',
+          this.#scan(caller, rules, open(), true),
+        );
       }
       if (found === undefined || found.count === 0) return undefined;
       const { count, lastMessage, refused } = found;
@@ -120,12 +129,14 @@ export class PayloadChecks {
    * invalid record valid, unless `isCurrent` says that the metadata is up to date.
    */
   *#scan(
+    caller: Caller,
     rules: readonly PartRule[],
     records: RecordSource,
     isCurrent: boolean,
   ): Work<Findings | undefined> {
-    const { image, parsed, clock } = this.#deps;
-    const checks = rules.map((rule) => new PartCheck(rule, image(), parsed));
+    const { access, image, parsed, clock } = this.#deps;
+    const mayRead = subjectsOpenTo(access, caller);
+    const checks = rules.map((rule) => new PartCheck(rule, image(), parsed, mayRead));
     const found: Findings = { count: 0, lastMessage: '', refused: [] };
     const endMs = clock.monotonicMs() + CHECK_MAX_MS;
     for (let index = 0; found.refused.length < RECORD_ERRORS_MAX && records.next(); index++) {

@@ -37,12 +37,15 @@ import {
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { SchemaId } from '@relevo/schema/framing';
 import type { Schema, SchemaSource } from '@relevo/schema/schema';
+import { refusalOf } from '../core/access.ts';
 import type { Known } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
+import { checkImports, subjectsOpenTo } from '../core/schema-rights.ts';
+import type { MayRead } from '../core/schema-rights.ts';
 import { Candidate } from './candidate.ts';
 import type { NewSchema, Search } from './candidate.ts';
 import { importsOf, loadFormats } from './parsed-schemas.ts';
-import type { ParsedSchemas } from './parsed-schemas.ts';
+import type { Import, ParsedSchemas } from './parsed-schemas.ts';
 
 export interface SchemasDeps extends Known {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
@@ -126,23 +129,28 @@ export class Schemas {
   }
 
   /**
-   * Returns a schema without the texts of its references, and so needs no right on their subjects.
+   * Returns a schema without the texts of its references. Only the resolved form needs rights on them.
    */
   async getText(caller: Caller, query: SchemaQuery): Promise<VersionedSchema> {
     const [state, found] = await this.#find(caller, query);
-    return { ...found, text: await this.#textOf(state, found, query) };
+    return this.formatted(caller, found, query, state);
   }
 
   /** Returns `found` with its text in the form that the query asks for, resolved or serialized. */
-  async formatted(found: VersionedSchema, query: SchemaQuery): Promise<VersionedSchema> {
-    return { ...found, text: await this.#textOf(this.#deps.image(), found, query) };
+  async formatted(
+    caller: Caller,
+    found: VersionedSchema,
+    query: SchemaQuery,
+    state: SchemasState = this.#deps.image(),
+  ): Promise<VersionedSchema> {
+    if (query.resolved === true) this.#readableImports(caller, state, found);
+    return { ...found, text: await this.#textOf(state, found, query) };
   }
 
   async getSchema(caller: Caller, query: SchemaQuery): Promise<VersionedSchema & SchemaSource> {
     const [state, found] = await this.#find(caller, query);
     const imports = [];
-    for (const one of importsOf(state, found)) {
-      this.#deps.access.check(caller, 'readSchemas', 'subject', one.subject);
+    for (const one of this.#readableImports(caller, state, found)) {
       imports.push({ name: one.name, text: await this.#textOf(state, one, query) });
     }
     const references = referencesIn(found.context, found.references);
@@ -162,6 +170,7 @@ export class Schemas {
       ...place,
       ...(typeof name === 'number' ? { id: name } : { guid: name }),
     });
+    this.#readableImports(caller, state, found);
     return { ...found, schema: await this.#parse(state, found) };
   }
 
@@ -267,6 +276,7 @@ export class Schemas {
       'schema check',
       () => new Candidate(state, request),
     );
+    checkImports(access, caller, candidate.imports);
     await threadBudget.run(caller, 'schema check', candidate.findEquivalent(parsed, search));
     candidate.checkUsable(search);
     return candidate;
@@ -288,15 +298,17 @@ export class Schemas {
     const preferred = unqualified(query.preferredSubject ?? '');
     const rank = (one: SchemaVersion): number =>
       (unqualified(one.subject) === preferred ? 0 : 2) + Number(one.deleted);
+    const { access } = this.#deps;
+    const mayRead = subjectsOpenTo(access, caller);
     const readable = (state: ClusterImage): SchemaVersion | undefined =>
-      usesOf(state, name, contextFor(state, name, query))
+      usesOf(state, name, contextFor(state, name, query, mayRead))
         .sort((a, b) => rank(a) - rank(b))
         .find((one) => this.#mayRead(caller, one.subject));
     const known = this.#deps.image();
     // If contexts share the id, its meaning depends on the topic's settings, which may just have changed.
     const isShared = Boolean(query.topic) && schemasNamed(known, id).length > 1;
     const state = isShared || readable(known) === undefined ? await this.#current() : known;
-    const context = contextFor(state, name, query);
+    const context = contextFor(state, name, query, mayRead);
     const use = readable(state) ?? usesOf(state, name, context)[0];
     if (use === undefined) {
       const why =
@@ -305,8 +317,16 @@ export class Schemas {
           : '';
       throw new RegistryError('noSchema', `Schema ${String(name).slice(0, 40)} not found${why}`);
     }
-    this.#deps.access.check(caller, 'readSchemas', 'subject', use.subject);
+    // The audit log gets the subject's name, but the caller knows only the id.
+    if (access.refusal(caller, 'readSchemas', 'subject', use.subject))
+      throw refusalOf('readSchemas', 'subject', `(that of schema ${name})`);
     return [state, versioned(state, use)];
+  }
+
+  #readableImports(caller: Caller, state: SchemasState, stored: StoredSchema): Import[] {
+    const imports = importsOf(state, stored);
+    checkImports(this.#deps.access, caller, imports);
+    return imports;
   }
 
   async #textOf(
@@ -352,11 +372,12 @@ function contextFor(
   image: ClusterImage,
   name: SchemaId,
   { topic, preferredSubject: subject = '' }: SchemaQuery,
+  mayRead: MayRead,
 ): string | undefined {
   const isGuid = typeof name === 'string';
   if (isGuid && new Set(schemasNamed(image, name).map(({ digest }) => digest)).size < 2)
     return undefined;
-  if (topic) return contextOfRecord(image, name, { topic, subject });
+  if (topic) return contextOfRecord(image, name, { topic, subject }, mayRead);
   return (
     contextOf(subject) || (contextsWithUse(image, name, subject)[0] ?? (isGuid ? undefined : ''))
   );

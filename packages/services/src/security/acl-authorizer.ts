@@ -2,9 +2,10 @@
  * Authorizes requests with the ACLs in the cluster metadata, like Kafka's StandardAuthorizer: super
  * users may do everything, a deny ACL wins, and otherwise an ACL must allow the request.
  *
- * It differs from Kafka in three ways. A user also gets the ACLs of its roles. The audit log and
+ * It differs from Kafka in four ways. A user also gets the ACLs of its roles. The audit log and
  * MQTT's internal topics need an ACL with their exact name. An MQTT message is subject to the ACLs
- * of both its MQTT topic name and the Kafka topic that stores it.
+ * of both its MQTT topic name and the Kafka topic that stores it. Derived data has the rights of
+ * its origin.
  */
 import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
@@ -20,6 +21,7 @@ import type { SecurityConfig } from '@relevo/node/config/security-config';
 import type { Authorizer, MqttMessages } from '../core/access.ts';
 import { canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
+import { concernsState, namesDerived, originOf, readsAllState } from './derived-data.ts';
 
 export interface Verdict {
   readonly allowed: boolean;
@@ -56,11 +58,13 @@ export class AclAuthorizer implements Authorizer {
     return this.verdict(caller, { action, type, name }).allowed;
   }
 
-  verdict(caller: Subject, { action, type, name }: Right): Verdict {
+  verdict(caller: Subject, right: Right): Verdict {
+    const { action, type, name } = right;
     const principals = this.#principalsOf(caller);
     if (principals === 'super') return { allowed: true, rule: undefined };
     if (type === 'mqttTopic') return this.#verdictOnFilter(caller, action, name);
     const isGuarded = type === 'topic' && needsOwnRule(action, name);
+    const inherited = this.#verdictOnOrigin(caller, principals, right);
     const patterns = this.#index.matching(type, type === 'cluster' ? CLUSTER_NAME : name);
     let allowing: Acl | undefined;
     for (const byPrincipal of patterns) {
@@ -68,14 +72,46 @@ export class AclAuthorizer implements Authorizer {
         for (const rule of byPrincipal.get(principal) ?? []) {
           if (!applies(rule, action, caller)) continue;
           if (rule.deny) return { allowed: false, rule };
+          if (inherited !== undefined && !namesDerived(rule)) continue;
           if (!isGuarded || rule.name === name) allowing ??= rule;
         }
       }
     }
+    // A denial for the origin wins, except over a rule for a coordinators' topic, which mirrors have.
+    if (inherited?.rule?.deny === true && !(allowing && readsAllState(right))) return inherited;
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
-    const allowed = allowing !== undefined || isOpen;
+    allowing ??= inherited?.rule;
+    const allowed = allowing !== undefined || (isOpen && inherited?.allowed !== false);
     if (!allowed && type === 'subject' && action === 'read') return this.#impliedRead(caller, name);
     return { allowed, rule: allowing };
+  }
+
+  /**
+   * Decides on the data from which a resource is derived. Returns undefined if the resource's own
+   * rules are all that counts.
+   */
+  #verdictOnOrigin(
+    caller: Subject,
+    principals: readonly string[],
+    right: Right,
+  ): Verdict | undefined {
+    const name = originOf(right, this.#image);
+    if (name !== undefined) return this.verdict(caller, { ...right, name });
+    if (!readsAllState(right)) return undefined;
+    const { byPrincipal, source } = this.#index;
+    const rule = principals
+      .flatMap((principal) => byPrincipal.get(principal) ?? [])
+      .find((one) => one.deny && concernsState(one) && applies(one, one.action, caller));
+    if (rule !== undefined) return { allowed: false, rule };
+    // Where all is open that has no rule, a grant to others is what closes a topic.
+    for (const one of this.#allowsUnnamed ? source.acls.values() : [])
+      if (
+        one.type === 'topic' &&
+        concernsState(one) &&
+        !this.allows(caller, 'read', 'topic', one.name)
+      )
+        return NO_RULE;
+    return undefined;
   }
 
   /**

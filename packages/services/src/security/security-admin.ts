@@ -15,8 +15,9 @@ import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client'
 import type { SearchedPrincipals } from '@relevo/node/lifecycle/change-subjects';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Access } from '../core/access.ts';
-import { callerFor, canonicalHost, userOf } from '../core/caller.ts';
+import { canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
+import { ownerMayWrite } from '../core/owners.ts';
 import { checkCount } from '../core/request-limits.ts';
 import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
 import { base64 } from './passwords.ts';
@@ -179,7 +180,7 @@ export class SecurityAdmin {
       const topic = shareSettingsOf(image(), queue).deadLetterTopic;
       if (topic === '') return [];
       const owner = image().deadLetterOwners.get(queue);
-      const allowed = !owner || access.allows(callerFor(owner), 'produce', 'topic', topic);
+      const allowed = !owner || ownerMayWrite(access, owner, topic);
       return { queue, topic, user: owner?.user ?? '', allowed };
     });
   }

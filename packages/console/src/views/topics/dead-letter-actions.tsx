@@ -57,7 +57,7 @@ export function DeadLetterActions({
         rights={origins.map((origin) => onTopic('write', origin))}
         obstacle={obstacle}
       >
-        <Confirmation verb="Retry" {...chosen} />
+        <Confirmation verb="Retry" {...withTargets(chosen, origins)} />
       </Action>
       <Action label={`Discard${suffix}`} kind="danger" rights={[read]} obstacle={obstacle}>
         <Confirmation verb="Discard" {...chosen} />
@@ -66,13 +66,24 @@ export function DeadLetterActions({
   );
 }
 
+/** Letters without a group go only to topics that the user has confirmed. */
+const withTargets = ({ selection, what }: Chosen, origins: readonly string[]): Chosen =>
+  selection.group === ''
+    ? { selection: { ...selection, to: [...origins] }, what: `${what} (to ${origins.join(', ')})` }
+    : { selection, what };
+
+const withheldText = (withheld: Outcome['withheld']): string =>
+  withheld
+    ? ` Those for ${withheld.map((row) => row.topic).join(', ')} keep waiting, because the group does not read there.`
+    : '';
+
 function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof VERBS }): VNode {
   const { route, past, effect } = VERBS[verb];
-  const done = ({ topics, isComplete }: Outcome): string =>
+  const done = ({ topics, withheld, isComplete }: Outcome): string =>
     `${past} ${plural(
       sum(topics, (row) => row.count),
       'dead letter',
-    )}.${isComplete ? '' : ' There may be more.'}`;
+    )}.${isComplete ? '' : ' There may be more.'}${withheldText(withheld)}`;
   const text = (
     <>
       <p class="name">{what}</p>
@@ -96,7 +107,7 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
       run={(fields, execute) =>
         call(route, { ...selection, limit: optionalNumber(fields('limit')), execute })
       }
-      show={({ topics, isComplete }) => (
+      show={({ topics, withheld, isComplete }) => (
         <>
           <Table
             id="preview"
@@ -108,6 +119,7 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
               column.figure('Dead letters', (row) => row.count),
             ]}
           />
+          {withheld && <Notice tone="info">{withheldText(withheld)}</Notice>}
           {!isComplete && <Notice tone="info">There may be more than these.</Notice>}
         </>
       )}

@@ -122,7 +122,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       const found = await inAnyContext(schemas, caller, input, (subject) =>
         schemas.lookUpSchema(caller, { ...newSchemaOf(input), subject }, input.deleted),
       );
-      return described(await schemas.formatted(found, input));
+      return described(await schemas.formatted(caller, found, input));
     },
     'DELETE /subjects/:subject': remove,
     'GET /subjects/:subject/metadata': async (caller, input) => {
@@ -136,7 +136,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       );
       if (found === undefined)
         throw new RegistryError('noSchema', 'Schema not found: no version has this metadata');
-      return described(await schemas.formatted(found, input));
+      return described(await schemas.formatted(caller, found, input));
     },
     'GET /subjects/:subject/versions': async (caller, input) => {
       const all = await schemas.versions(caller, input.subject, input.deleted);
@@ -152,7 +152,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
           'force is not supported here: set the compatibility level NONE instead',
         );
       const registered = await schemaChanges.registerSchema(caller, newSchemaOf(input));
-      return described(await schemas.formatted(registered, input));
+      return described(await schemas.formatted(caller, registered, input));
     },
     'GET /subjects/:subject/versions/:version': async (caller, input) =>
       described(withReferences(await byVersion(caller, input), input)),

@@ -79,5 +79,6 @@ export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, 
   reset: [object({ group: string, starts }), nothing],
   delete: [object({ group: string, topicIds: optional(array(string)) }), starts],
   withDeadLetters: 'local',
+  stores: 'local',
   lowestOffsets: 'local',
 });

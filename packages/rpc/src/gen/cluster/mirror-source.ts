@@ -9,11 +9,14 @@ import {
   type Decoder,
   type Encoder,
   type MessageCodec,
+  NO_BYTES,
+  bytesSize,
   int32Size,
   int64Size,
   mapEntrySize,
   messageCodec,
   readMapEntry,
+  sint32Size,
   sint64Size,
   writeMapEntry,
 } from '../../wire.ts';
@@ -31,6 +34,12 @@ export interface SourceQuestion {
    * First thaw the topics. That fails for a topic that was frozen after the answer with this `last_claim`.
    */
   readonly thawAfter: number | undefined;
+  /** Also list the ACLs that Kafka's protocol has no types for. */
+  readonly wantsRules: boolean;
+  /** The mirror can use `masked_topics`. */
+  readonly takesMasked: boolean;
+  /** Only read these partitions of `masked_topics`. The broker must lead them. */
+  readonly positions: readonly MaskedPosition[];
 }
 
 /** Creates a SourceQuestion. Missing fields get proto3's default. */
@@ -39,6 +48,9 @@ export const sourceQuestion = (init: Partial<SourceQuestion> = {}): SourceQuesti
   wantsMoment: init.wantsMoment ?? false,
   isFinal: init.isFinal ?? false,
   thawAfter: init.thawAfter,
+  wantsRules: init.wantsRules ?? false,
+  takesMasked: init.takesMasked ?? false,
+  positions: init.positions ?? [],
 });
 
 export const SourceQuestionCodec: MessageCodec<SourceQuestion> = messageCodec(
@@ -53,6 +65,10 @@ function sizeSourceQuestion(message: SourceQuestion, encoder: Encoder): number {
   if (message.wantsMoment) size += 1 + 1;
   if (message.isFinal) size += 1 + 1;
   if (message.thawAfter !== undefined) size += 1 + int64Size(message.thawAfter);
+  if (message.wantsRules) size += 1 + 1;
+  if (message.takesMasked) size += 1 + 1;
+  for (const item of message.positions)
+    size += 1 + encoder.close(encoder.open(), sizeMaskedPosition(item, encoder));
   return size;
 }
 
@@ -73,6 +89,19 @@ function writeSourceQuestion(message: SourceQuestion, encoder: Encoder): void {
     encoder.byte(32);
     encoder.int64(message.thawAfter);
   }
+  if (message.wantsRules) {
+    encoder.byte(40);
+    encoder.bool(message.wantsRules);
+  }
+  if (message.takesMasked) {
+    encoder.byte(48);
+    encoder.bool(message.takesMasked);
+  }
+  for (const item of message.positions) {
+    encoder.byte(58);
+    encoder.nested();
+    writeMaskedPosition(item, encoder);
+  }
 }
 
 function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
@@ -80,6 +109,9 @@ function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
   let wantsMoment: boolean = false;
   let isFinal: boolean = false;
   let thawAfter: number | undefined = undefined;
+  let wantsRules: boolean = false;
+  let takesMasked: boolean = false;
+  const positions: MaskedPosition[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -95,12 +127,21 @@ function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
       case 32:
         thawAfter = decoder.int64();
         break;
+      case 40:
+        wantsRules = decoder.bool();
+        break;
+      case 48:
+        takesMasked = decoder.bool();
+        break;
+      case 58:
+        positions.push(readMaskedPosition(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topics, wantsMoment, isFinal, thawAfter };
+  return { topics, wantsMoment, isFinal, thawAfter, wantsRules, takesMasked, positions };
 }
 
 export interface SourceAnswer {
@@ -115,6 +156,17 @@ export interface SourceAnswer {
   readonly deniedTopics: readonly string[];
   /** The groups that have settings, as far as the caller may describe them. */
   readonly groupSettings: readonly SourceGroupSettings[];
+  /** False: the broker is too old to list `rules`, or the caller may not see them. */
+  readonly hasRules: boolean;
+  readonly rules: readonly SourceRule[];
+  /** The caller reads these of `state_topics` with `positions`, because it may not fetch them. */
+  readonly maskedTopics: readonly string[];
+  /**
+   * It changes when other records are masked than before, so that the logs must be read again.
+   */
+  readonly maskId: string;
+  /** In the order of `positions`. The list ends early if the answer is full. */
+  readonly reads: readonly MaskedRead[];
 }
 
 /** Creates a SourceAnswer. Missing fields get proto3's default. */
@@ -125,6 +177,11 @@ export const sourceAnswer = (init: Partial<SourceAnswer> = {}): SourceAnswer => 
   stateTopics: init.stateTopics ?? [],
   deniedTopics: init.deniedTopics ?? [],
   groupSettings: init.groupSettings ?? [],
+  hasRules: init.hasRules ?? false,
+  rules: init.rules ?? [],
+  maskedTopics: init.maskedTopics ?? [],
+  maskId: init.maskId ?? '',
+  reads: init.reads ?? [],
 });
 
 export const SourceAnswerCodec: MessageCodec<SourceAnswer> = messageCodec(
@@ -144,6 +201,13 @@ function sizeSourceAnswer(message: SourceAnswer, encoder: Encoder): number {
   for (const item of message.deniedTopics) size += 1 + encoder.stringSize(item);
   for (const item of message.groupSettings)
     size += 1 + encoder.close(encoder.open(), sizeSourceGroupSettings(item, encoder));
+  if (message.hasRules) size += 1 + 1;
+  for (const item of message.rules)
+    size += 1 + encoder.close(encoder.open(), sizeSourceRule(item, encoder));
+  for (const item of message.maskedTopics) size += 1 + encoder.stringSize(item);
+  if (message.maskId !== '') size += 1 + encoder.stringSize(message.maskId);
+  for (const item of message.reads)
+    size += 1 + encoder.close(encoder.open(), sizeMaskedRead(item, encoder));
   return size;
 }
 
@@ -175,6 +239,28 @@ function writeSourceAnswer(message: SourceAnswer, encoder: Encoder): void {
     encoder.nested();
     writeSourceGroupSettings(item, encoder);
   }
+  if (message.hasRules) {
+    encoder.byte(56);
+    encoder.bool(message.hasRules);
+  }
+  for (const item of message.rules) {
+    encoder.byte(66);
+    encoder.nested();
+    writeSourceRule(item, encoder);
+  }
+  for (const item of message.maskedTopics) {
+    encoder.byte(74);
+    encoder.string(item);
+  }
+  if (message.maskId !== '') {
+    encoder.byte(82);
+    encoder.string(message.maskId);
+  }
+  for (const item of message.reads) {
+    encoder.byte(90);
+    encoder.nested();
+    writeMaskedRead(item, encoder);
+  }
 }
 
 function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
@@ -184,6 +270,11 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
   const stateTopics: DescribedTopic[] = [];
   const deniedTopics: string[] = [];
   const groupSettings: SourceGroupSettings[] = [];
+  let hasRules: boolean = false;
+  const rules: SourceRule[] = [];
+  const maskedTopics: string[] = [];
+  let maskId: string = '';
+  const reads: MaskedRead[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -205,12 +296,294 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
       case 42:
         groupSettings.push(readSourceGroupSettings(decoder, decoder.end()));
         break;
+      case 56:
+        hasRules = decoder.bool();
+        break;
+      case 66:
+        rules.push(readSourceRule(decoder, decoder.end()));
+        break;
+      case 74:
+        maskedTopics.push(decoder.string());
+        break;
+      case 82:
+        maskId = decoder.string();
+        break;
+      case 90:
+        reads.push(readMaskedRead(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topics, lastClaim, timeMs, stateTopics, deniedTopics, groupSettings };
+  return {
+    topics,
+    lastClaim,
+    timeMs,
+    stateTopics,
+    deniedTopics,
+    groupSettings,
+    hasRules,
+    rules,
+    maskedTopics,
+    maskId,
+    reads,
+  };
+}
+
+export interface SourceRule {
+  readonly principal: string;
+  readonly host: string;
+  readonly action: string;
+  readonly type: string;
+  readonly name: string;
+  readonly prefixed: boolean;
+  readonly deny: boolean;
+}
+
+/** Creates a SourceRule. Missing fields get proto3's default. */
+export const sourceRule = (init: Partial<SourceRule> = {}): SourceRule => ({
+  principal: init.principal ?? '',
+  host: init.host ?? '',
+  action: init.action ?? '',
+  type: init.type ?? '',
+  name: init.name ?? '',
+  prefixed: init.prefixed ?? false,
+  deny: init.deny ?? false,
+});
+
+export const SourceRuleCodec: MessageCodec<SourceRule> = messageCodec(
+  sizeSourceRule,
+  writeSourceRule,
+  readSourceRule,
+);
+
+function sizeSourceRule(message: SourceRule, encoder: Encoder): number {
+  let size = 0;
+  if (message.principal !== '') size += 1 + encoder.stringSize(message.principal);
+  if (message.host !== '') size += 1 + encoder.stringSize(message.host);
+  if (message.action !== '') size += 1 + encoder.stringSize(message.action);
+  if (message.type !== '') size += 1 + encoder.stringSize(message.type);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.prefixed) size += 1 + 1;
+  if (message.deny) size += 1 + 1;
+  return size;
+}
+
+function writeSourceRule(message: SourceRule, encoder: Encoder): void {
+  if (message.principal !== '') {
+    encoder.byte(10);
+    encoder.string(message.principal);
+  }
+  if (message.host !== '') {
+    encoder.byte(18);
+    encoder.string(message.host);
+  }
+  if (message.action !== '') {
+    encoder.byte(26);
+    encoder.string(message.action);
+  }
+  if (message.type !== '') {
+    encoder.byte(34);
+    encoder.string(message.type);
+  }
+  if (message.name !== '') {
+    encoder.byte(42);
+    encoder.string(message.name);
+  }
+  if (message.prefixed) {
+    encoder.byte(48);
+    encoder.bool(message.prefixed);
+  }
+  if (message.deny) {
+    encoder.byte(56);
+    encoder.bool(message.deny);
+  }
+}
+
+function readSourceRule(decoder: Decoder, end: number): SourceRule {
+  let principal: string = '';
+  let host: string = '';
+  let action: string = '';
+  let type: string = '';
+  let name: string = '';
+  let prefixed: boolean = false;
+  let deny: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        principal = decoder.string();
+        break;
+      case 18:
+        host = decoder.string();
+        break;
+      case 26:
+        action = decoder.string();
+        break;
+      case 34:
+        type = decoder.string();
+        break;
+      case 42:
+        name = decoder.string();
+        break;
+      case 48:
+        prefixed = decoder.bool();
+        break;
+      case 56:
+        deny = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { principal, host, action, type, name, prefixed, deny };
+}
+
+export interface MaskedPosition {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly lastEpoch: number;
+}
+
+/** Creates a MaskedPosition. Missing fields get proto3's default. */
+export const maskedPosition = (init: Partial<MaskedPosition> = {}): MaskedPosition => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+  lastEpoch: init.lastEpoch ?? 0,
+});
+
+export const MaskedPositionCodec: MessageCodec<MaskedPosition> = messageCodec(
+  sizeMaskedPosition,
+  writeMaskedPosition,
+  readMaskedPosition,
+);
+
+function sizeMaskedPosition(message: MaskedPosition, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.lastEpoch !== 0) size += 1 + sint32Size(message.lastEpoch);
+  return size;
+}
+
+function writeMaskedPosition(message: MaskedPosition, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+  if (message.lastEpoch !== 0) {
+    encoder.byte(32);
+    encoder.sint32(message.lastEpoch);
+  }
+}
+
+function readMaskedPosition(decoder: Decoder, end: number): MaskedPosition {
+  let topicId: string = '';
+  let partition: number = 0;
+  let offset: number = 0;
+  let lastEpoch: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      case 32:
+        lastEpoch = decoder.sint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, offset, lastEpoch };
+}
+
+/** packages/coordination/src/carried/masks.ts describes the records. */
+export interface MaskedRead {
+  readonly batches: Uint8Array;
+  readonly highWatermark: number;
+  /** The log does not continue what the caller has read. */
+  readonly isLost: boolean;
+}
+
+/** Creates a MaskedRead. Missing fields get proto3's default. */
+export const maskedRead = (init: Partial<MaskedRead> = {}): MaskedRead => ({
+  batches: init.batches ?? NO_BYTES,
+  highWatermark: init.highWatermark ?? 0,
+  isLost: init.isLost ?? false,
+});
+
+export const MaskedReadCodec: MessageCodec<MaskedRead> = messageCodec(
+  sizeMaskedRead,
+  writeMaskedRead,
+  readMaskedRead,
+);
+
+function sizeMaskedRead(message: MaskedRead, _encoder: Encoder): number {
+  let size = 0;
+  if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
+  if (message.highWatermark !== 0) size += 1 + int64Size(message.highWatermark);
+  if (message.isLost) size += 1 + 1;
+  return size;
+}
+
+function writeMaskedRead(message: MaskedRead, encoder: Encoder): void {
+  if (message.batches.length > 0) {
+    encoder.byte(10);
+    encoder.bytes(message.batches);
+  }
+  if (message.highWatermark !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.highWatermark);
+  }
+  if (message.isLost) {
+    encoder.byte(24);
+    encoder.bool(message.isLost);
+  }
+}
+
+function readMaskedRead(decoder: Decoder, end: number): MaskedRead {
+  let batches: Uint8Array = NO_BYTES;
+  let highWatermark: number = 0;
+  let isLost: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        batches = decoder.bytes();
+        break;
+      case 16:
+        highWatermark = decoder.int64();
+        break;
+      case 24:
+        isLost = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { batches, highWatermark, isLost };
 }
 
 export interface DescribedTopic {
@@ -230,6 +603,8 @@ export interface DescribedTopic {
   readonly isSettled: boolean;
   /** Its last promotion took the records up to this time. -1: unknown. */
   readonly promotedMs: number;
+  /** By partition. Kafka's metadata does not show a masked topic. */
+  readonly leaders: readonly number[];
 }
 
 /** Creates a DescribedTopic. Missing fields get proto3's default. */
@@ -245,6 +620,7 @@ export const describedTopic = (init: Partial<DescribedTopic> = {}): DescribedTop
   ends: init.ends ?? [],
   isSettled: init.isSettled ?? false,
   promotedMs: init.promotedMs ?? 0,
+  leaders: init.leaders ?? [],
 });
 
 export const DescribedTopicCodec: MessageCodec<DescribedTopic> = messageCodec(
@@ -282,6 +658,12 @@ function sizeDescribedTopic(message: DescribedTopic, encoder: Encoder): number {
   }
   if (message.isSettled) size += 1 + 1;
   if (message.promotedMs !== 0) size += 1 + sint64Size(message.promotedMs);
+  if (message.leaders.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.leaders) packed += sint32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
   return size;
 }
 
@@ -334,6 +716,11 @@ function writeDescribedTopic(message: DescribedTopic, encoder: Encoder): void {
     encoder.byte(88);
     encoder.sint64(message.promotedMs);
   }
+  if (message.leaders.length > 0) {
+    encoder.byte(98);
+    encoder.nested();
+    for (const item of message.leaders) encoder.sint32(item);
+  }
 }
 
 function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
@@ -348,6 +735,7 @@ function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
   const ends: number[] = [];
   let isSettled: boolean = false;
   let promotedMs: number = 0;
+  const leaders: number[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -393,6 +781,12 @@ function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
       case 88:
         promotedMs = decoder.sint64();
         break;
+      case 96:
+        leaders.push(decoder.sint32());
+        break;
+      case 98:
+        for (const packed = decoder.end(); decoder.at < packed;) leaders.push(decoder.sint32());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -410,6 +804,7 @@ function readDescribedTopic(decoder: Decoder, end: number): DescribedTopic {
     ends,
     isSettled,
     promotedMs,
+    leaders,
   };
 }
 

@@ -1,0 +1,87 @@
+/**
+ * Hides records of the coordinators' logs from a mirror that may see only some groups and topics.
+ * A record is overwritten in place, so that the mirror can still tell it from a gap of compaction:
+ *
+ *     hidden        key 7fff 00…   value 00…
+ *     transaction   key 7ffe 00…   value PRODUCER_ID(8) IS_COMMITTING(1) 00…
+ *
+ * Every transaction keeps its decision, which a failover needs, and loses its id and topics.
+ */
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import {
+  decodeRecordKey,
+  decodeRecordValue,
+  recordType,
+} from '@relevo/kafka-protocol/coordinator-record';
+import {
+  offsetCommitRecord,
+  shareDelayPageRecord,
+  shareJobNoteRecord,
+  shareSnapshotRecord,
+  transactionLogRecord,
+} from '@relevo/kafka-protocol/gen/record-kinds';
+import type { CoordinatorRecord } from '../shard.ts';
+import { WINDOW_TYPES } from '../shares/share-states.ts';
+import { TRANSACTION_STATES } from '../transactions/transaction.ts';
+
+/** An exact moment needs these topics, and they can be masked. */
+export const MOMENT_TOPICS: readonly string[] = [
+  GROUPS_TOPIC,
+  TRANSACTIONS_TOPIC,
+  SHARE_STATE_TOPIC,
+];
+
+const [HIDDEN, DECISION] = [0x7fff, 0x7ffe];
+
+/** What a mirror may see. */
+export interface Mask {
+  readonly showsOffset: (group: string, storageName: string) => boolean;
+  readonly showsQueue: (group: string, topicId: string) => boolean;
+  readonly stores: ReadonlySet<string>;
+}
+
+/** Overwrites a record of one of the `MOMENT_TOPICS`, unless the mask shows it. */
+export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord): void {
+  if (isShown(mask, topic, record)) return;
+  const { key, value } = record;
+  const isTransaction =
+    topic === TRANSACTIONS_TOPIC && recordType(key) === transactionLogRecord.type;
+  const logged = isTransaction && value && decodeRecordValue(transactionLogRecord, value);
+  viewOf(key.fill(0)).setInt16(0, logged ? DECISION : HIDDEN);
+  value?.fill(0);
+  if (!logged) return;
+  viewOf(value).setBigInt64(0, BigInt(logged.producerId));
+  value[8] = Number(TRANSACTION_STATES[logged.transactionStatus] === 'PrepareCommit');
+}
+
+/** Updates the producers whose commit is decided, if the record is a masked transaction. */
+export function replayDecision(committing: Set<number>, { key, value }: CoordinatorRecord): void {
+  if (value === null || recordType(key) !== DECISION) return;
+  const producerId = Number(viewOf(value).getBigInt64(0));
+  if (value[8] === 1) committing.add(producerId);
+  else committing.delete(producerId);
+}
+
+function isShown(mask: Mask, topic: string, { key, value }: CoordinatorRecord): boolean {
+  const type = recordType(key);
+  if (topic === GROUPS_TOPIC && type === offsetCommitRecord.type) {
+    const offset = decodeRecordKey(offsetCommitRecord, key);
+    return mask.showsOffset(offset.group, offset.topic);
+  }
+  if (topic !== SHARE_STATE_TOPIC) return false;
+  if (WINDOW_TYPES.includes(type)) {
+    const { groupId, topicId } = decodeRecordKey(shareSnapshotRecord, key);
+    return mask.showsQueue(groupId, topicId);
+  }
+  // A store that is being deleted has no queue any more. Its tombstones have only numbers.
+  const showsStore = ({ storeId }: { storeId: string }): boolean =>
+    value === null || mask.stores.has(storeId);
+  if (type === shareJobNoteRecord.type) return showsStore(decodeRecordKey(shareJobNoteRecord, key));
+  return (
+    type === shareDelayPageRecord.type && showsStore(decodeRecordKey(shareDelayPageRecord, key))
+  );
+}
+
+const viewOf = (bytes: Uint8Array): DataView =>
+  new DataView(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -1,0 +1,78 @@
+/** What belongs to this cluster, so that a mirror neither replaces it nor copies rights on it. */
+import { uuid } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import { readOnlyTopic, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { mirrorOf, subjectNames } from '@relevo/controller/schemas/lookups';
+import type { LiveTopic } from '@relevo/controller/topic-image';
+import type { Entry } from '@relevo/coordination/carried/entries';
+import type { LocalGroups } from './broker-services.ts';
+import type { LocalState } from './state/adoptions.ts';
+
+/** A worker that starts before the promotion stores these settings without being asked to. */
+const WORKER_DEFAULTS = new Map([
+  ['share.auto.offset.reset', 'earliest'],
+  ['share.isolation.level', 'read_committed'],
+]);
+
+export interface LivingHereDeps {
+  readonly image: () => ClusterImage;
+  readonly localState: LocalState;
+}
+
+/** The topics that this mirror has not copied. */
+export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
+  [...image.topicsByName.values()].flatMap(({ id, name, internal }) =>
+    internal || image.mirroredTopics.get(id)?.mirror === mirror ? [] : name,
+  );
+
+/** The subjects that this mirror has not copied, and those that this cluster's topics may get. */
+export const ownSubjects = (image: ClusterImage, mirror: string): string[] => [
+  ...subjectNames(image).filter((subject) => mirrorOf(image, subject) !== mirror),
+  ...ownTopics(image, mirror).flatMap(subjectsOfTopic),
+];
+
+export const subjectsOfTopic = (topic: string): string[] => [`${topic}-key`, `${topic}-value`];
+
+/** Whether a group or queue reads a writable topic that does not come from this mirror. */
+export async function isOwnGroup(
+  deps: LivingHereDeps & { readonly groups: LocalGroups },
+  mirror: string,
+  group: string,
+): Promise<boolean> {
+  const { image, groups } = deps;
+  const ofQueue = await topicsOfQueue(deps, group);
+  const offsets = ofQueue.length > 0 ? [] : await groups.committedOffsets(group);
+  return [
+    ...ofQueue,
+    ...offsets.flatMap(({ topic }) => image().topicsByName.get(topic) ?? []),
+  ].some(
+    ({ id }) => !readOnlyTopic(image(), id) && image().mirroredTopics.get(id)?.mirror !== mirror,
+  );
+}
+
+/**
+ * Whether a queue keeps its settings: it reads a writable topic, or was configured otherwise here. At a
+ * site that has rejoined, the settings of a queue that moved away are only an old copy.
+ */
+export async function keepsSettings(
+  deps: LivingHereDeps,
+  mirror: string,
+  { group, settings }: Entry<'settings'>,
+): Promise<boolean> {
+  const read = await topicsOfQueue(deps, group);
+  const image = deps.image();
+  if (read.some(({ id }) => !readOnlyTopic(image, id))) return true;
+  const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
+  // A rejoin gives a topic new leader epochs, as a restore does.
+  const hasRejoined = read.some((one) => copies.has(one.id) && one.restoredAfterEpochs);
+  const theirs = new Map(settings);
+  const isOwn = ([name, value]: [string, string]): boolean =>
+    value !== theirs.get(name) && value !== WORKER_DEFAULTS.get(name);
+  return !hasRejoined && [...(image.groupSettings.get(group) ?? [])].some(isOwn);
+}
+
+const topicsOfQueue = async (
+  { image, localState }: LivingHereDeps,
+  group: string,
+): Promise<LiveTopic[]> =>
+  (await localState.topicsOfQueue(group)).flatMap((id) => image().topicsById.get(uuid(id)) ?? []);

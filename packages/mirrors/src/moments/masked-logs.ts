@@ -1,0 +1,129 @@
+/**
+ * Serves the coordinators' logs to another cluster's mirror that may not fetch them. It gets the
+ * state of the groups that it may describe, in the topics that it may read.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import type { Ports } from '@relevo/base/ports';
+import { sha256Hex } from '@relevo/base/sha256';
+import { nextTurn } from '@relevo/base/sleep';
+import type { ClusterImage } from '@relevo/controller/image';
+import { lastNameOf } from '@relevo/controller/topic-image';
+import { MOMENT_TOPICS, applyMask } from '@relevo/coordination/carried/masks';
+import type { Mask } from '@relevo/coordination/carried/masks';
+import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';
+import { RecordCursor } from '@relevo/record/records';
+import { batchesOf, verifyCrc } from '@relevo/record/validate';
+import type { PartitionIo } from '@relevo/replicas/partition-io';
+import { maskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
+import type { MaskedPosition, MaskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
+import type { Access, Caller } from '../broker-services.ts';
+import type { LocalState } from '../state/adoptions.ts';
+
+const PARTITION_BYTES = 256 * 1024;
+const ANSWER_BYTES = 4 * 2 ** 20;
+const POSITIONS_MAX = 200;
+
+export interface MaskedLogsDeps extends Pick<Ports, 'crc32c' | 'timers'> {
+  readonly image: () => ClusterImage;
+  readonly access: Access;
+  readonly partitions: PartitionIo;
+  readonly localState: LocalState;
+}
+
+export class MaskedLogs {
+  readonly #deps: MaskedLogsDeps;
+  readonly #digests = new WeakMap<object, string>();
+
+  constructor(deps: MaskedLogsDeps) {
+    this.#deps = deps;
+  }
+
+  /** A digest of all that decides which past records the caller sees. It is the same on all brokers. */
+  maskId({ principal }: Caller): string {
+    const { acls, roleMembers, storedTopics } = this.#deps.image();
+    const rules = [acls, roleMembers].map((entries) => {
+      const digest = this.#digests.get(entries) ?? digestOf([...entries.keys()]);
+      this.#digests.set(entries, digest);
+      return digest;
+    });
+    const renamed = [...storedTopics.values()].flatMap((topic) =>
+      lastNameOf(topic) === topic.storageName ? [] : `${topic.id} ${lastNameOf(topic)}`,
+    );
+    return digestOf([
+      ...rules,
+      ...renamed,
+      ...((principal.kind === 'user' && principal.roles) || []),
+    ]);
+  }
+
+  async read(caller: Caller, positions: readonly MaskedPosition[]): Promise<MaskedRead[]> {
+    this.#deps.access.check(caller, 'readMaskedState', 'cluster');
+    const reads: MaskedRead[] = [];
+    let bytes = 0;
+    for (const position of positions.slice(0, POSITIONS_MAX)) {
+      const read = await this.#readOne(caller, position);
+      reads.push(read);
+      if ((bytes += read.batches.length) >= ANSWER_BYTES) break;
+      await nextTurn(this.#deps.timers);
+    }
+    return reads;
+  }
+
+  async #readOne(caller: Caller, position: MaskedPosition): Promise<MaskedRead> {
+    const { image, partitions, crc32c } = this.#deps;
+    const topic = MOMENT_TOPICS.find(
+      (name) => image().topicsByName.get(name)?.id === position.topicId,
+    );
+    if (topic === undefined)
+      throw new ApiError('UNKNOWN_TOPIC_ID', 'no coordinator has this topic');
+    const read = await partitions.read(position, {
+      ...position,
+      leaderEpoch: -1,
+      maxBytes: PARTITION_BYTES,
+      atLeastOne: true,
+    });
+    if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
+      throw new ApiError(read.code, read.message);
+    if (read.kind !== 'records') return maskedRead({ isLost: true });
+    // The log may have handed out its own memory.
+    const batches = new Uint8Array(read.batches);
+    const mask = await this.#maskOf(caller, topic, position.partition);
+    for (const { at, sizeInBytes } of batchesOf(batches)) {
+      const header = readBatchHeader(batches, at);
+      // Coordinators never compress.
+      if (!verifyCrc(batches, at, sizeInBytes, crc32c) || header.compression !== 'none')
+        throw new ApiError('CORRUPT_MESSAGE', `${topic}-${position.partition} has a damaged batch`);
+      if (header.isControl) continue;
+      for (const cursor = new RecordCursor(batches, at, header); cursor.next();)
+        if (cursor.key) applyMask(mask, topic, { key: cursor.key, value: cursor.value });
+      writeCrc(batches, at, sizeInBytes, crc32c);
+    }
+    return maskedRead({ batches, highWatermark: read.highWatermark });
+  }
+
+  /** Call it after the read, so that it knows the topics and stores of all the records. */
+  async #maskOf(caller: Caller, topic: string, partition: number): Promise<Mask> {
+    const { image, access, localState } = this.#deps;
+    const stores = topic === SHARE_STATE_TOPIC ? await localState.stores(partition) : [];
+    const stored = [...image().storedTopics.values()];
+    const byId = new Map<string, string>(stored.map((one) => [one.id, lastNameOf(one)]));
+    const byStorage = new Map(stored.map((one) => [one.storageName, lastNameOf(one)]));
+    const shows = (group: string, name: string | undefined): boolean =>
+      access.allows(caller, 'describeGroup', 'group', group) &&
+      // A queue in a purged topic has only offsets, and its tombstones must arrive.
+      (name === undefined || access.allows(caller, 'fetch', 'topic', name));
+    const showsQueue: Mask['showsQueue'] = (group, topicId) => shows(group, byId.get(topicId));
+    const shown = stores.filter(
+      ({ group, topicId }) => byId.has(topicId) && showsQueue(group, topicId),
+    );
+    return {
+      showsOffset: (group, storageName) => shows(group, byStorage.get(storageName) ?? storageName),
+      showsQueue,
+      stores: new Set(shown.map(({ storeId }) => storeId)),
+    };
+  }
+}
+
+const digestOf = (texts: string[]): string => sha256Hex(utf8Encode(texts.sort().join('\n')));

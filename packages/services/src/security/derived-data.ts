@@ -1,0 +1,38 @@
+/** The resources that hold data of others, and so have the rights of their origin. */
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { coversAction } from '@relevo/base/rights';
+import type { Acl, Right } from '@relevo/base/rights';
+import { originOfSaved } from '@relevo/domain/saved-topics';
+import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
+import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import type { ClusterImage } from '@relevo/controller/image';
+import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
+
+const STATE_TOPICS = new Set([GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, KEYS_TOPIC]);
+
+/** For a topic of saved records, or its subject, returns the name of the original one. */
+export function originOf(
+  { type, name }: Right,
+  image: () => Pick<ClusterImage, 'topicsByName'>,
+): string | undefined {
+  if (type === 'subject') {
+    const origin = originOfSaved(unqualified(name));
+    return origin && contextOf(name) + origin;
+  }
+  const origin = type === 'topic' ? originOfSaved(name) : undefined;
+  if (origin === undefined || image().topicsByName.has(origin)) return origin;
+  return [...image().topicsByName.values()].find(({ id }) => id === origin)?.name ?? origin;
+}
+
+/** Whether the right reads the offsets, results or transactions of all topics and groups. */
+export const readsAllState = ({ action, type, name }: Right): boolean =>
+  action === 'read' && type === 'topic' && STATE_TOPICS.has(name);
+
+/** Whether the rule is about seeing something of which the coordinators' topics have state. */
+export const concernsState = (rule: Acl): boolean =>
+  ['topic', 'group', 'transactionalId'].includes(rule.type) &&
+  !rule.name.startsWith('__') &&
+  (coversAction(rule, 'read') || coversAction(rule, 'describe'));
+
+/** Whether a rule that covers derived data was written for it, unlike `*` or the prefix `s`. */
+export const namesDerived = ({ name }: Acl): boolean => /^(__|stranded)/.test(unqualified(name));
