@@ -110,9 +110,11 @@ test(
     await scene.world.sleep(1000);
     await admin.deleteTopic('old');
     for (let call = 0; call < 2; call++)
-      expect(await outcomeOf(scene.queues.redrive('crew'))).toBe('UNKNOWN_TOPIC_OR_PARTITION');
+      expect(await outcomeOf(scene.queues.redrive('crew', { to: ['old'] }))).toBe(
+        'UNKNOWN_TOPIC_OR_PARTITION',
+      );
     await admin.createTopic({ topic: 'old', partitions: 1 });
-    await scene.queues.redrive('crew');
+    await scene.queues.redrive('crew', { to: ['old'] });
     await scene.world.sleep(3000);
     expect(scene.started).toHaveLength(6);
   }),
