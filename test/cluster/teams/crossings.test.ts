@@ -352,7 +352,7 @@ test("one team's mirror gets that team's offsets and results, and only the decis
     await west.connect('admin')
   )
     .producer({ transactionalId: 'secret' })
-    .transaction(({ send }) => send({ topic: 'i.secret' }));
+    .transaction((open) => open.send({ topic: 'i.secret' }));
   await west.addUser('h');
   await west.run('acl allow h --mirror --consume h.* --right-prefix describe:group:h.');
   const kafka = await KafkaConnection.open(west.kafka);

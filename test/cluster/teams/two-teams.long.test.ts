@@ -66,7 +66,8 @@ class History implements Teams {
       // What the teams have written at the standby becomes saved records.
       await west.admin.mirrors.rejoin(this.b, {}, { execute: true });
       const { actions, close } = await teamA(west, this);
-      await this.#ask('kafka: read saved records', actions['kafka: read all']).finally(close);
+      await this.#ask('kafka: read saved records', actions['kafka: read all']);
+      await close();
     }
     await west.admin.mirrors.delete(this.b, { deleteTopics: true });
   }
