@@ -29,7 +29,7 @@ import {
   selectionChanged,
   unusedMoments,
 } from './mirror-moments.ts';
-import { FOLLOWED_SETTINGS, FROZEN_SETTING, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
+import { FOLLOWED_SETTINGS, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
 import { checkpointOf, followsSource, readOnlyTopic, topicsOfMirror } from './parts/mirrors.ts';
 import type { MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
 import { serialOf } from './producer-id-commands.ts';
@@ -43,6 +43,7 @@ import {
   decideDeleteTopic,
 } from './topic-commands.ts';
 import type { LiveTopic } from './topic-image.ts';
+import { FROZEN_SETTING } from './topic-state.ts';
 import { restorationOf } from './undo-commands.ts';
 
 const MIRRORS_MAX = 100;

@@ -1,13 +1,7 @@
-/**
- * The restrictions on mirrored topics: which settings come from the source cluster, and the checks
- * that keep clients from changing such a topic.
- */
+/** Which settings of a mirrored topic come from its source, and the checks of commands for mirrors. */
 import { ApiError } from '@relevo/base/errors';
-import type { ErrorCode } from '@relevo/base/errors';
-import type { Uuid } from '@relevo/base/ids';
 import { METADATA_VERSION, MIRRORS_LEVEL, TIMELINES_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
-import { readOnlyTopic } from './parts/mirrors.ts';
 import type { MirrorEntry } from './parts/mirrors.ts';
 
 /**
@@ -36,50 +30,6 @@ export const FOLLOWED_SETTINGS: readonly string[] = [
     `confluent.${part}.subject.name.strategy`,
   ]),
 ];
-
-/**
- * Throws POLICY_VIOLATION, which no client retries, if a mirror keeps the topic read-only. `action`
- * completes the message "so you cannot …".
- */
-export function checkNotMirrored(image: ClusterImage, topicId: Uuid, action: string): void {
-  const entry = readOnlyTopic(image, topicId);
-  if (entry === undefined || entry.mirror === '') return;
-  throw new ApiError(
-    'POLICY_VIOLATION',
-    `topic "${entry.name}" is read-only while mirror "${entry.mirror}" copies it, so you cannot ${action}: ` +
-      `use the source, or first run "relevo mirror promote ${entry.mirror}"`,
-  );
-}
-
-/** The topic setting with which a planned switch stops all changes at the source. */
-export const FROZEN_SETTING = 'topic.frozen';
-
-export const isFrozen = ({ topicsById }: ClusterImage, topicId: Uuid): boolean =>
-  topicsById.get(topicId)?.config.get(FROZEN_SETTING) === 'true';
-
-const FROZEN_TEXT = `has ${FROZEN_SETTING}=true`;
-
-/** Throws `code` if the topic is frozen. `action` completes the message "so you cannot …". */
-export function checkNotFrozen(
-  image: ClusterImage,
-  topicId: Uuid,
-  action: string,
-  code: ErrorCode = 'POLICY_VIOLATION',
-): void {
-  if (!isFrozen(image, topicId)) return;
-  throw new ApiError(
-    code,
-    `topic "${image.topicsById.get(topicId)?.name}" ${FROZEN_TEXT}, as after a switch to another cluster, ` +
-      `so you cannot ${action}: connect to that cluster`,
-  );
-}
-
-/**
- * Whether a refusal is that of `checkNotFrozen`, on this broker or another. Only the text tells it
- * from other policies, because released SDKs rely on the code.
- */
-export const isFrozenRefusal = ({ code, message }: Pick<ApiError, 'code' | 'message'>): boolean =>
-  code === 'POLICY_VIOLATION' && message.includes(FROZEN_TEXT);
 
 export const checkHasMirrors = (image: ClusterImage): void =>
   checkLevel(image, 'mirrors', MIRRORS_LEVEL);

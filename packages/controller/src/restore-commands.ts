@@ -24,10 +24,9 @@ import type {
 } from './commands.ts';
 import { METADATA_VERSION, SCHEMAS_LEVEL, hasTimelines, levelOf } from './features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
-import { FROZEN_SETTING } from './mirror-rules.ts';
 import { pointerOf } from './parts/archive.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
-import { MIRROR_FIELDS } from './parts/mirrors.ts';
+import { MIRROR_FIELDS, readOnlyTopic } from './parts/mirrors.ts';
 import { sizeOf } from './parts/schemas.ts';
 import { placeReplicas } from './placement.ts';
 import { byLeaderRank, rackPolicyOf } from './racks.ts';
@@ -48,6 +47,7 @@ import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
+import { FROZEN_SETTING } from './topic-state.ts';
 
 /**
  * How much a restore adds to leader epochs; producer and schema ids skip ahead too. The old cluster
@@ -76,7 +76,8 @@ export function decideRestoreFromPoint(
     const config = new Map(topic.source.config);
     if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
     if (cluster === undefined) config.delete(FROZEN_SETTING);
-    const isMirrored = cluster !== undefined && isStillMirrored(cluster.source, topic.source);
+    const isMirrored =
+      cluster !== undefined && readOnlyTopic(cluster.source, topic.source.id) !== undefined;
     return { ...topic, isMirrored, source: { ...topic.source, config } };
   });
   if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
@@ -151,10 +152,6 @@ const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
   Object.values(MIRROR_FIELDS)
     .flatMap(({ snapshot }) => snapshot(source))
     .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
-
-/** Whether the topic's producers and transactions are those of a mirror's source. */
-export const isStillMirrored = ({ mirroredTopics }: ClusterImage, { id }: LiveTopic): boolean =>
-  (mirroredTopics.get(id)?.phase ?? 'promoted') !== 'promoted';
 
 export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
   const topic = [...storedTopics.values()].find((stored) => labelOf(stored) !== AUDIT_TOPIC);

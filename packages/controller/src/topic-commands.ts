@@ -42,7 +42,7 @@ import {
 } from './features.ts';
 import { isDegraded, isEligible, isNeverLed } from './image.ts';
 import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from './image.ts';
-import { FOLLOWED_SETTINGS, checkNotMirrored } from './mirror-rules.ts';
+import { FOLLOWED_SETTINGS } from './mirror-rules.ts';
 import { targetOf } from './moves.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
 import { placeReplicas } from './placement.ts';
@@ -61,6 +61,7 @@ import {
 import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
+import { checkAllowed } from './topic-state.ts';
 
 /**
  * The most partitions of a topic. A topic is created in one log entry, which must not exceed a few
@@ -545,7 +546,7 @@ export function decideCreatePartitions(
       `"${topic.name}" already has ${had} partitions, and the number can only increase: use more than ${had}`,
     );
   }
-  checkNotMirrored(image, topic.id, 'add partitions');
+  checkAllowed(image, topic.id, 'alter', 'add partitions');
   const { assignment = [] } = command;
   const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
   const placed =
@@ -625,7 +626,7 @@ export function decideAlterTopicConfig(
   const records: MetadataRecord[] = [];
   const change = (name: string, value: string | undefined): void => {
     if (config.get(name) === value) return;
-    if (FOLLOWED_SETTINGS.includes(name)) checkNotMirrored(image, topic.id, `change ${name}`);
+    if (FOLLOWED_SETTINGS.includes(name)) checkAllowed(image, topic.id, 'alter', `change ${name}`);
     if (value === undefined) config.delete(name);
     else config.set(name, value);
     records.push({ kind: 'topicSetting', topicId: topic.id, name, value });

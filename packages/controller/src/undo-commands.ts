@@ -8,10 +8,10 @@ import { unchanged } from './activation.ts';
 import { decided } from './commands.ts';
 import type { Decision, DeletionRef, Nothing, PurgeTopic, RestoreTopic } from './commands.ts';
 import type { ClusterImage, StoredTopic } from './image.ts';
-import { checkNotMirrored } from './mirror-rules.ts';
 import type { MetadataRecord } from './records.ts';
 import { checkNotReserved } from './topic-commands.ts';
 import { checkTopicName } from './topic-names.ts';
+import { checkAllowed } from './topic-state.ts';
 
 export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): Decision<Nothing> {
   const { topicId, name } = command;
@@ -20,7 +20,7 @@ export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): 
   const namesake = image.topicsByName.get(name);
   if (namesake?.id === topicId) return decided([]);
   const topic = hiddenTopic(image, command);
-  if (name !== topic.deletion?.name) checkNotMirrored(image, topicId, 'rename it');
+  if (name !== topic.deletion?.name) checkAllowed(image, topicId, 'alter', 'rename it');
   if (namesake !== undefined) {
     const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
     throw new ApiError('TOPIC_ALREADY_EXISTS', message);

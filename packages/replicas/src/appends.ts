@@ -19,9 +19,9 @@ import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { checkNotFrozen, isFrozen } from '@relevo/controller/mirror-rules';
 import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { decideAction, refusalByState } from '@relevo/controller/topic-state';
 import { LogError } from '@relevo/log/files/log-error';
 import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
 import { isKafkaClient, isRepeated } from '@relevo/log/producers/batch-decision';
@@ -219,7 +219,7 @@ export class Appends {
       guards.markerArrived(marker);
       const deadlineMs = clock.monotonicMs() + timeoutMs;
       const isOpen = log.transactions.open.has(header.producerId);
-      if (!isOpen && isFrozen(image(), partition.topicId)) {
+      if (!isOpen && decideAction(image(), partition.topicId, 'append') === 'frozen') {
         this.#omitMarker(partition, deadlineMs, done);
         return;
       }
@@ -493,11 +493,12 @@ export class Appends {
     const { name, topicId } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const image = this.#deps.image();
-    if (isFrozen(image, topicId) && !header.isControl) {
+    const refusal = refusalByState(image, topicId, 'append', 'write to it');
+    if (refusal !== undefined && !header.isControl) {
       // Kafka's producers are told to retry, so that they outlast a switch that is cancelled.
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
-      const code = isKafkaClient(producerKind) ? 'NOT_ENOUGH_REPLICAS' : 'POLICY_VIOLATION';
-      checkNotFrozen(image, topicId, 'write to it', code);
+      const code = isKafkaClient(producerKind) ? 'NOT_ENOUGH_REPLICAS' : refusal.code;
+      throw new ApiError(code, refusal.message);
     }
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);

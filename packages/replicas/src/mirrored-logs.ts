@@ -4,26 +4,24 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkNotMirrored } from '@relevo/controller/mirror-rules';
-import { followsSource } from '@relevo/controller/parts/mirrors';
+import { checkAllowed, decideAction } from '@relevo/controller/topic-state';
 import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
 /**
- * Throws if the partition is mirrored from another cluster, and so read-only. During the last step
- * of the topic's promotion to a writable topic, the error is retriable.
+ * Throws if the topic's state forbids writes. After a promotion, it also throws until the leader has
+ * begun its new epoch.
  */
 export function checkWritable(
   image: ClusterImage,
   { topicId, number, name, leader }: Partition,
 ): void {
-  const entry = image.mirroredTopics.get(topicId);
-  if (entry === undefined) return;
-  if (followsSource(entry) || entry.phase === 'rejoining')
-    checkNotMirrored(image, topicId, 'write to it');
+  if (!image.mirroredTopics.has(topicId)) return;
+  const decision = decideAction(image, topicId, 'write');
+  if (decision === 'readOnly') checkAllowed(image, topicId, 'write', 'write to it');
   const mirroredEpoch = image.storedTopics.get(topicId)?.restoredAfterEpochs?.[number] ?? -1;
-  if (entry.phase === 'promoted' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
+  if (decision === 'allowed' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
 }
 

@@ -14,7 +14,7 @@
   edits:
     - file: replicas/src/appends.ts
       right: |-
-        if (isFrozen(image, topicId) && !header.isControl) {
+        if (refusal !== undefined && !header.isControl) {
       wrong: |-
         if (false) {
   caughtBy: { scenario: swarm, profile: sites, seed: 408 }
@@ -23,10 +23,11 @@
 - name: frozen-takes-progress
   why: The old site takes commits and results of jobs after a switch.
   edits:
-    - file: node/src/coordinators/held-topics.ts
+    - file: controller/src/topic-state.ts
       right: |-
-        checkNotFrozen(image, topicId, action);
-      wrong: ''
+        publish: 'frozen', progress: 'frozen'
+      wrong: |-
+        publish: 'frozen'
   caughtBy: { scenario: swarm, profile: sites, seed: 1 }
   says: 'repeated:'
 

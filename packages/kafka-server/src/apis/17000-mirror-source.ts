@@ -1,6 +1,6 @@
 /** Tells another Relevo cluster's mirror the timelines of topics, finds moments for it, and thaws topics. */
 import { ApiError } from '@relevo/base/errors';
-import { FROZEN_SETTING } from '@relevo/controller/mirror-rules';
+import { FROZEN_SETTING } from '@relevo/controller/topic-state';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';

@@ -1,7 +1,7 @@
 /** The services behind the MQTT door. Every broker has them, because any may coordinate sessions. They do nothing until they are used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/features';
-import { isFrozen } from '@relevo/controller/mirror-rules';
+import { isFrozen } from '@relevo/controller/topic-state';
 import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
 import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {

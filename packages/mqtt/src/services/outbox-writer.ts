@@ -7,8 +7,7 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
-import { isFrozen } from '@relevo/controller/mirror-rules';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { decideAction } from '@relevo/controller/topic-state';
 import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIds } from '@relevo/services/core/producer-ids';
@@ -53,7 +52,7 @@ export class OutboxWriter {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
     // A mirror may still replace the lane, so none of its batches may be on their way.
-    if (id !== undefined && (readOnlyTopic(image, id) || isFrozen(image, id))) return;
+    if (id !== undefined && decideAction(image, id, 'append') !== 'allowed') return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
     const writer = this.#writers.get(key) ?? { isBusy: false, hasMore: true };

@@ -8,7 +8,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
-import { checkNotFrozen, checkNotMirrored } from '@relevo/controller/mirror-rules';
+import { checkAllowed } from '@relevo/controller/topic-state';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import type { Message } from '@relevo/node/peers/calls/mqtt';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
@@ -110,8 +110,7 @@ export class Publisher {
       }
       if (message.qos === 2) {
         // An error ends the connection, so the device keeps the message for the other cluster.
-        checkNotFrozen(this.#deps.image(), placed.topic.id, 'publish');
-        checkNotMirrored(this.#deps.image(), placed.topic.id, 'publish');
+        checkAllowed(this.#deps.image(), placed.topic.id, 'publish', 'publish');
         this.received.add(packetId);
         this.#topics.set(packetId, topic);
       }

@@ -8,7 +8,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { awaitsRewind } from '@relevo/controller/parts/mirrors';
+import { decideAction } from '@relevo/controller/topic-state';
 import type {
   Followed,
   RetainedCalls,
@@ -117,10 +117,9 @@ export class RetainedMessages {
 
   /** Whether a mirror is replacing the retained messages of the topic, whose log may yet lose its end. */
   #awaitsImport({ topic }: Partition): boolean {
-    const { topicsByName, mirroredTopics } = this.#deps.image();
-    const id = topicsByName.get(topic)?.id;
-    const entry = id && mirroredTopics.get(id);
-    return entry !== undefined && (awaitsRewind(entry) || entry.phase === 'promoting');
+    const image = this.#deps.image();
+    const id = image.topicsByName.get(topic)?.id;
+    return id !== undefined && decideAction(image, id, 'retain') !== 'allowed';
   }
 
   #unpack(page: RetainedPage): Page {

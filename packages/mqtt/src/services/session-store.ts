@@ -7,6 +7,7 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
 import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
+import { refusalByState } from '@relevo/controller/topic-state';
 import type {
   Lane,
   OfConnection,
@@ -17,7 +18,6 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import type { CallRefusal } from '@relevo/coordination/shard';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import { holdOn } from '@relevo/node/coordinators/held-topics';
 import { retrying } from '@relevo/node/coordinators/retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 
@@ -45,7 +45,12 @@ export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =
 
 /** Says why the sessions of a topic must stand still, if they must. */
 export const sessionHold = (image: ClusterImage, topic: string): CallRefusal | undefined =>
-  holdOn(image, image.topicsByName.get(topic)?.id, 'use or change its MQTT sessions');
+  refusalByState(
+    image,
+    image.topicsByName.get(topic)?.id,
+    'progress',
+    'use or change its MQTT sessions',
+  );
 
 export const sessionLost = (): ApiError =>
   new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');

@@ -17,11 +17,11 @@ import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/fe
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { RoleMember } from '@relevo/controller/parts/security';
 import {
   checkEmpty,
   checkNew,
-  isStillMirrored,
   restoredFactor,
   restoredRacksMax,
 } from '@relevo/controller/restore-commands';
@@ -136,7 +136,7 @@ export async function restoreCluster(
     return restore.add(
       topic,
       { topicId: topic.id, name },
-      isStillMirrored(source, topic) ? undefined : outcomes,
+      readOnlyTopic(source, topic.id) ? undefined : outcomes,
     );
   });
   if (writes) {

@@ -1,12 +1,12 @@
 import type { Uuid } from '@relevo/base/ids';
 import { hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { followsSource, readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { labelOf } from '@relevo/controller/topic-image';
+import { decideAction, refusalByState } from '@relevo/controller/topic-state';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { CallRefusal } from '@relevo/coordination/shard';
-import { holdOn } from './held-topics.ts';
 
 /** The topics that groups can read: all in the current cluster image, except internal ones. */
 export class ImageCatalog implements TopicCatalog {
@@ -41,7 +41,7 @@ export class ImageCatalog implements TopicCatalog {
   }
 
   isReadOnly(topicId: string): boolean {
-    return readOnlyTopic(this.#image(), topicId as Uuid) !== undefined;
+    return decideAction(this.#image(), topicId as Uuid, 'write') !== 'allowed';
   }
 
   hasTimelines(): boolean {
@@ -49,7 +49,7 @@ export class ImageCatalog implements TopicCatalog {
   }
 
   holdOn(topicId: string, action: string): CallRefusal | undefined {
-    return holdOn(this.#image(), topicId, action);
+    return refusalByState(this.#image(), topicId, 'progress', action);
   }
 
   *names(): Iterable<string> {

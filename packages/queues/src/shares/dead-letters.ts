@@ -9,8 +9,8 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
-import { checkNotMirrored } from '@relevo/controller/mirror-rules';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
+import { checkAllowed } from '@relevo/controller/topic-state';
 import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
 import type { DeadLetterBatch, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { SharePartition } from '@relevo/coordination/shares/share-partition';
@@ -133,7 +133,7 @@ export class DeadLetters {
     const { image, freshness } = this.#deps;
     if (isProducerIdIssued(image(), batch.producerId)) return false;
     await freshness.untilCurrent();
-    checkNotMirrored(image(), uuid(batch.topicId), 'write dead letters');
+    checkAllowed(image(), uuid(batch.topicId), 'alter', 'write dead letters');
     return !isProducerIdIssued(image(), batch.producerId);
   }
 

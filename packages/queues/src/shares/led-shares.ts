@@ -1,7 +1,7 @@
 /** The share partitions of the partitions that this broker leads. Each is loaded when it is first used. */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ReportSizes } from '@relevo/base/state-budgets';
-import { holdOn } from '@relevo/node/coordinators/held-topics';
+import { refusalByState } from '@relevo/controller/topic-state';
 import type {
   AcknowledgeRequest,
   AcquireOutcome,
@@ -180,7 +180,7 @@ export class LedShares {
   }
 
   #holdOn({ topicId }: PartitionAddress, action: string): Refusal | undefined {
-    return holdOn(this.#deps.image(), topicId, action);
+    return refusalByState(this.#deps.image(), topicId, 'progress', action);
   }
 
   #sourcesOf({ group, partitions }: AcquireRequest): Sources {

@@ -11,13 +11,13 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { ShareSettings } from '@relevo/controller/group-config';
+import { refusalByState } from '@relevo/controller/topic-state';
 import type { Demand } from '@relevo/coordination/shares/job-choice';
 import type { OpenedState, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { Grant } from '@relevo/coordination/shares/share-partition';
 import type { AcquiredRange } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import { holdOn } from '@relevo/node/coordinators/held-topics';
 import { isFenced, retrying } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
 import type { LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
@@ -361,7 +361,7 @@ export class RunningShare {
   }
 
   get #hold(): Refusal | undefined {
-    return holdOn(this.#deps.image(), this.#id.topicId, 'take jobs');
+    return refusalByState(this.#deps.image(), this.#id.topicId, 'progress', 'take jobs');
   }
 
   get #isOpenToMembers(): boolean {

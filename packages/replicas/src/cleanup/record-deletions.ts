@@ -11,9 +11,9 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkNotMirrored } from '@relevo/controller/mirror-rules';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { checkAllowed } from '@relevo/controller/topic-state';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
 import { leaseRefusal } from '../lease.ts';
@@ -174,7 +174,7 @@ export class RecordDeletions {
 
   #checkPolicy({ topicId }: Partition): void {
     const image = this.#deps.image();
-    checkNotMirrored(image, topicId, 'delete its records');
+    checkAllowed(image, topicId, 'alter', 'delete its records');
     const topic = image.topicsById.get(topicId);
     if (topic?.internal === true) {
       const message = `"${topic.name}" is an internal topic: its records cannot be deleted`;

@@ -1,0 +1,94 @@
+/**
+ * Decides whether a topic's state allows an action. `TABLE` has the refusals; the rest is allowed.
+ *
+ * A deleted topic has no row, because requests find only a `LiveTopic`. It keeps the state that its
+ * mirror gave it, and is never frozen.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterImage } from './image.ts';
+import type { MirrorPhase } from './parts/mirrors.ts';
+
+/** A topic is `detached` from when its mirror deletes it until it is restored and promoted. */
+type TopicState = 'live' | 'frozen' | 'detached' | Exclude<MirrorPhase, 'promoted'>;
+
+type TopicAction =
+  | 'write' // Send its leaders any batch, even a repeat or a transaction's marker.
+  | 'append' // Add new records.
+  | 'publish' // Promise an MQTT device to append a message of QoS 2.
+  | 'alter' // Change its name, partitions or followed settings; delete records; write dead letters.
+  | 'progress' // Commit offsets, take or finish jobs, use MQTT sessions.
+  | 'retain'; // Update MQTT's retained messages from its log.
+
+type Reason = 'readOnly' | 'promoting' | 'rewinding' | 'frozen';
+type Row = Readonly<Partial<Record<TopicAction, Reason>>>;
+type Refusal = Pick<ApiError, 'code' | 'message'>;
+
+const COPY: Row = { write: 'readOnly', append: 'readOnly', publish: 'readOnly', alter: 'readOnly' };
+const SOON_WRITABLE: Row = { write: 'promoting', append: 'promoting' };
+
+const TABLE: Readonly<Record<TopicState, Row>> = {
+  live: {},
+  frozen: { append: 'frozen', publish: 'frozen', progress: 'frozen' },
+  mirroring: COPY,
+  promoting: { ...COPY, retain: 'promoting' },
+  rejoining: { ...COPY, progress: 'rewinding', retain: 'rewinding' },
+  rewinding: { ...COPY, ...SOON_WRITABLE, progress: 'rewinding', retain: 'rewinding' },
+  sealing: { ...COPY, ...SOON_WRITABLE },
+  detached: SOON_WRITABLE,
+};
+
+/** The topic setting with which a planned switch stops all changes at the source. */
+export const FROZEN_SETTING = 'topic.frozen';
+const FROZEN_TEXT = `has ${FROZEN_SETTING}=true`;
+
+export const isFrozen = ({ topicsById }: ClusterImage, id: Uuid): boolean =>
+  topicsById.get(id)?.config.get(FROZEN_SETTING) === 'true';
+
+/** Looks up the table. If a mirror's copy is also frozen, only a rewind goes before the freeze. */
+export function decideAction(
+  image: ClusterImage,
+  id: Uuid,
+  action: TopicAction,
+): Reason | 'allowed' {
+  const entry = image.mirroredTopics.get(id);
+  const phase = entry?.mirror === '' ? 'detached' : entry?.phase;
+  const reason = TABLE[phase === undefined || phase === 'promoted' ? 'live' : phase][action];
+  const ifFrozen = reason === 'rewinding' ? undefined : TABLE.frozen[action];
+  return ifFrozen && isFrozen(image, id) ? ifFrozen : (reason ?? 'allowed');
+}
+
+/** Returns why the topic's state forbids the action, if it does. `attempt` completes "so you cannot …". */
+export function refusalByState(
+  image: ClusterImage,
+  topicId: string | undefined,
+  action: TopicAction,
+  attempt: string,
+): Refusal | undefined {
+  // The cast is safe: an invalid id is just not found.
+  const id = topicId as Uuid;
+  const reason = decideAction(image, id, action);
+  if (reason === 'allowed') return undefined;
+  const { name, mirror } = image.mirroredTopics.get(id) ?? {};
+  const message = {
+    readOnly: `topic "${name}" is read-only while mirror "${mirror}" copies it, so you cannot ${attempt}: use the source, or first run "relevo mirror promote ${mirror}"`,
+    promoting: `topic "${name}" is being promoted: try again shortly`,
+    rewinding: `mirror "${mirror}" is rewinding topic "${name}", so you cannot ${attempt}: try again shortly`,
+    frozen: `topic "${image.topicsById.get(id)?.name}" ${FROZEN_TEXT}, as after a switch to another cluster, so you cannot ${attempt}: connect to that cluster`,
+  }[reason];
+  if (reason === 'rewinding') return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
+  return { code: reason === 'promoting' ? 'LEADER_NOT_AVAILABLE' : 'POLICY_VIOLATION', message };
+}
+
+/** Throws the refusal that `refusalByState` returns, if there is one. */
+export function checkAllowed(...question: Parameters<typeof refusalByState>): void {
+  const refusal = refusalByState(...question);
+  if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+}
+
+/**
+ * Whether a refusal is that of a frozen topic, on this broker or another. Only the text tells it
+ * from other policies, because released SDKs rely on the code.
+ */
+export const isFrozenRefusal = ({ code, message }: Refusal): boolean =>
+  code === 'POLICY_VIOLATION' && message.includes(FROZEN_TEXT);
