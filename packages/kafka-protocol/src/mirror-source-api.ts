@@ -9,6 +9,3 @@ export const MirrorSourceApi: typeof SaslAuthenticateApi = { ...SaslAuthenticate
 
 /** Brokers announce the API only to this client id, so that no other client meets an unknown key. */
 export const MIRROR_CLIENT_ID = 'relevo-mirror';
-
-/** The leader epoch of a committed offset that never expires, as it is stored and as OffsetFetch shows it to a mirror. */
-export const PERMANENT_EPOCH = -4;

@@ -1,10 +1,10 @@
 /**
- * Recognizes the offsets that must never expire. A source marks them with `PERMANENT_EPOCH`, unless
+ * Recognizes the offsets that must never expire. A source marks them in their leader epoch, unless
  * its release is from before metadata.version 17. So they are also known by what applications commit.
  * Taking another offset for one of them only keeps it until its group commits here, or is deleted.
  */
+import { isMarkedPermanent } from '@relevo/coordination/groups/offset-codec';
 import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
-import { PERMANENT_EPOCH } from '@relevo/kafka-protocol/mirror-source-api';
 
 /** The groups of connectors and redrives have these endings. */
 const GROUP_SUFFIXES = [GROUP_SUFFIX, '.redrive'];
@@ -12,6 +12,6 @@ const GROUP_SUFFIXES = [GROUP_SUFFIX, '.redrive'];
 const STREAM_METADATA = /^\{"time":[^,]+,("last":[^,]+,"lastRead"|"caughtUp"):/;
 
 export const isPermanentOffset = (group: string, leaderEpoch: number, metadata: string): boolean =>
-  leaderEpoch === PERMANENT_EPOCH ||
+  isMarkedPermanent(leaderEpoch) ||
   GROUP_SUFFIXES.some((suffix) => group.endsWith(suffix)) ||
   STREAM_METADATA.test(metadata);

@@ -114,7 +114,7 @@ export interface FetchedOffset extends CommittedOffset {
 export interface FetchOffsets extends MemberClaim {
   /** Report the partitions for which an open transaction has an offset. Default: false. */
   readonly requireStable?: boolean;
-  /** Report offsets that never expire with the leader epoch `PERMANENT_EPOCH`. Default: false. */
+  /** Mark offsets that never expire, so that `isMarkedPermanent` knows them. Default: false. */
   readonly marksPermanent?: boolean;
   /** Undefined: all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;

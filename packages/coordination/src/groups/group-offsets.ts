@@ -14,7 +14,6 @@ import {
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import { PERMANENT_EPOCH } from '@relevo/kafka-protocol/mirror-source-api';
 import type { Adoption } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
@@ -33,7 +32,7 @@ import type {
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { MirroredOffsets } from './mirrored-offsets.ts';
-import { NEVER_MS, decodeOffset } from './offset-codec.ts';
+import { NEVER_MS, decodeOffset, encodeEpoch } from './offset-codec.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
@@ -137,7 +136,7 @@ export class GroupOffsets {
       }
       const value = {
         offset: offset.offset,
-        leaderEpoch: isPermanent ? PERMANENT_EPOCH : offset.leaderEpoch,
+        leaderEpoch: encodeEpoch(offset.leaderEpoch, isPermanent, 'client'),
         metadata: offset.metadata,
         commitTimestamp: now.wallMs,
         expireTimestamp,
@@ -231,7 +230,7 @@ export class GroupOffsets {
         if (stored === undefined) continue;
         const { offset, metadata, expiresMs } = stored;
         const isMarked = request.marksPermanent === true && expiresMs === NEVER_MS;
-        const leaderEpoch = isMarked ? PERMANENT_EPOCH : stored.leaderEpoch;
+        const leaderEpoch = encodeEpoch(stored.leaderEpoch, isMarked, 'client');
         found.push({ topic, partition, offset, leaderEpoch, metadata });
       }
     }

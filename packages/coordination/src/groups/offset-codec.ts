@@ -3,17 +3,18 @@
  * origin, so the origin is stored as a leader epoch that no client can commit.
  */
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
-import { PERMANENT_EPOCH } from '@relevo/kafka-protocol/mirror-source-api';
 import type { StoredOffset } from './committed-offsets.ts';
+
+type Origin = StoredOffset['origin'];
 
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
 /** No version of the format has both a topic id and an expiry time, so these epochs mean "never expires". */
-const PERMANENT_EPOCH_OF_ORIGIN = { client: PERMANENT_EPOCH, mirror: -5, clientWhileMirrored: -6 };
+const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
 export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
 
 export const encodeOffset = (stored: StoredOffset, topicId: string): OffsetCommitValue => ({
   offset: stored.offset,
-  leaderEpoch: epochOf(stored),
+  leaderEpoch: encodeEpoch(stored.leaderEpoch, stored.expiresMs === NEVER_MS, stored.origin),
   metadata: stored.metadata,
   commitTimestamp: stored.committedMs,
   expireTimestamp: stored.expiresMs,
@@ -26,17 +27,22 @@ export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
   leaderEpoch: Math.max(value.leaderEpoch, -1),
   metadata: value.metadata,
   committedMs: value.commitTimestamp,
-  expiresMs: value.leaderEpoch <= PERMANENT_EPOCH ? NEVER_MS : value.expireTimestamp,
+  expiresMs:
+    value.leaderEpoch <= PERMANENT_EPOCH_OF_ORIGIN.client ? NEVER_MS : value.expireTimestamp,
 });
 
-/** Only an offset that has the origin `client` and can expire keeps its leader epoch. */
-function epochOf({ origin, leaderEpoch, expiresMs }: StoredOffset): number {
-  if (expiresMs === NEVER_MS) return PERMANENT_EPOCH_OF_ORIGIN[origin];
+/** Whether this leader epoch, in a source's answer to a mirror, marks an offset that never expires. */
+export const isMarkedPermanent = (leaderEpoch: number): boolean =>
+  leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.client;
+
+/** Returns the epoch to store, or to show to a mirror. Only a client's offset that can expire keeps its own. */
+export function encodeEpoch(leaderEpoch: number, isPermanent: boolean, origin: Origin): number {
+  if (isPermanent) return PERMANENT_EPOCH_OF_ORIGIN[origin];
   return origin === 'client' ? leaderEpoch : EPOCH_OF_ORIGIN[origin];
 }
 
-function originOf({ leaderEpoch }: OffsetCommitValue): StoredOffset['origin'] {
-  if (leaderEpoch >= -1 || leaderEpoch === PERMANENT_EPOCH) return 'client';
+function originOf({ leaderEpoch }: OffsetCommitValue): Origin {
+  if (leaderEpoch >= -1 || isMarkedPermanent(leaderEpoch)) return 'client';
   return leaderEpoch === EPOCH_OF_ORIGIN.mirror || leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.mirror
     ? 'mirror'
     : 'clientWhileMirrored';
