@@ -1,5 +1,5 @@
 /** Admin calls for topics, settings, groups and the cluster. `admin-calls.ts` sends them. */
-import { timelineOf } from '@relevo/domain/timeline';
+import { firstTimeline } from '@relevo/domain/timeline';
 import {
   AdminService,
   createPartitionsRequest,
@@ -659,7 +659,7 @@ function describedTopic(
     }))
     .sort((a, b) => a.partition - b.partition);
   const { name, topicId } = topic;
-  const timeline = timelineOf({ id: topicId, timeline: description.timeline });
+  const timeline = description.timeline ?? firstTimeline(topicId);
   return { topic: name, topicId, timeline, partitions, config: description.config };
 }
 

@@ -7,7 +7,7 @@ import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { branch, timelineOf } from '@relevo/domain/timeline';
+import { branch, firstTimeline } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { decided } from './commands.ts';
 import type { ClusterDefaults, Decision, Nothing } from './commands.ts';
@@ -169,7 +169,7 @@ function follow(
   const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
   return [
     // A copy from before timelines stays on its own, by which its readers know it.
-    ...(topic.timeline && topic.timeline.id !== timeline?.id
+    ...(topic.history.timeline && topic.history.timeline.id !== timeline?.id
       ? putOn(image, topic.id, timeline)
       : []),
     ...decideAlterTopicConfig(plain, settings, defaults).records,
@@ -352,6 +352,6 @@ function nextTimeline(
     ),
   };
   // A copy from before timelines has two ids for one history: the source's and its own.
-  const parent = topic.timeline ?? branch(timelineOf({ id: sourceTopicId }), topic.id, fork);
+  const parent = topic.history.timeline ?? branch(firstTimeline(sourceTopicId), topic.id, fork);
   return branch(parent, id, fork);
 }

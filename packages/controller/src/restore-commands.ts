@@ -45,7 +45,7 @@ import {
 } from './topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
-import { labelOf } from './topic-image.ts';
+import { labelOf, lastRestoreOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 import { FROZEN_SETTING } from './topic-state.ts';
 
@@ -358,10 +358,10 @@ function topicRecords(
   const hasProducers = isCopy || !(internal || isMirrored);
   const afterEpochs = hasProducers
     ? partitions.map((one) => one.leaderEpoch)
-    : source.restoredAfterEpochs;
+    : lastRestoreOf(source);
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
   // A topic that is still mirrored gets the records after the point again, at the same offsets.
-  const timeline = isMirrored ? source.timeline : topic.timeline;
+  const timeline = isMirrored ? source.history.timeline : topic.timeline;
   if (timeline && !internal && hasTimelines(image))
     records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });
   return records;

@@ -19,7 +19,7 @@ export interface PartitionRewind {
 }
 
 export const rewindsOf = (topic: StoredTopic | undefined, partition: number): PartitionRewind[] =>
-  (topic?.rewinds ?? [])
+  (topic?.history.rewinds ?? [])
     .map(({ offsets, afterEpochs }) => ({
       offset: offsets[partition] ?? -1,
       afterEpoch: afterEpochs[partition] ?? -1,

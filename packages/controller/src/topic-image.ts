@@ -4,6 +4,7 @@
  * may have taken since.
  */
 import type { Uuid } from '@relevo/base/ids';
+import { firstTimeline } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import type { PartitionImage } from './parts/partitions.ts';
 
@@ -35,6 +36,21 @@ export interface Rewind {
   readonly afterEpochs: readonly number[];
 }
 
+/** What has happened to a topic's logs. `origin` says what put the topic on its timeline. */
+export type StoredHistory = {
+  /**
+   * The partitions' leader epochs just before the first and the last restore under the present name.
+   * The undo of a deletion, a promotion, a rejoin and a rewind all count as restores.
+   */
+  readonly restores: readonly (readonly number[])[];
+  /** The rewinds of the topic's logs, the oldest first. */
+  readonly rewinds: readonly Rewind[];
+} & (
+  | { readonly origin: 'creation'; readonly timeline?: undefined }
+  // A `restoredMirror` was a mirror's copy at its restore point, and has kept that timeline.
+  | { readonly origin: 'mirror' | 'restore' | 'restoredMirror'; readonly timeline: Timeline }
+);
+
 interface TopicFields {
   readonly id: Uuid;
   /**
@@ -42,16 +58,7 @@ interface TopicFields {
    * data. It is the topic's first name, with a suffix if another stored topic was using that.
    */
   readonly storageName: string;
-  /** The leader epoch of each partition just before the topic was last restored; absent if it never was. */
-  readonly restoredAfterEpochs?: readonly number[] | undefined;
-  /** The `restoredAfterEpochs` of the first restore under the present name; absent if that was the last one. */
-  readonly firstRestoredAfterEpochs?: readonly number[] | undefined;
-  /** Absent while the topic is on its first timeline. Read it with `timelineOf`. */
-  readonly timeline?: Timeline | undefined;
-  /** Whether `timeline` began with a restore, and does not come from a mirror. */
-  readonly isFromRestore?: boolean | undefined;
-  /** The rewinds of the topic's logs, the oldest first. */
-  readonly rewinds?: readonly Rewind[] | undefined;
+  readonly history: StoredHistory;
   /** Only services of the brokers write to an internal topic. Clients can only read it. */
   readonly internal: boolean;
   /** Settings of the topic itself, without defaults; see `topic-config.ts`. */
@@ -68,6 +75,13 @@ const LABELLED_NAME_MAX = 200;
 export const isLiveTopic = (topic: StoredTopic): topic is LiveTopic => topic.deletion === undefined;
 
 export const isHiddenTopic = (topic: StoredTopic): topic is HiddenTopic => !isLiveTopic(topic);
+
+export const timelineOf = ({ id, history }: StoredTopic): Timeline =>
+  history.timeline ?? firstTimeline(id);
+
+/** Returns each partition's leader epoch just before the topic's last restore, if it had one. */
+export const lastRestoreOf = (topic: StoredTopic | undefined): readonly number[] | undefined =>
+  topic?.history.restores.at(-1);
 
 /** Returns the name that a topic has, or had before its deletion. */
 export const lastNameOf = (topic: StoredTopic): string =>

@@ -70,6 +70,7 @@ export class PlannedCluster {
       id: topicId(seed),
       name: `t${seed}`,
       storageName: `t${seed}`,
+      history: { origin: 'creation', restores: [], rewinds: [] },
       internal: false,
       config: new Map(),
     };

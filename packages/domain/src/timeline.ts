@@ -39,11 +39,8 @@ export interface Ancestor extends Fork {
   readonly id: string;
 }
 
-/** Returns the timeline of a topic in the cluster's metadata, which stores none for a first one. */
-export const timelineOf = (topic: {
-  readonly id: string;
-  readonly timeline?: Timeline | undefined;
-}): Timeline => topic.timeline ?? { id: topic.id, ancestors: [] };
+/** Returns the timeline with which a topic is created. It is neither stored nor sent to clients. */
+export const firstTimeline = (topicId: string): Timeline => ({ id: topicId, ancestors: [] });
 
 /** A topic as a client sees it. */
 export interface TopicHistory {

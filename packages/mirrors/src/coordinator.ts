@@ -22,7 +22,7 @@ import type { LiveTopic } from '@relevo/controller/topic-image';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import { isPassing, problemOf } from '@relevo/domain/passing-states';
 import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
-import { forkBetween, timelineOf } from '@relevo/domain/timeline';
+import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
@@ -193,7 +193,7 @@ export class Coordinator {
     const described = await describeAtSource(source, followed);
     /** Returns undefined for a source without topic ids: the copy then has a timeline of its own. */
     const timelineAtSource = (name: string, id: string): Timeline | undefined => {
-      if (described === undefined) return id === ZERO_UUID ? undefined : timelineOf({ id });
+      if (described === undefined) return id === ZERO_UUID ? undefined : firstTimeline(id);
       const topic = described.get(name);
       if (topic?.id !== id) throw new SourceError('it has just been deleted at the source');
       return topic.timeline;
@@ -244,7 +244,7 @@ export class Coordinator {
     theirs: Timeline | undefined,
   ): Promise<Timeline | undefined> {
     if (copy === undefined) return theirs;
-    const own = copy.timeline;
+    const own = copy.history.timeline;
     if (!own || !theirs || own.id === theirs.id || !forkBetween(own, theirs)) return undefined;
     const { partitionAt } = await this.#deps.progress();
     return copy.partitions.every((_, number) => partitionAt(copy.id, number)?.isChecked)

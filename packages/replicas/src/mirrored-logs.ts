@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
+import { lastRestoreOf } from '@relevo/controller/topic-image';
 import { checkAllowed, decideAction } from '@relevo/controller/topic-state';
 import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { LeaderRole } from './leader-role.ts';
@@ -20,7 +21,7 @@ export function checkWritable(
   if (!image.mirroredTopics.has(topicId)) return;
   const decision = decideAction(image, topicId, 'write');
   if (decision === 'readOnly') checkAllowed(image, topicId, 'write', 'write to it');
-  const mirroredEpoch = image.storedTopics.get(topicId)?.restoredAfterEpochs?.[number] ?? -1;
+  const mirroredEpoch = lastRestoreOf(image.storedTopics.get(topicId))?.[number] ?? -1;
   if (decision === 'allowed' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
 }

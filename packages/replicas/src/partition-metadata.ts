@@ -8,7 +8,7 @@ import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf, lastRestoreOf } from '@relevo/controller/topic-image';
 
 export interface PartitionMetadataDeps {
   readonly image: () => ClusterImage;
@@ -43,7 +43,7 @@ export class PartitionMetadata {
   topicChanged(topic: StoredTopic): void {
     this.topic = labelOf(topic);
     this.isHidden = topic.deletion !== undefined;
-    this.restoredAfterEpoch = topic.restoredAfterEpochs?.[this.number];
+    this.restoredAfterEpoch = lastRestoreOf(topic)?.[this.number];
   }
 
   /** The partition's leader and replicas; undefined if the image does not have it any more. */

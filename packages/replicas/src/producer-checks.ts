@@ -130,8 +130,8 @@ export class ProducerChecks {
     const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
     if (refusal === undefined) return;
     // The producers of a promoted mirror come with the ids of its source.
-    const topic = image.topicsById.get(partition.topicId);
-    if (topic?.timeline !== undefined && topic.isFromRestore !== true) return;
+    const origin = image.topicsById.get(partition.topicId)?.history.origin;
+    if (origin === 'mirror' || origin === 'restoredMirror') return;
     if (refusal.retriable && partition.leader !== undefined)
       this.expectRetry(partition, partition.leader.replica.leaderEpoch, header, kind);
     throw refusal;

@@ -361,11 +361,14 @@ test('a restore starts a timeline that leaves the old one at the point', () =>
       await old.backups.restoreTopic('latest', { topic, as: `${topic}-copy` });
 
     const fork = { id: topicOf(old, 't')?.id, ends: [6, 0], stables: [5, 0], committed: [] };
-    const [restored, copy] = [topicOf(fresh, 't')?.timeline, topicOf(old, 't-copy')?.timeline];
+    const [restored, copy] = [
+      topicOf(fresh, 't')?.history.timeline,
+      topicOf(old, 't-copy')?.history.timeline,
+    ];
     expect(restored?.ancestors).toEqual([{ ...fork, isConsistent: true }]);
     expect(copy?.ancestors).toEqual([{ ...fork, isConsistent: false }]);
     expect(new Set([fork.id, restored?.id, copy?.id]).size).toBe(3);
-    expect(topicOf(fresh, '__transaction_state')?.timeline).toBeUndefined();
+    expect(topicOf(fresh, '__transaction_state')?.history.timeline).toBeUndefined();
     expect(configOf(fresh, 'frozen')).toEqual({ 'topic.frozen': 'true' });
     expect(configOf(old, 'frozen-copy')).toEqual({});
   }));

@@ -43,6 +43,7 @@ function imageWith(state = {}, index = 100) {
   const topic = {
     ...orders,
     storageName: 'orders',
+    history: { origin: 'creation', restores: [], rewinds: [] },
     id: TOPIC_ID,
     partitions,
     config: new Map([['min.insync.replicas', '2']]),

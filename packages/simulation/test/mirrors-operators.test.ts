@@ -26,7 +26,7 @@ const commit = ({ admin }, topic, offset) =>
 const committed = async ({ admin }, topic) =>
   (await admin.describeGroup('g')).partitions.find((one) => one.topic === topic)?.offset;
 const timelineOf = ({ cluster }, topic) =>
-  cluster.parts(0).image().topicsByName.get(topic).timeline.id;
+  cluster.parts(0).image().topicsByName.get(topic).history.timeline.id;
 
 /** The topics `a` and `b` have 10 records each, of which group `g` has read 7. */
 async function fill(site, config = {}) {

@@ -276,7 +276,7 @@ function delayRewind({ cluster, world }: Stage, name: string) {
   const applyImage = partitions.applyImage.bind(partitions);
   const late = { changes: 0 };
   partitions.applyImage = (delta, image) => {
-    if (!image.topicsByName.get(name)?.rewinds?.length) return applyImage(delta, image);
+    if (!image.topicsByName.get(name)?.history.rewinds.length) return applyImage(delta, image);
     late.changes++;
     void world.sleep(LATE_MS).then(() => applyImage(delta, image));
   };

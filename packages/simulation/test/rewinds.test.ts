@@ -97,7 +97,7 @@ test('a leader serves no read from the moment that its broker knows of the rewin
     const reads = [];
     io.applyImage = (delta, image) => {
       applyImage(delta, image);
-      if (image.topicsByName.get('t').rewinds?.length > 0)
+      if (image.topicsByName.get('t').history.rewinds.length > 0)
         reads.push(io.read(at, { offset: 20, leaderEpoch: -1, maxBytes: 1, atLeastOne: true }));
     };
     await stage.rewind(10);

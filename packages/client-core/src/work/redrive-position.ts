@@ -12,7 +12,7 @@
  * a commit with the ";" replace marks. They drop a ";" at the end, which gives the format of 0.1 again.
  */
 import { ApiError } from '@relevo/base/errors';
-import { idsOf, timelineOf } from '@relevo/domain/timeline';
+import { firstTimeline, idsOf } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { errorIdOf } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
@@ -49,7 +49,7 @@ export class RedrivePosition {
   constructor(
     topicId: string,
     { offset, metadata }: StoredPosition = { offset: 0, metadata: '' },
-    timeline: Timeline = timelineOf({ id: topicId }),
+    timeline: Timeline = firstTimeline(topicId),
   ) {
     // Older clients know only the topic's id, and other clusters only the ids of its timelines.
     this.#topicId = timeline.ancestors.some(({ id }) => id === topicId) ? topicId : timeline.id;

@@ -5,7 +5,7 @@
  * A token names no timeline, and a topic keeps its id through a restore and on the way back. So an offset beyond the fork of
  * that id may be a lost record or a later one. Only the producer's own batch tells them apart.
  */
-import { checkPosition, timelineOf } from '@relevo/domain/timeline';
+import { checkPosition, firstTimeline } from '@relevo/domain/timeline';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { Judgement, ReplicaCopy } from './verdict.ts';
@@ -27,7 +27,7 @@ export function judgeMoved(
   const has = (wanted: ReplicaCopy['state']): boolean =>
     copies.some(({ state }) => state === wanted);
   const topicId = topic?.topicId ?? '';
-  const history = { topicId, timeline: timelineOf({ id: topicId, timeline }) };
+  const history = { topicId, timeline: timeline ?? firstTimeline(topicId) };
   const checked = checkPosition(history, { id, partition, offset: offset + 1 });
   if (has('identical') || local.verdict === 'unknown') return local;
   // The timelines do not list the id that the topic had in a cluster where it was promoted.

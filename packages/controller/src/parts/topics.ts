@@ -18,7 +18,7 @@ import { LayeredMap } from '../layered-map.ts';
 import { recounted } from '../replica-counts.ts';
 import type { ReplicaCounts } from '../replica-counts.ts';
 import { isHiddenTopic, isLiveTopic, lastNameOf } from '../topic-image.ts';
-import type { HiddenTopic, LiveTopic, Rewind, StoredTopic } from '../topic-image.ts';
+import type { HiddenTopic, LiveTopic, Rewind, StoredHistory, StoredTopic } from '../topic-image.ts';
 import { checkTopicName } from '../topic-names.ts';
 import { dropPointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
@@ -176,8 +176,10 @@ export const TOPIC_RECORDS: RecordDefinitions<
     validate: ({ timeline }) => validateText('the id of the timeline', timeline?.id ?? '', 1),
     replay({ topicId, timeline, isFromRestore }, { topics }) {
       const topic = topics.edit(topicId);
-      topic.timeline = timeline;
-      topic.isFromRestore = isFromRestore;
+      assert(timeline !== undefined, 'a valid record has a timeline', { topicId });
+      const ifRestored = isFromRestore === true ? 'restore' : 'restoredMirror';
+      const origin = isFromRestore === undefined ? 'mirror' : ifRestored;
+      topic.history = { ...topic.history, origin, timeline };
     },
   },
   topicRewind: {
@@ -186,7 +188,8 @@ export const TOPIC_RECORDS: RecordDefinitions<
       offsets.length > afterEpochs.length ? 'an offset has no leader epoch' : undefined,
     replay({ topicId, offsets, afterEpochs }, { topics }) {
       const topic = topics.edit(topicId);
-      topic.rewinds = [...(topic.rewinds ?? []), { offsets, afterEpochs }];
+      const rewinds = [...topic.history.rewinds, { offsets, afterEpochs }];
+      topic.history = { ...topic.history, rewinds };
     },
   },
   topicRemoval: {
@@ -252,6 +255,8 @@ export interface PartitionDelta {
   readonly after: PartitionImage;
 }
 
+const NO_HISTORY: StoredHistory = { origin: 'creation', restores: [], rewinds: [] };
+
 interface TopicDraft extends EditedPartitions {
   readonly id: Uuid;
   /**
@@ -261,11 +266,7 @@ interface TopicDraft extends EditedPartitions {
   readonly storageName: string;
   /** The wall time of the topic's deletion; undefined while it is live. */
   deletedMs?: number | undefined;
-  restoredAfterEpochs?: readonly number[] | undefined;
-  firstRestoredAfterEpochs?: readonly number[] | undefined;
-  timeline?: Timeline | undefined;
-  isFromRestore?: boolean | undefined;
-  rewinds?: readonly Rewind[] | undefined;
+  history: StoredHistory;
   readonly internal: boolean;
   /** The topic before the records were applied; undefined if it is new. */
   readonly before: StoredTopic | undefined;
@@ -296,8 +297,7 @@ export class TopicsDraft {
     if (known !== undefined) return known;
     const before = this.#removed.has(id) ? undefined : this.#base.storedTopics.get(id);
     assert(before !== undefined, 'the topic of a record exists', { topicId: id });
-    const { storageName, internal, config, restoredAfterEpochs, timeline, isFromRestore, rewinds } =
-      before;
+    const { storageName, internal, config, history } = before;
     const draft: Required<TopicDraft> = {
       id,
       name: lastNameOf(before),
@@ -309,11 +309,7 @@ export class TopicsDraft {
       partitions: [...before.partitions],
       touched: new Set(),
       deletedMs: before.deletion?.deletedMs,
-      restoredAfterEpochs,
-      firstRestoredAfterEpochs: before.firstRestoredAfterEpochs,
-      timeline,
-      isFromRestore,
-      rewinds,
+      history,
     };
     this.#drafts.set(id, draft);
     return draft;
@@ -336,6 +332,7 @@ export class TopicsDraft {
       before: undefined,
       config: new Map(),
       configChanged: false,
+      history: NO_HISTORY,
       partitions: [],
       touched: new Set(),
     });
@@ -356,11 +353,10 @@ export class TopicsDraft {
     const topic = this.edit(topicId);
     if (topic.deletedMs === undefined) this.#names.set(topic.name, false);
     this.#takeName(name);
-    if (name === topic.name) topic.firstRestoredAfterEpochs ??= topic.restoredAfterEpochs;
-    else topic.firstRestoredAfterEpochs = undefined;
+    const first = name === topic.name ? topic.history.restores.slice(0, 1) : [];
+    topic.history = { ...topic.history, restores: [...first, afterEpochs] };
     topic.name = name;
     topic.deletedMs = undefined;
-    topic.restoredAfterEpochs = afterEpochs;
   }
 
   #takeName(name: string): void {
@@ -423,19 +419,10 @@ export class TopicsDraft {
 
 /** Names each field, because a failover changes all topics, and `...rest` takes several times as long. */
 function topicOf(draft: TopicDraft): StoredTopic {
-  const { id, name, storageName, internal, config, partitions, deletedMs } = draft;
-  const { restoredAfterEpochs, firstRestoredAfterEpochs, timeline, isFromRestore, rewinds } = draft;
-  return Object.assign(
-    deletedMs === undefined
-      ? { id, storageName, internal, config, partitions, name }
-      : { id, storageName, internal, config, partitions, deletion: { name, deletedMs } },
-    restoredAfterEpochs && {
-      restoredAfterEpochs,
-      ...(firstRestoredAfterEpochs && { firstRestoredAfterEpochs }),
-    },
-    timeline && { timeline, isFromRestore },
-    rewinds && { rewinds },
-  );
+  const { id, name, storageName, internal, config, partitions, history, deletedMs } = draft;
+  return deletedMs === undefined
+    ? { id, storageName, internal, config, partitions, history, name }
+    : { id, storageName, internal, config, partitions, history, deletion: { name, deletedMs } };
 }
 
 /**
@@ -516,12 +503,12 @@ function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
     })),
     ...partitionRecords(topicId, partitions),
   ];
-  for (const afterEpochs of [topic.firstRestoredAfterEpochs, topic.restoredAfterEpochs])
-    if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
-  const { timeline, isFromRestore } = topic;
+  const { restores, origin, timeline, rewinds } = topic.history;
+  for (const afterEpochs of restores)
+    records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  const isFromRestore = origin === 'mirror' ? undefined : origin === 'restore';
   if (timeline) records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore });
-  for (const rewind of topic.rewinds ?? [])
-    records.push({ kind: 'topicRewind', topicId, ...rewind });
+  for (const rewind of rewinds) records.push({ kind: 'topicRewind', topicId, ...rewind });
   if (deletion) records.push({ kind: 'topicHiding', topicId, deletedMs: deletion.deletedMs });
   return records;
 }

@@ -219,7 +219,7 @@ export class DeadLetters {
         .filter(({ group }) => isRedriveId(group))
         .map((at) => [
           `${at.partition} ${at.group}`,
-          new RedrivePosition(topic.id, at, topic.timeline),
+          new RedrivePosition(topic.id, at, topic.history.timeline),
         ]),
     );
     return {

@@ -53,7 +53,7 @@ export async function backlogsOf(
     throw new ApiError('UNSTABLE_OFFSET_COMMIT', 'another redrive is under way: try again later');
   const stored = new Map(offsets.map((at) => [at.partition, at]));
   return (await pages.ranges(topic, 'earliest')).map(({ partition, from, end }) => {
-    const position = new RedrivePosition(topic.id, stored.get(partition), topic.timeline);
+    const position = new RedrivePosition(topic.id, stored.get(partition), topic.history.timeline);
     const to = Math.max(from, position.offset);
     return { position, scan: { topicId: topic.id, partition, to, end, bytes: 0 } };
   });

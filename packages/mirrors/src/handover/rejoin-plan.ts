@@ -8,8 +8,9 @@ import type { TopicTransition } from '@relevo/controller/mirror-changes';
 import { NO_CUT } from '@relevo/controller/mirror-moments';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { Cut } from '@relevo/controller/parts/mirrors';
+import { timelineOf } from '@relevo/controller/topic-image';
 import type { LiveTopic } from '@relevo/controller/topic-image';
-import { forkBetween, timelineOf } from '@relevo/domain/timeline';
+import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import { notAdopted } from '../coordinator.ts';
@@ -158,7 +159,7 @@ function cutBetween(
   partitions: number,
   lastCut: Cut | undefined,
 ): Cut | string {
-  const [own, timeline] = [timelineOf(topic), timelineOf(successor)];
+  const [own, timeline] = [timelineOf(topic), successor.timeline ?? firstTimeline(successor.id)];
   if (successor.isMirrored || own.id === timeline.id)
     return 'it is not promoted at the source: switch or fail over there first';
   if (successor.isFrozen)

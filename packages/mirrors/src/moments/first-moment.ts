@@ -10,7 +10,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { NO_MOMENT } from '@relevo/controller/mirror-moments';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/domain/timeline';
+import { timelineOf } from '@relevo/controller/topic-image';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { readOwnState } from '../state/own-state.ts';

@@ -19,6 +19,7 @@ import type { Ports, Route } from '@relevo/base/ports';
 import { hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { timelineOf } from '@relevo/controller/topic-image';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { isFrozen } from '@relevo/controller/topic-state';
 import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
@@ -26,6 +27,7 @@ import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { timelineOf } from '@relevo/domain/timeline';
+import type { PartitionIo } from '@relevo/replicas/partition-io';
 import {
   MomentPeersService as methods,
   sourceAnswer,

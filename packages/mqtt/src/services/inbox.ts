@@ -10,6 +10,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Counter, Logger } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
+import { lastRestoreOf } from '@relevo/controller/topic-image';
 import type {
   Offsets,
   Progress,
@@ -193,8 +194,7 @@ export class Inbox implements Subscriber {
       const { key } = partition;
       if (unwanted.delete(key) || unawaited.delete(key)) continue;
       const start = offsetIn(image, this.#hidden, key) ?? startOf?.(partition);
-      if (start === undefined && topicAt(image, key)?.restoredAfterEpochs)
-        this.#joinRestored(partition);
+      if (start === undefined && lastRestoreOf(topicAt(image, key))) this.#joinRestored(partition);
       else this.#join(partition, start ?? 0, ends[key]);
     }
     for (const key of unawaited) this.#awaited.delete(key);
@@ -284,9 +284,7 @@ export class Inbox implements Subscriber {
   #join(partition: Partition, start: number, end = start): void {
     const { feeds, image } = this.#deps;
     const { key } = partition;
-    for (const one of topicAt(image(), key)?.restoredAfterEpochs
-      ? this.subscriptions.values()
-      : []) {
+    for (const one of lastRestoreOf(topicAt(image(), key)) ? this.subscriptions.values() : []) {
       const { from } = one.options;
       const offset = key in from ? undefined : offsetIn(image(), from, key);
       if (offset !== undefined) one.options = { ...one.options, from: { ...from, [key]: offset } };

@@ -118,9 +118,8 @@ export class MappedLogs {
     if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return 0;
     const topic = await this.open(partition.topic);
     const firstName = firstNameOf(topic);
-    if (firstName === topic.name && topic.timeline === undefined) return 0;
-    const epochs = topic.firstRestoredAfterEpochs ?? topic.restoredAfterEpochs;
-    const epoch = epochs?.[partition.number] ?? -1;
+    if (firstName === topic.name && topic.history.origin === 'creation') return 0;
+    const epoch = topic.history.restores[0]?.[partition.number] ?? -1;
     const restoredAt = Math.max(await offsets.epochEnd(topic.name, partition.number, epoch), 0);
     const wasOfOtherRule = firstName !== topic.name && mapping.isMapped(firstName);
     return wasOfOtherRule ? restoredAt : Math.min(restoredAt, this.origin(partition));

@@ -1,9 +1,10 @@
 /** Relates the offsets that a session has in a deleted topic to the topic that is restored in its place. */
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import { lastRestoreOf, timelineOf } from '@relevo/controller/topic-image';
 import { splitKey } from '@relevo/coordination/carried/entries';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
-import { forkBetween, timelineOf } from '@relevo/domain/timeline';
+import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 
 /** Returns the name with which the topic was created. */
 export const firstNameOf = ({ id, storageName }: StoredTopic): string =>
@@ -13,7 +14,7 @@ export const firstNameOf = ({ id, storageName }: StoredTopic): string =>
 export function mayReturn(topic: StoredTopic, names: ReadonlySet<string>): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;
-  return topic.restoredAfterEpochs !== undefined && names.has(firstNameOf(topic));
+  return lastRestoreOf(topic) !== undefined && names.has(firstNameOf(topic));
 }
 
 /** Returns the topic of the partition with this key, also a deleted one that can still be restored. */
@@ -34,12 +35,13 @@ export function sharedEnd(
   if (number !== splitKey(key)[1]) return undefined;
   const [deleted, topic] = [topicAt(image, deletedKey), topicAt(image, key)];
   if (topic === undefined || (deleted && !deleted.deletion)) return undefined;
-  return forkBetween(timelineOf(deleted ?? { id }), timelineOf(topic))?.ends[number];
+  const before = deleted ? timelineOf(deleted) : firstTimeline(id);
+  return forkBetween(before, timelineOf(topic))?.ends[number];
 }
 
 /** Returns the offset for the partition with this key: its own, or else what a related one says. */
 export function offsetIn(image: ClusterImage, offsets: Offsets, key: string): number | undefined {
-  if (key in offsets || !topicAt(image, key)?.restoredAfterEpochs) return offsets[key];
+  if (key in offsets || !lastRestoreOf(topicAt(image, key))) return offsets[key];
   const related = Object.entries(offsets).flatMap(([other, offset]) => {
     const end = sharedEnd(image, other, key);
     return end === undefined ? [] : Math.min(offset, end);

@@ -26,8 +26,9 @@ import {
   restoredRacksMax,
 } from '@relevo/controller/restore-commands';
 import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
+import { timelineOf } from '@relevo/controller/topic-image';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { branch, timelineOf } from '@relevo/domain/timeline';
+import { branch } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';

@@ -13,7 +13,7 @@ import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
 import { replicaWarnings } from '@relevo/controller/replica-limits';
 import { absenceLevel } from '@relevo/base/absence-level';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf, lastRestoreOf } from '@relevo/controller/topic-image';
 
 /** At most this many changes of one kind get lines of their own. */
 const LINES_MAX = 3;
@@ -99,7 +99,7 @@ export class EventLog {
     this.#topics(
       'topic created',
       delta.createdTopics
-        .filter((topic) => !topic.restoredAfterEpochs)
+        .filter((topic) => !lastRestoreOf(topic))
         .map(({ name, partitions }) => ({
           topic: name,
           partitions: partitions.length,
@@ -108,7 +108,7 @@ export class EventLog {
     this.#topics(
       'topic restored',
       delta.createdTopics
-        .filter((topic) => topic.restoredAfterEpochs)
+        .filter((topic) => lastRestoreOf(topic))
         .map(({ name }) => ({ topic: name })),
     );
     this.#topics(

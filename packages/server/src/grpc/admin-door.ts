@@ -66,7 +66,7 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
     return {
       topics: described.map(({ topic, config, isMirrored }) => ({
         topic: viewTopic(topic),
-        timeline: topic.timeline,
+        timeline: topic.history.timeline,
         isMirrored,
         // A setting that has no effect (it has a `note`) is listed only if the user has set it.
         // `compression.type` is always listed, because programs rely on it.

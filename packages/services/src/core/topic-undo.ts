@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { HiddenTopic } from '@relevo/controller/image';
 import { oldestFirst } from '@relevo/controller/purge-policy';
+import { lastRestoreOf } from '@relevo/controller/topic-image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { limitedUndoMs } from '@relevo/node/config/erasure-limits';
@@ -74,7 +75,7 @@ export class TopicUndo {
     await freshness.untilCurrent();
     const live = image().topicsByName.get(newName);
     // The topic is restored already: this is a retry by a caller that missed the first answer.
-    if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
+    if (live?.id === wanted.topicId && lastRestoreOf(live) !== undefined)
       return { topic: newName, topicId: live.id, partitions: live.partitions.length };
     const [{ id: topicId, deletion, partitions, config }, ...others] = this.#find(wanted);
     // If several deleted topics had this name, the caller must choose. The latest is no safe

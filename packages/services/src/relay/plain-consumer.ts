@@ -545,7 +545,7 @@ export class PlainConsumer {
    */
   #checkNotRewound({ partition }: Position, batches: readonly DecodedBatch[]): void {
     const topic = this.#deps.image().topicsById.get(this.#topic.id);
-    if (topic?.rewinds === undefined) return;
+    if (topic === undefined || topic.history.rewinds.length === 0) return;
     if (!batches.some((batch) => isRewound(topic, partition, batch))) return;
     const name = partitionName(topic.name, partition);
     throw new ApiError('UNKNOWN_LEADER_EPOCH', `the leader of ${name} has yet to rewind its log`);

@@ -9,7 +9,7 @@ import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
 import { listsRewound, rewindsOf } from '@relevo/controller/rewinds';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf, lastRestoreOf } from '@relevo/controller/topic-image';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { baseOffsetAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
@@ -248,7 +248,7 @@ export class ArchiveChecker {
     const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
       // Skip a topic that was restored on its own: it may have been hidden at the restore point.
-      const [epoch] = topic.restoredAfterEpochs ?? [];
+      const [epoch] = lastRestoreOf(topic) ?? [];
       const cameWithCluster = origin?.partitions.some(
         (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,
       );
