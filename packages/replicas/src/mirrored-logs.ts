@@ -18,9 +18,9 @@ export function checkWritable(
   image: ClusterImage,
   { topicId, number, name, leader }: Partition,
 ): void {
-  if (!image.mirroredTopics.has(topicId)) return;
   const decision = decideAction(image, topicId, 'write');
-  if (decision === 'readOnly') checkAllowed(image, topicId, 'write', 'write to it');
+  if (decision === 'allowed' && !image.mirroredTopics.has(topicId)) return;
+  if (decision !== 'promoting') checkAllowed(image, topicId, 'write', 'write to it');
   const mirroredEpoch = lastRestoreOf(image.storedTopics.get(topicId))?.[number] ?? -1;
   if (decision === 'allowed' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
