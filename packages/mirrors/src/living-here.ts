@@ -3,6 +3,7 @@ import { uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { readOnlyTopic, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { mirrorOf, subjectNames } from '@relevo/controller/schemas/lookups';
+import { lastRestoreOf } from '@relevo/controller/topic-image';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import type { LocalGroups } from './broker-services.ts';
@@ -64,7 +65,7 @@ export async function keepsSettings(
   if (read.some(({ id }) => !readOnlyTopic(image, id))) return true;
   const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
   // A rejoin gives a topic new leader epochs, as a restore does.
-  const hasRejoined = read.some((one) => copies.has(one.id) && one.restoredAfterEpochs);
+  const hasRejoined = read.some((one) => copies.has(one.id) && lastRestoreOf(one));
   const theirs = new Map(settings);
   const isOwn = ([name, value]: [string, string]): boolean =>
     value !== theirs.get(name) && value !== WORKER_DEFAULTS.get(name);

@@ -26,8 +26,6 @@ import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { timelineOf } from '@relevo/domain/timeline';
-import type { PartitionIo } from '@relevo/replicas/partition-io';
 import {
   MomentPeersService as methods,
   sourceAnswer,
