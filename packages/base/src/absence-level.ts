@@ -2,7 +2,7 @@ import { kubernetesDomainOf } from './host-port.ts';
 
 /** The nodes of a cluster start one after the other, normally within this time. */
 const START_SPREAD_MS = 10_000;
-/** Pods also wait for their images and volumes, and DNS remembers that their names were unknown. */
+/** How far apart Kubernetes pods may start. They wait for images and volumes, and DNS caches failed lookups. */
 const POD_START_SPREAD_MS = 90_000;
 
 /** Whether the node at this address is a Kubernetes pod that a starting node may still expect. */

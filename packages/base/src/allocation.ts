@@ -1,7 +1,4 @@
-/**
- * Uses Node's allocation without zeroing if available, which is several times faster for small
- * messages.
- */
+/** Uses Node's allocation without zeroing if available, which is several times faster for small messages. */
 const host = globalThis as unknown as {
   readonly Buffer?: { allocUnsafe(length: number): Uint8Array };
 };

@@ -15,7 +15,7 @@ export class ConnectionHolds {
   readonly #holdsMs = new Map<Call, number>();
   #isSilent = false;
 
-  /** The hold of a call. That is looked up at each use, because its context is made before it. */
+  /** Returns the `CallHold` of a call. It finds the call on each use, because a call's context is created first. */
   of(find: () => Call | undefined): CallHold {
     return {
       allowSilence: (ms) => {

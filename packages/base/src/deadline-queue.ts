@@ -4,7 +4,7 @@
  */
 interface Deadline {
   atMs: number;
-  /** The time in the heap; never later than `atMs`. */
+  /** The time under which this deadline is stored in the heap; never later than `atMs`. */
   queuedMs: number;
 }
 

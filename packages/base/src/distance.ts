@@ -8,6 +8,6 @@ export interface DistanceDeps {
   readonly roundTripMs?: number;
 }
 
-/** Adds the time that a new connection to the farthest node needs to a timeout that suits one site. */
+/** Extends a timeout that suits a single site by the time needed to connect to the farthest node. */
 export const overDistance = ({ roundTripMs = 0 }: DistanceDeps, timeoutMs: number): number =>
   timeoutMs + FIRST_ANSWER_ROUND_TRIPS * roundTripMs;

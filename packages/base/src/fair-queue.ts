@@ -8,10 +8,7 @@
 import { DeadlineQueue } from './deadline-queue.ts';
 import { Fifo } from './fifo.ts';
 
-/**
- * For one item, an owner waits until the others have had at most this long together. A cheap item
- * seems costly if a garbage collection has interrupted it.
- */
+/** The longest that one costly item makes its owner wait. A garbage collection can make a cheap item seem costly. */
 const PENALTY_MAX_MS = 500;
 
 interface Owner<Item> {
@@ -65,7 +62,7 @@ export class FairQueue<Item> {
     const chargedMs = Math.min(costMs, PENALTY_MAX_MS / this.#owners.size);
     owner.virtualMs += chargedMs;
     this.#order.set(owner, owner.virtualMs);
-    // Time also passes while new owners are served, or an endless series of them would starve the others.
+    // Advance virtual time for new owners too, or a stream of them would starve the others.
     if (owner.isNew) this.#virtualMs += chargedMs / (this.#size + 1);
     owner.isNew = false;
     owner.queue.charge(costMs);

@@ -3,7 +3,7 @@
  * are thousands: above a limit for all of them, those that have held theirs for the longest time are disconnected.
  */
 
-/** Beyond what the system buffers for each connection. */
+/** The most memory for the incomplete requests of all clients, besides the system's socket buffers. */
 const HELD_BYTES_MAX: number = 256 * 1024 * 1024;
 
 export interface Holder {
@@ -11,7 +11,7 @@ export interface Holder {
 }
 
 export class HeldBytes {
-  /** The client that has held its memory for the longest time first. */
+  /** The bytes that each client holds, starting with the client that has held memory the longest. */
   readonly #held = new Map<Holder, number>();
   #bytes = 0;
 

@@ -25,7 +25,7 @@ export type Term = Brand<number, 'Term'>;
 export type LogIndex = Brand<number, 'LogIndex'>;
 /** Identifies a producer; -1 means none. */
 export type ProducerId = Brand<number, 'ProducerId'>;
-/** 0 to 32767; -1 means none. */
+/** The epoch of a producer id, 0 to 32767; -1 means none. */
 export type ProducerEpoch = Brand<number, 'ProducerEpoch'>;
 /** A 128-bit id as 22 characters of URL-safe base64, as Kafka prints it. */
 export type Uuid = Brand<string, 'Uuid'>;

@@ -1,4 +1,4 @@
-/** What acks=all needs. Leaders acknowledge by this rule, and the controller keeps eligible leaders by it. */
+/** The rule for enough in-sync replicas. Leaders use it for acks=all, and the controller for eligible leaders. */
 import type { BrokerId } from './ids.ts';
 
 export interface RackRule {
@@ -25,7 +25,7 @@ export const keepsMinRacks = (
 ): boolean =>
   spansRacks(after, rule) || racksOf(after, rule).length >= racksOf(before, rule).length;
 
-/** A broker without a rack adds none, because it may stand beside any other. */
+/** Returns the distinct racks of these brokers. One without a rack adds none, because it may be in any of them. */
 export function racksOf(ids: Iterable<BrokerId>, { brokers }: Pick<RackRule, 'brokers'>): string[] {
   const racks: string[] = [];
   for (const id of ids) {

@@ -39,18 +39,18 @@ export function isOlderCopy(incarnations: readonly string[], known: string): boo
   return number >= (oldest ?? 1);
 }
 
-/** A start as clients know it. It names the directory, because a new disk counts from 1 again. */
+/** Formats a broker start for clients. It includes the directory id, because a new disk counts from 1 again. */
 export const startOf = (directoryId: string, incarnation: string): string =>
   numberOfStart(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
 
-/** Which of two starts of a broker a client remembers. On one directory, it never goes back. */
+/** Picks the broker start that a client should remember. For one directory, it never goes back to an earlier one. */
 export function laterStart(seen: string, told: string): string {
   const [directoryId = '', incarnation = ''] = told.split('/');
   const seenNumber = numberOfStart(incarnationAmong(seen, directoryId)) ?? 0;
   return (numberOfStart(incarnation) ?? 0) > seenNumber ? told : seen;
 }
 
-/** The incarnation of a directory among starts with spaces between them; empty if there is none. */
+/** Finds a directory's incarnation in a space-separated list of broker starts; empty if there is none. */
 export function incarnationAmong(starts: string, directoryId: string): string {
   const start = starts.split(' ').find((one) => one.startsWith(`${directoryId}/`));
   return start?.slice(directoryId.length + 1) ?? '';

@@ -12,14 +12,14 @@ export const BATCH_BYTES_MAX: number = 32 * 1024 * 1024;
  */
 export const RPC_MESSAGE_BYTES_MAX: number = BATCH_BYTES_MAX + 8 * 1024 * 1024;
 
-/** The same two limits in versions before metadata.version 6. */
+/** The size limits of a batch and of an RPC message before metadata.version 6. */
 export const EARLIER_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
 export const EARLIER_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** The longest text that all versions of the Kafka protocol can carry. No client may store a longer one. */
 export const TEXT_BYTES_MAX = 32_767;
 
-/** The largest batch of a coordinator: room for the largest group, and for what is decided with it. */
+/** The largest batch that a coordinator writes: the largest group, plus the records that are written with it. */
 export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** Tokens in one `Admin.VerifyReceipts` request. */

@@ -10,20 +10,20 @@ import type { Ports, Timers } from './ports.ts';
 
 /** A timer that is later than this shows a stall. The default timeouts cope with shorter ones. */
 const STALL_MS = 50;
-/** The longest ones may be single freezes, and change nothing. */
+/** This many of the longest stalls are ignored, because they may be one-off freezes. */
 const STALLS_IGNORED = 2;
-/** The factor grows by 1 for this much time that the others last longer than `STALL_MS`. */
+/** The timeout factor grows by 1 for this much stall time. Only the part of each stall above `STALL_MS` counts. */
 const STEP_MS = 150;
 /** A stall is forgotten after this time. */
 const WINDOW_MS = 20_000;
-/** Short stalls raise the factor only to here. Beyond that it needs single ones of as many `LONG_STEP_MS`. */
+/** Short stalls raise the timeout factor only this far. A higher factor N needs stalls of N times `LONG_STEP_MS`. */
 const SHORT_STALLS_FACTOR_MAX = 8;
 const LONG_STEP_MS = 75;
 const FACTOR_MAX = 24;
 /** For this long after any stall, elections wait at least `ONSET_FACTOR` times as long. */
 const ONSET_MS = 1_000;
 const ONSET_FACTOR = 4;
-/** A smaller factor is not worth a line in the log. */
+/** The node logs a warning once its timeout factor reaches this value. */
 const FACTOR_LOGGED = 4;
 
 export interface LocalHealthDeps {
@@ -41,7 +41,7 @@ export class LocalHealth {
   /** Timers whose lateness is measured. */
   readonly timers: Timers;
   readonly #deps: Deps;
-  /** Oldest first. They do not overlap, so the window limits their number. */
+  /** The recent event-loop stalls, oldest first. They do not overlap, so `WINDOW_MS` limits their number. */
   readonly #stalls: { readonly endMs: number; readonly lateMs: number }[] = [];
   #factor = 1;
   #hasWarned = false;
@@ -61,12 +61,12 @@ export class LocalHealth {
     };
   }
 
-  /** From 1 (healthy) to 24. */
+  /** The factor by which failure-detection timeouts are stretched, from 1 (healthy) to 24. */
   get timeoutFactor(): number {
     return this.#factor;
   }
 
-  /** Also reacts to a single stall, because an election would start before several are seen. */
+  /** The factor for election timeouts. It reacts to a single stall, as an election would start before several occur. */
   get electionFactor(): number {
     const sinceMs = this.#deps.clock.monotonicMs() - (this.#stalls.at(-1)?.endMs ?? -Infinity);
     return sinceMs < ONSET_MS ? Math.max(this.#factor, ONSET_FACTOR) : this.#factor;

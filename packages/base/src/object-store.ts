@@ -28,7 +28,7 @@ export interface ByteRange {
   readonly position: number;
   /** At least 1. */
   readonly length: number;
-  /** Memory of that length, which the result may use. After a failure it may still be written to. */
+  /** A buffer of `length` bytes that the result may use. It may still be written to after the read has failed. */
   readonly into?: Uint8Array | undefined;
 }
 
@@ -49,7 +49,7 @@ export interface ObjectStore {
    * unless the bucket is locked: then the call may be REFUSED.
    */
   put(key: string, parts: readonly Uint8Array[]): Promise<void>;
-  /** Exactly these bytes; default: all. The caller owns the result. */
+  /** Reads exactly the given range of an object, or all of it. The caller owns the result. */
   get(key: string, range?: ByteRange): Promise<Uint8Array>;
   /** The objects in a folder (`a/b/`) and in all folders below it, in pages and in any order. */
   list(folder: string): AsyncIterable<readonly StoredObject[]>;
@@ -63,6 +63,6 @@ export interface ObjectStore {
  */
 export interface Cipher {
   encrypt(bytes: Uint8Array): Uint8Array;
-  /** Undefined: none of the secrets fits. */
+  /** Returns the plaintext, or undefined if none of the secrets can decrypt it. */
   decrypt(bytes: Uint8Array): Uint8Array | undefined;
 }

@@ -43,18 +43,18 @@ export type HmacSha256 = (key: Uint8Array, bytes: Uint8Array) => Uint8Array;
 
 export type HashName = 'sha256' | 'sha512';
 
-/** What logins need. Text is hashed as UTF-8. */
+/** The cryptographic functions that authentication needs. Text is hashed as UTF-8. */
 export interface Cryptography {
   readonly hash: (name: HashName, bytes: Uint8Array) => Uint8Array;
   readonly hmac: (name: HashName, key: Uint8Array, text: string) => Uint8Array;
-  /** As long as one hash. Takes milliseconds, off the event loop. */
+  /** Derives a key with the length of one hash. It takes milliseconds, and runs off the event loop. */
   readonly pbkdf2: (
     name: HashName,
     password: string,
     salt: Uint8Array,
     iterations: number,
   ) => Promise<Uint8Array>;
-  /** In constant time. */
+  /** Compares two byte arrays in constant time. */
   readonly isEqual: (a: Uint8Array, b: Uint8Array) => boolean;
 }
 
@@ -71,7 +71,7 @@ export interface TokenVerifier {
 export interface CertificateExpiry {
   /** `certificate`: the node's own, or that of an intermediate CA. `ca`: that of its root CA. */
   readonly kind: string;
-  /** Since 1970. */
+  /** When the certificate expires, in ms since 1970. */
   readonly expiresMs: number;
 }
 
@@ -174,9 +174,8 @@ export interface Disk {
   /** Atomic; replaces `to`. Durable only after the directory is synced. */
   rename(from: string, to: string): void;
   /**
-   * Writes and syncs the file `from`. If `isCurrent` then agrees, renames it to `to` and syncs the
-   * directory. All of that runs off the event loop. To overtake it, make `isCurrent` false and
-   * remove `from`.
+   * Writes and syncs the file `from`. If `isCurrent` is then true, renames it to `to` and syncs the
+   * directory, all off the event loop. To cancel it, make `isCurrent` false and remove `from`.
    */
   readonly replaceOffLoop?: ReplaceOffLoop | undefined;
   /** Removes a file. No error if it does not exist. */
@@ -188,7 +187,7 @@ export interface Disk {
   syncDirectoryNow(directory: string): void;
   /** Bytes available to us on the file system of `path`. */
   freeBytes(path: string): number;
-  /** Bytes in use on that file system, plus `freeBytes`. */
+  /** The bytes in use on the file system of `path`, plus `freeBytes`. */
   capacityBytes(path: string): number;
   /** Locks the directory for this process until `release`. Throws LOCKED if another one has it. */
   lock(directory: string): { release(): void };
@@ -203,7 +202,7 @@ export type Allocate = (length: number) => Uint8Array;
 export type TryAllocate = (length: number) => Uint8Array | undefined;
 
 export interface Codec<Message> {
-  /** The result is what `allocate` returned, if the codec uses it. */
+  /** Encodes a message. If the codec calls `allocate`, it returns that very array. */
   encode(message: Message, allocate?: Allocate): Uint8Array;
   /** The message may keep views of `bytes`. Throws on malformed input. */
   decode(bytes: Uint8Array): Message;
@@ -248,7 +247,7 @@ export class RpcError extends Error {
   }
 }
 
-/** Ties the queue of a stream to memory that it shares with others. */
+/** Limits the send queue of a stream by a memory budget that several streams share. */
 export interface QueueLimit {
   /** `send` returns false above this size. */
   bytesMax(): number;
@@ -269,9 +268,9 @@ export interface MessageStream<Out> {
   send(message: Out): boolean;
   /** Bytes from `send` that the transport has not passed on yet. */
   queuedBytes(): number;
-  /** Bytes that have not arrived yet of a message that has begun to. Only clients of a real network know. */
+  /** The bytes still missing from a partly received message. Only clients on a real network have this method. */
   missingBytes?(): number;
-  /** Only servers on a real network have it. */
+  /** Puts the send queue under a shared memory limit. Only servers on a real network have this method. */
   limitQueue?(limit: QueueLimit): void;
   /** No more messages will be sent. On the server it ends the call with OK. */
   end(): void;
@@ -348,11 +347,11 @@ export interface TlsPeer {
   readonly rejection?: string;
 }
 
-/** What is proved about a connection. It is the same object for as long as the connection lives. */
+/** The verified facts about a connection's peer. It is the same object for as long as the connection lives. */
 export interface Origin {
   /** The client's IP address, from the connection itself or from a trusted proxy. */
   readonly host: string;
-  /** Undefined: plaintext. */
+  /** The TLS peer; undefined for a plaintext connection. */
   readonly tls?: TlsPeer | undefined;
 }
 
@@ -523,7 +522,7 @@ export type ProtocolMatcher = (firstBytes: Uint8Array) => boolean | undefined;
 
 /** A listener's connections may also come as WebSockets. Its handler sees no difference. */
 export interface WebSocketOptions {
-  /** Clients must offer one. The first is preferred. */
+  /** The accepted WebSocket subprotocols, the preferred one first. Clients must offer one of them. */
   readonly subprotocols: readonly [string, ...string[]];
   readonly messageBytesMax: number;
   /** Why a request with these headers is forbidden; undefined: it is not. */
@@ -606,7 +605,7 @@ export interface Metrics {
 
 /** Large arrays that are needed for a short time. Using them again saves garbage collection. */
 export interface Memory {
-  /** The content is undefined. */
+  /** Returns an array of this length, with arbitrary content. */
   take(length: number): Uint8Array;
   /**
    * The array may be used again: nobody reads or writes it any more. This call is optional, because

@@ -7,9 +7,9 @@ export type Principal =
   | {
       readonly kind: 'user';
       readonly name: string;
-      /** From the claim of a token. */
+      /** The roles from the claim in the user's token. */
       readonly roles?: readonly string[];
-      /** It has logged in with the password in the node's own file, and may do everything. */
+      /** Whether the user has logged in with the admin password from the node's own file, and may do everything. */
       readonly isAdmin?: boolean;
     };
 

@@ -31,15 +31,15 @@ const ISO_UNITS_MS = [MS.w, MS.d, MS.h, MS.min, MS.s];
 /** Helm templates write 86400000 as 8.64e+07. */
 const DECIMAL = /^[+-]?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i;
 const GROUPED = /^[+-]?[1-9]\d{0,2}([,._'’\s])\d{3}(?:\1\d{3})*$/;
-/** The mark is a decimal point in some countries, and groups digits in others. */
+/** Matches ambiguous numbers such as 1.500: the separator is a decimal point in some countries, but not in others. */
 const THOUSANDS_OR_FRACTION = /^([+-]?[1-9]\d{0,2})[.,](\d{3})$/;
 
-/** `unit`: what follows the number, for the message. */
+/** Parses a number as people write it. `unit` is the text after it, and is used only in the error message. */
 export function parseNumber(given: string, unit = ''): number | undefined {
   const text = given.trim();
   const [, whole, rest] = THOUSANDS_OR_FRACTION.exec(text) ?? [];
   if (whole !== undefined) {
-    // With three decimals, the fraction would be ambiguous again.
+    // Suggest a spelling without exactly three decimals, which would be ambiguous again.
     const fraction = rest?.endsWith('0') ? Number(`${whole}.${rest}`) : `${whole}.${rest}0`;
     throw new AmbiguityError(
       `${text}${unit} is ambiguous: write ${whole}${rest}${unit} or ${fraction}${unit}`,
@@ -49,7 +49,7 @@ export function parseNumber(given: string, unit = ''): number | undefined {
   return DECIMAL.test(text) ? Number(text) : undefined;
 }
 
-/** In ms. Every number needs its unit. */
+/** Parses a duration such as `1h30m` into ms. Every number needs a unit. */
 export function parseDuration(given: string): number | undefined {
   const text = given.trim();
   const iso = /\d/.test(text) ? ISO_DURATION.exec(text) : null;
@@ -70,7 +70,7 @@ export function parseDuration(given: string): number | undefined {
   return counted(sum);
 }
 
-/** In bytes. The number needs its unit. */
+/** Parses a size such as `64KiB` into bytes. The number needs a unit. */
 function parseSize(given: string): number | undefined {
   const [, amount, prefix = '', binary = '', bytes] =
     /^(\d[\d.,_]*)\s*(?:([kmgtp])(i)?)?(b|bytes?)?$/i.exec(given.trim()) ?? [];
@@ -86,7 +86,7 @@ function parseSize(given: string): number | undefined {
   return counted((parseNumber(amount, unit) ?? NaN) * (binary === '' ? 1000 : 1024) ** power);
 }
 
-/** Rounded, but not to 0, which often means "never" or "none". */
+/** Rounds an amount. Returns undefined if rounding would turn it into 0, which often means "never" or "none". */
 function counted(amount: number): number | undefined {
   const whole = Math.round(amount);
   return Number.isSafeInteger(whole) && (whole > 0 || amount === 0) ? whole : undefined;

@@ -10,19 +10,19 @@ export interface RetryPolicy {
   readonly maxMs: number;
 }
 
-/** If nothing below fits better. A broker that refuses requests may be overloaded. */
+/** The backoff for retries without a more specific policy. It is slow, as a refusing broker may be overloaded. */
 export const DEFAULT_RETRY: RetryPolicy = { initialMs: 20, maxMs: 1000 };
 
 /** Clients' streams to brokers: a refused connection is cheap, and records are waiting. */
 export const CLIENT_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 250 };
 
-/** What a node always needs from others: metadata, consensus, records for its plain consumers. */
+/** The backoff for the streams that a node always needs: metadata, consensus, and records for its plain consumers. */
 export const NODE_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 500 };
 
 /** Calls to leaders, controllers and coordinators: after a failover, the new one is found within milliseconds. */
 export const FAILOVER_RETRY: RetryPolicy = { initialMs: 10, maxMs: 250 };
 
-/** Voters that introduce themselves: they often start together, and need a moment to listen. */
+/** The backoff for the first contact between voters, which often start together and need a moment to listen. */
 export const INTRODUCTION_RETRY: RetryPolicy = { initialMs: 30, maxMs: 500 };
 
 const FACTOR = 2;

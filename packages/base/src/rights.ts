@@ -1,6 +1,6 @@
 /** Rights, and the rules that grant or deny them: Kafka's ACLs, and roles. */
 
-/** In the order of Kafka's numbers, from 2. Rules for the last two are kept, but no operation needs them. */
+/** Kafka's ACL resource types, in the order of their codes from 2. No operation checks rules for the last two. */
 export const KAFKA_RESOURCE_TYPES = [
   'topic',
   'group',
@@ -17,7 +17,7 @@ export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopi
   'subject',
 ];
 
-/** In the order of Kafka's numbers, from 2. Rules for the last three are kept, but no operation needs them. */
+/** Kafka's ACL operations, in the order of their codes from 2. Rules for the last three are stored but not checked. */
 export const ACTIONS = [
   'all',
   'read',
@@ -43,17 +43,17 @@ export const CLUSTER_NAME = 'kafka-cluster';
 /** The user name of callers that have not logged in. */
 export const ANONYMOUS_NAME = 'ANONYMOUS';
 
-/** All that rules look at in a caller. It is stored with work that a broker does later with that caller's rights. */
+/** The facts about a caller that ACLs check. They are stored with work that a broker later does on its behalf. */
 export interface Actor {
   readonly user: string;
-  /** From the claim of its token. */
+  /** The roles from the claim in the caller's token. */
   readonly roles: readonly string[];
   readonly isAdmin: boolean;
   /** Its IP address; empty: unknown. */
   readonly host: string;
 }
 
-/** Equal for equal actors. */
+/** Returns a string that identifies an actor, for comparisons and map keys. */
 export const actorKey = (actor: Actor | undefined): string =>
   actor === undefined ? '' : JSON.stringify([actor.user, actor.roles, actor.isAdmin, actor.host]);
 
@@ -63,7 +63,7 @@ export interface DeadLetterRight {
   readonly topic: string;
   /** Empty: nobody is known. Then no rule applies, unless a mirror has imported the setting. */
   readonly user: string;
-  /** False: failed jobs stay unfinished. */
+  /** Whether the queue may write to its dead-letter topic. If not, failed jobs stay unfinished. */
   readonly allowed: boolean;
 }
 
@@ -102,6 +102,6 @@ export const coversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: Action)
 export const coversName = (rule: Pick<Acl, 'name' | 'prefixed'>, name: string): boolean =>
   rule.prefixed ? name.startsWith(rule.name) : rule.name === name || rule.name === '*';
 
-/** Equal for equal rules. */
+/** Returns a string that identifies a rule, for comparisons and map keys. */
 export const aclKey = ({ type, name, prefixed, principal, host, action, deny }: Acl): string =>
   JSON.stringify([type, name, prefixed, principal, host, action, deny]);

@@ -36,13 +36,13 @@ export function markedEncoding([first, second, third]: Uint8Array): Encoding | u
   return first === 0xfe && second === 0xff ? 'utf-16be' : undefined;
 }
 
-/** Without a mark, UTF-16 shows by the zero bytes of its ASCII characters: the first and the last must be such. */
+/** Detects UTF-16 without a byte order mark. The text must start and end with ASCII, which has zero bytes. */
 export const unmarkedUtf16 = (bytes: Uint8Array): Encoding | undefined =>
   (['utf-16le', 'utf-16be'] as const).find((encoding) =>
     /^[\t-~].*[\t-~]$/s.test(plainText(bytes, encoding) ?? ''),
   );
 
-/** Undefined: the bytes are not valid, or have control characters other than tabs and line ends. `stream`: more follows. */
+/** Decodes text; undefined if invalid, or with controls besides tabs and line ends. With `stream`, more follows. */
 export function plainText(
   bytes: Uint8Array,
   encoding: Encoding,

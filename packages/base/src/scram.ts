@@ -4,11 +4,11 @@
  */
 import type { Cryptography, HashName } from './ports.ts';
 
-/** In the order of Kafka's numbers, from 1. */
+/** The SCRAM mechanisms, in the order of Kafka's codes, from 1. */
 export const SCRAM_MECHANISMS = ['SCRAM-SHA-256', 'SCRAM-SHA-512'] as const;
 export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
 
-/** Kafka's limits. */
+/** Kafka's limits for the number of SCRAM iterations. */
 export const ITERATIONS_MIN = 4096;
 export const ITERATIONS_MAX = 16_384;
 export const SALT_BYTES = 24;

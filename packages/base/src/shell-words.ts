@@ -1,12 +1,12 @@
-/** Commands that are printed to be run by sh, bash, zsh or fish. Others may have chosen the names in them. */
+/** Quotes words for printed commands that run in sh, bash, zsh or fish. The names in them may be untrusted. */
 import { printable } from './printable.ts';
 
-/** In fish, a backslash is special between single quotes too. */
+/** Quotes a word for a shell. Backslashes are escaped too, because fish interprets them inside single quotes. */
 export const shellWord = (word: string): string =>
   /^[\w./:,@+-]+$/.test(word) ? word : `'${printable(word).replaceAll(/['\\]/g, "'\\$&'")}'`;
 
 export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${shellWord(value)}`;
 
-/** A warning in a mirror's plan that starts with this is a command, which mends what the warnings before it say. */
+/** Marks a warning in a mirror's plan as a shell command that fixes the warnings before it. */
 export const COMMAND_MARK = 'run: ';

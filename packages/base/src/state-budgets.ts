@@ -38,7 +38,7 @@ interface KindFacts {
   readonly noun: string;
   /** The part of the heap that the kind may use, without the broker's own needs. */
   readonly share: number;
-  /** What to do at the budget, besides giving the brokers more memory. */
+  /** What an operator can do when the budget is full, besides giving the brokers more memory. */
   readonly advice: string;
   /** Whether clients do without this state, so that a full budget needs no operator. */
   readonly isCache?: boolean;
@@ -121,7 +121,7 @@ const GROWTH_SHARE = 0.85;
 /** Each kind gets this share whatever the others use, so that one careless application does not shut out all. */
 const SHARE_MIN = 0.02;
 
-/** A broker has one instance. */
+/** Tracks the memory of each kind of client-created state against its budget. A broker has one instance. */
 export class StateBudgets {
   readonly #roomBytes: number;
   readonly #logger: Logger | undefined;

@@ -15,8 +15,9 @@ import { ThreadUsage, userName } from './thread-usage.ts';
 import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
 
 /**
- * A write needs several turns, so they are short while clients wait. But a slice is as long as the rest of the
- * turn before it, up to the maximum, so that the cluster's own work cannot starve the clients.
+ * The bounds of the clients' time slice under load. It is short, as a write needs several
+ * event-loop turns. It matches the time of the other work before it, so that this cannot starve the
+ * clients.
  */
 const SLICE_MIN_MS = 2;
 const SLICE_MAX_MS = 10;
@@ -27,11 +28,11 @@ const SLICE_MAX_MS = 10;
 const CALM_SLICE_MS = 20;
 const CALM_WAITING_MAX = 2;
 /**
- * One request can take far longer than a slice, and a heartbeat needs dozens of turns on its way. So after a slice
- * that was this much too long, the cluster's own work has the thread to itself for as long.
+ * If clients overrun their time slice by this much, they pause for as long. One request can take
+ * far longer than a slice, and a heartbeat needs dozens of event-loop turns.
  */
 const OVERRUN_MS = 20;
-/** So many tasks may start before the promises of the first have run, and shown what it costs. */
+/** The most tasks that may start before the first one's promises have run and its cost is known. */
 const UNMEASURED_MAX = 8;
 /**
  * A step of `run` cannot be interrupted, and the costliest take hundreds of milliseconds. A call to another node would
@@ -41,7 +42,7 @@ const LONG_STEP_MS = 50;
 /** Limit for the pause after a long step. A step also seems long if the process was suspended during it. */
 const PAUSE_MAX_MS = 250;
 
-/** The client of work that the broker does for itself, or once for all. */
+/** Stands in for the client when the broker works for itself, or for all clients at once. */
 export const NO_CLIENT: ThreadClient = { principal: ANONYMOUS, clientId: '' };
 
 /** Work that `ThreadBudget.run` can interrupt: a generator that yields after each step. */
@@ -71,7 +72,7 @@ interface Task {
 export class ThreadBudget {
   readonly usage: ThreadUsage;
   readonly #deps: ThreadBudgetDeps;
-  /** A connection or call has one task here at a time, so their limits bound the queue. */
+  /** The tasks that wait for the thread. Each connection or call has at most one, so their limits bound the queue. */
   #queue = new FairQueue<Task>();
   #running: Task | undefined;
   #unmeasured = 0;

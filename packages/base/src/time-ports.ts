@@ -1,4 +1,4 @@
-/** The ports for time. They stand apart, because the port `ThreadBudget` is built on them. */
+/** The Clock and Timers ports. They are not in `ports.ts`, because that imports `ThreadBudget`, which needs them. */
 
 export interface Clock {
   /** Milliseconds that never go back; may be fractional; the origin is arbitrary. */

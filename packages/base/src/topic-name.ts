@@ -11,7 +11,7 @@ export const TOPIC_NAME_MAX = 249;
  */
 export const TOPIC_NAME_PATTERN: string = `[A-Za-z0-9._-]{1,${TOPIC_NAME_MAX}}`;
 
-/** No topic has this reserved name. Before a broker says so, it brings its metadata up to date. */
+/** A name that no topic has. Asking for it makes a broker bring its metadata up to date before it answers. */
 export const ABSENT_TOPIC = '__relevo_absent';
 
 const TOPIC_NAME = new RegExp(`^(?!\\.{1,2}$)${TOPIC_NAME_PATTERN}$`);

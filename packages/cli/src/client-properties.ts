@@ -14,7 +14,7 @@ const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, 'OAUTHBEARE
 const REGISTRY = 'schema.registry.';
 const OF_LIBRDKAFKA = /^\s*(sasl\.(password|oauthbearer\.method)|ssl\.(ca|key)\.location)\s*=/m;
 const OF_JAVA = /^\s*(sasl\.jaas|ssl\.truststore)\./m;
-/** It also matches comments, so that options inside them do not count. */
+/** Matches a JAAS option. It also matches comments, so that options inside them are skipped. */
 const JAAS_OPTION =
   /\/\*.*?\*\/|\/\/.*|([\w.]+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([\w$.-]+))(?=[\s;]|\w+=|$)/g;
 const ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f' };
@@ -26,7 +26,7 @@ interface Properties {
   readonly get: (...names: string[]) => string;
 }
 
-/** `bootstrap` and the registry's `url` may be empty. */
+/** Reads a client.properties file. In the result, `bootstrap` and the registry's `url` may be empty. */
 export async function readClientProperties(
   path: string,
 ): Promise<{ source: MirrorSource; registry: MirrorRegistry | undefined; warnings: string[] }> {

@@ -60,7 +60,7 @@ function diskText(disk: NodeDescription['disk'], style: Style): string | undefin
 
 type BrokerFacts = DescribedCluster['brokers'][number];
 
-/** Without an active controller, nobody has fenced the brokers that do not answer. */
+/** Returns a broker's state. "no answer" is for when there is no active controller to fence it. */
 const brokerState = (
   { fenced, shuttingDown }: BrokerFacts,
   answers: boolean,
@@ -76,7 +76,7 @@ export const degradedLines = ({ brokers }: DescribedCluster): string[] =>
     .filter(({ degradation }) => degradation !== '')
     .map(({ id, degradation }) => `broker ${id} is degraded: ${degradation}`);
 
-/** The controllers. */
+/** Returns the table of the controllers, with the role and the log position of each. */
 const quorumTable = (cluster: DescribedCluster, style: Style): string =>
   table(
     ['controller', 'address', 'role', 'log index', 'behind', 'last heard from'],
@@ -201,6 +201,6 @@ export const quorumLine = ({
     ? 'no active controller'
     : `controller ${controllerId} (term ${controllerTerm}, committed index ${committedIndex})`;
 
-/** The cluster has one count for both minimums. */
+/** Labels the partitions that lack in-sync replicas or racks. The cluster has one count for both. */
 export const underMinText = ({ brokers }: DescribedCluster): string =>
   `under min.insync.replicas${brokers.some(({ rack }) => rack) ? ' or min.insync.racks' : ''}`;

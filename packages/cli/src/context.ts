@@ -62,7 +62,7 @@ export interface CommandContext {
   readonly connect: (signal?: AbortSignal) => Promise<Relevo>;
   /** For commands that run until they are stopped: connects however long it takes, and says why it waits. */
   readonly waitForCluster: () => Promise<Relevo>;
-  /** A short timeout, with room for a new connection on a link as slow as that of `connect`. */
+  /** Extends a timeout by twice the time that `connect` took, to allow for a new connection on a slow link. */
   readonly allowing: (timeoutMs: number) => number;
 }
 
@@ -271,7 +271,7 @@ class Session {
 /** Prints an error on stderr and returns the exit code for it. */
 export function printError(out: Output, thrown: unknown): ExitCode {
   const { message, code, exitCode } = explain(thrown);
-  // In the messages of brokers and of the SDK, a line break comes from an id.
+  // Only our own messages have several lines. In others, a line break is from an id and is escaped.
   const isLaidOut = thrown instanceof CommandError || code === 'INTERNAL';
   const text = `${out.noteStyle.red('relevo:')} ${message}`;
   if (out.json) out.note(JSON.stringify({ error: { code, message } }));
@@ -280,7 +280,7 @@ export function printError(out: Output, thrown: unknown): ExitCode {
 }
 
 const ASK_WHY = '; "relevo acl why" lists all that a task lacks';
-/** What the SDK cannot know: how to go on with this program. */
+/** Advice about this CLI that is appended to the SDK's error messages, by error code. */
 const HINTS: Readonly<Record<string, string>> = {
   TOPIC_AUTHORIZATION_FAILED: ASK_WHY,
   GROUP_AUTHORIZATION_FAILED: ASK_WHY,

@@ -1,4 +1,4 @@
-/** Calls every broker itself. The SDK asks any one of them, which knows only what all of them know. */
+/** Calls each broker directly, for facts that only it knows. The SDK would ask just any one of them. */
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import type { CommandContext } from './context.ts';

@@ -36,10 +36,9 @@ export class CommandError extends Error {
   }
 }
 
-/** Converts anything that was thrown to an Error. */
 export const asError = (thrown: unknown): Error =>
   thrown instanceof Error ? thrown : new Error(String(thrown), { cause: thrown });
 
-/** The message is one line, which may quote arguments. */
+/** Returns an error for a wrong command line. The message is escaped, because it may quote arguments. */
 export const usageError = (message: string): CommandError =>
   new CommandError(printable(message), EXIT.usage);

@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 
 type Hints = Readonly<Record<string, string>>;
 
-/** Several names for one thing. */
+/** Gives the same hint to each of several space-separated option names. */
 const each = (names: string, hint: string): Hints =>
   Object.fromEntries(names.split(' ').map((name) => [name, hint]));
 

@@ -15,7 +15,7 @@ import { LineSplitter } from './lines.ts';
 const LF = 10;
 const CR = 13;
 const MARK_BYTES = 3;
-/** The encoding is decided by this much, if the first line is longer. */
+/** The most bytes of an unfinished first line that are buffered to detect the encoding. */
 const HEAD_BYTES_MAX = 64 * 1024;
 
 export type Expected = 'text' | 'binary' | 'either';
@@ -23,7 +23,7 @@ export type Expected = 'text' | 'binary' | 'either';
 export class InputLines {
   readonly #expected: Expected;
   readonly #splitter = new LineSplitter();
-  /** What has arrived, until the encoding is known. */
+  /** The start of the input, which is buffered until the encoding is known. */
   #head: Uint8Array | undefined = new Uint8Array(0);
   #utf16: InstanceType<typeof TextDecoder> | undefined;
   #isText = false;
@@ -87,7 +87,7 @@ export class InputLines {
     }
   }
 
-  /** Undefined: binary. */
+  /** Detects the encoding from the first line. Returns undefined for binary input. */
   #encodingOf(line: Uint8Array): Encoding | undefined {
     const marked = markedEncoding(line);
     if (marked === undefined) {
@@ -102,7 +102,7 @@ export class InputLines {
     if (this.lines === 1 && this.#expected !== 'binary') this.#isCrlf = endsWithCr(line);
     if (!this.#isText) return line;
     const text = this.#isCrlf && endsWithCr(line) ? line.subarray(0, -1) : line;
-    // Files that were joined have a mark each.
+    // Concatenated files each have a byte order mark, so any line can start with one.
     return markedEncoding(text) === 'utf-8' && isText(text) ? text.subarray(MARK_BYTES) : text;
   }
 }
@@ -110,7 +110,7 @@ export class InputLines {
 const isText = (line: Uint8Array): boolean => plainText(line, 'utf-8') !== undefined;
 const endsWithCr = (line: Uint8Array): boolean => line.at(-1) === CR && isText(line);
 
-/** With its line end. Undefined: more bytes are needed. */
+/** Returns the first line with its line end, or undefined if more bytes are needed. */
 function firstLine(head: Uint8Array, isLast: boolean, expected: Expected): Uint8Array | undefined {
   const marked = markedEncoding(head);
   const isLittleEndian =

@@ -6,7 +6,7 @@ import { concatBytes } from '@relevo/base/bytes';
 import { CommandError } from './exit-codes.ts';
 
 const LF = 10;
-/** Far above the largest record that a broker accepts. It limits memory for input without LF. */
+/** The longest input line, which bounds the memory for input without LF. No broker accepts such a record. */
 export const LINE_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class LineSplitter {

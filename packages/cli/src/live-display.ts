@@ -1,4 +1,4 @@
-/** For commands with --watch. */
+/** Shows output that refreshes, for commands with --watch. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { CommandContext } from './context.ts';

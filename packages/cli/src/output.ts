@@ -15,7 +15,7 @@ import { NO_STYLE, escaped, rendered, styleOf, type Environment, type Style } fr
 const require = createRequire(import.meta.url);
 
 export interface Streams {
-  /** NO_COLOR and FORCE_COLOR count. */
+  /** The environment variables, from which NO_COLOR and FORCE_COLOR are read. */
   readonly env?: Environment;
   readonly stdout: Writable & { readonly isTTY?: boolean; readonly columns?: number };
   readonly stderr: Writable & { readonly isTTY?: boolean; readonly columns?: number };

@@ -21,7 +21,7 @@ import type { Environment } from './style.ts';
 export type Profile = Readonly<Record<string, string>>;
 
 export interface Profiles {
-  /** Used without --profile and RELEVO_PROFILE. */
+  /** The profile that is used if neither --profile nor RELEVO_PROFILE names one. */
   readonly current: string | undefined;
   readonly profiles: Readonly<Record<string, Profile>>;
 }
@@ -29,7 +29,7 @@ export interface Profiles {
 export const DEFAULT_BOOTSTRAP = 'localhost:9093';
 const NONE: Profiles = { current: undefined, profiles: {} };
 
-/** Undefined: the environment names no home directory. */
+/** Returns the path of profiles.json, or undefined if the environment names no home directory. */
 export function profilesFile(env: Environment): string | undefined {
   const home = env['HOME'] ?? env['USERPROFILE'];
   const directory = env['XDG_CONFIG_HOME'] ?? env['APPDATA'] ?? (home && join(home, '.config'));
@@ -57,7 +57,7 @@ export function readProfiles(env: Environment): Profiles {
   throw unusable(file, 'it does not contain profiles');
 }
 
-/** People write `true`, `2` and lists of addresses where `profile set` writes text. */
+/** Converts the booleans, numbers and lists in a hand-edited profile to strings, as `profile set` writes. */
 function asSetting(_: string, value: unknown): unknown {
   if (typeof value === 'boolean' || typeof value === 'number') return String(value);
   const isList = Array.isArray(value) && value.every((item) => typeof item === 'string');
@@ -124,7 +124,7 @@ export function profileNamed(profiles: Profiles['profiles'], name: string): Prof
   throw usageError(`profile "${name}" does not exist: ${hint}`);
 }
 
-/** Nothing, unless all `addresses` are the profile's own. */
+/** Returns the profile's TLS and login settings, but only if all `addresses` are the profile's own. */
 export function credentialsFor(
   env: Environment,
   profile: NamedProfile | undefined,
@@ -158,7 +158,7 @@ export const withoutSecrets = (settings: Profile): Profile =>
     ]),
   );
 
-/** A `group` or `from` that was meant for `consume` must not grant a right, hide events, or change a mirror. */
+/** Whether a command ignores an unscoped setting. A `group` meant for `consume` must not, say, grant a right. */
 const isSpared = (command: Command, setting: string): boolean =>
   /^(acl|audit|mirror|quota|schema|user)\b/.test(pathOf(command)) &&
   setting !== 'json' &&
@@ -237,7 +237,7 @@ export function valueOf(option: Option, text: string): unknown {
     : option.parseArg(text, option.defaultValue as unknown);
 }
 
-/** `topic.create`. */
+/** Returns the dotted path of a command, such as `topic.create`. */
 function pathOf(command: Command): string {
   const { parent } = command;
   if (parent === null) return '';

@@ -169,7 +169,7 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
   }
 }
 
-/** Called by the completion scripts. */
+/** The hidden command that the shell completion scripts call. */
 const COMPLETE = '__complete';
 
 /** The program, with the modules of these commands. The others only have a name and a summary. */
@@ -186,11 +186,9 @@ async function programWith(host: Host, names: readonly (string | undefined)[]): 
   return program;
 }
 
-/** The program with all commands. */
 export const wholeProgram = (host: Host): Promise<Command> =>
   programWith(host, Object.keys(COMMANDS));
 
-/** Loads the module of every command. */
 export async function loadCommands(): Promise<void> {
   for (const { load } of Object.values(COMMANDS)) await load();
 }

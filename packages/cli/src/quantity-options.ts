@@ -3,7 +3,7 @@ import { InvalidArgumentError } from 'commander';
 import { examplesOf, parseDuration, parseQuantity, type Unit } from '@relevo/base/quantities';
 import { usageError } from './exit-codes.ts';
 
-/** For an option whose plain numbers count `unit`. */
+/** Returns a parser for a duration or size from `min` to `max`. A plain number is taken to be in `unit`. */
 export const quantityBetween =
   (min: number, max: number, unit: Unit) =>
   (text: string): number => {
@@ -14,7 +14,7 @@ export const quantityBetween =
     );
   };
 
-/** In ms, for an option where a plain number has no unit. */
+/** Parses a duration to ms, for an option that has no default unit. */
 export function durationOption(text: string, option: string): number {
   const ms = parseDuration(text);
   if (ms === undefined) throw usageError(`${option} ${text}: use ${examplesOf('ms')}`);

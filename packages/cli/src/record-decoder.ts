@@ -34,7 +34,7 @@ export class RecordDecoder {
     if (decodeKeys === true) this.#parts.push('key');
     if (decode === true) this.#parts.push('value');
     const { connect, out, signal } = context;
-    // It waits for the registry as a consumer waits for a partition.
+    // Schema lookups are retried without limit, as a consumer retries an unavailable partition.
     this.#writers = new WriterSchemas(async (query) => {
       for (; ; await sleep(RETRY_MS, undefined, { signal })) {
         try {
@@ -99,13 +99,13 @@ export class RecordDecoder {
   }
 }
 
-/** HTTP and MQTT clients write JSON without an id. It is shown like the other records of its topic. */
+/** Returns the text if it is a JSON object or array, which HTTP and MQTT clients write without a schema id. */
 function plainJson(bytes: Uint8Array | null): string | undefined {
   const text = bytes !== null && isUtf8(bytes) ? Buffer.from(bytes).toString() : '';
   try {
     return /^\s*[[{]/.test(text) && JSON.parse(text) ? text : undefined;
   } catch {
-    // It is other text, and is shown as such.
+    // Text that is not JSON is shown unchanged.
     return undefined;
   }
 }

@@ -1,4 +1,4 @@
-/** --encode and --encode-keys. */
+/** Encodes JSON input with registered schemas, for `produce --encode` and `--encode-keys`. */
 import type { Command } from 'commander';
 import { printable } from '@relevo/base/printable';
 import type { RecordPart } from '@relevo/schema/framing';
@@ -26,7 +26,7 @@ export const withEncodeOptions = (command: Command): Command =>
 
 export type Encoders = ReadonlyMap<RecordPart, Encode>;
 
-/** Connects only if something is to be encoded. */
+/** Loads the encoders that the options ask for. It connects to the cluster only if there are any. */
 export async function encodersOf(
   { connect }: CommandContext,
   topic: string,

@@ -20,7 +20,7 @@ function kafkaValue(name: string, value: string): string {
   const ageMs = parseDuration(age);
   if (ageMs !== undefined) return `by_duration:PT${ageMs / 1000}S`;
   const unit = unitOfSetting(name);
-  // Kafka's largest numbers have more digits than a number here.
+  // Plain integers are passed on as text, because Kafka's 64-bit values may not fit a double.
   if (unit === undefined || /^\s*[+-]?\d+\s*$/.test(value)) return value;
   const number = parseQuantity(value, unit);
   if (number !== undefined) return String(number);

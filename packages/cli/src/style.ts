@@ -5,7 +5,7 @@ import { printable } from '@relevo/base/printable';
 export type Style = Readonly<Record<'bold' | 'red' | 'green' | 'yellow', (text: string) => string>>;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** For commander, which removes the colours itself. */
+/** A style that always has colours, for commander, which removes them itself where needed. */
 export const ALWAYS: Style = picocolors.createColors(true);
 export const NO_STYLE: Style = picocolors.createColors(false);
 
@@ -27,7 +27,7 @@ const COLOURS: Style = {
 export const styleOf = (stream: { readonly isTTY?: boolean }, env: Environment): Style =>
   hasColours(stream, env) ? COLOURS : NO_STYLE;
 
-/** Escapes control characters, but our colours and those in `kept`. */
+/** Escapes control characters, except our own colour codes and the characters in `kept`. */
 export const escaped = (text: string, kept = ''): string =>
   text
     .split(SEAL)

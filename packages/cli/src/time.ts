@@ -1,4 +1,4 @@
-/** Prints moments. */
+/** Formats timestamps for output. */
 import type { Output } from './output.ts';
 
 /** Producers can send any timestamp: one outside the range of dates is printed as a number. */

@@ -26,7 +26,7 @@ export function topicText(topic: DescribedTopic, style: Style): string {
   return `${title}${timelineText(topic)}\n\n${settingsTable(topic, style)}\n\n${partitions}`;
 }
 
-/** A topic's first timeline has the id that the title shows already. */
+/** Describes a topic's timeline and forks. It is empty for the first timeline, whose id is the topic's. */
 function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic): string {
   if (id === topicId && ancestors.length === 0) return '';
   const forks = ancestors.map(
@@ -36,7 +36,7 @@ function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic):
   return `\ntimeline ${id}${forks.toReversed().join('')}`;
 }
 
-/** Those of the topic come first, then those of the brokers' configuration. */
+/** Lists a topic's settings: its own first, then those from the brokers' configuration, then the defaults. */
 function settingsTable({ config }: DescribedTopic, style: Style): string {
   const settings = config.map(({ name, value, isDefault, source, note }) => ({
     name,
@@ -90,7 +90,7 @@ export interface KeptRecords {
   readonly group: string | undefined;
 }
 
-/** A paragraph; empty if nothing is kept. `kept`: the partition with the most bytes first. */
+/** Says how much retention keeps for groups, if anything. `kept` must have the largest partition first. */
 export function keptText(kept: readonly KeptRecords[]): string {
   const [most] = kept;
   if (most === undefined) return '';

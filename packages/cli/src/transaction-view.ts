@@ -6,7 +6,7 @@ import { durationText } from './units.ts';
 
 const OPEN_STATES = new Set(['Ongoing', 'PrepareCommit', 'PrepareAbort']);
 
-/** The clocks of the brokers may be ahead. */
+/** Formats the time since `atMs`. It is at least 0, because a broker's clock may be ahead. */
 const ageText = (atMs: number, nowMs: number): string => durationText(Math.max(0, nowMs - atMs));
 
 const openFor = ({ state, startedMs }: ListedTransaction, nowMs: number): string =>

@@ -33,7 +33,7 @@ import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { sequenceAfter } from '@relevo/record/batch-header';
 
 export const PRODUCER_EPOCH_MAX = 32_767;
-/** If the leader refuses the numbers again and again, new ones do not help. */
+/** The most sequence restarts in a row. If the leader keeps refusing the sequence, further ones do not help. */
 const RESTARTS_MAX = 10;
 
 export interface ProducerIdentity {
@@ -63,9 +63,9 @@ export interface RecordError {
 export interface PartitionProducerOptions<Batch> {
   /** How many batches may be in flight. Leaders recognise the last five. */
   readonly maxInFlight: number;
-  /** False: batches have no numbers, so retries may write them twice. Default: true. */
+  /** If false, batches have no sequence numbers, so retries may write them twice. Default: true. */
   readonly isIdempotent?: boolean;
-  /** False: the numbers are given, so the batch fails if the leader refuses them. Default: true. */
+  /** If false, a batch whose epoch or sequence is refused fails, and is not sent in a new epoch. Default: true. */
   readonly canRestart?: boolean;
   /**
    * True: the epoch never changes, because the next one belongs to the next transaction (KIP-890). A batch with an invalid
@@ -87,7 +87,7 @@ export interface Pending<Batch, Answer> {
   attempts: number;
   /** The batch may be in the log: it was sent, and no answer has told whether it was written. */
   isInDoubt: boolean;
-  /** Undefined until it is sent. */
+  /** The producer id, epoch and base sequence of the batch; undefined until it is sent. */
   numbers: BatchNumbers | undefined;
   /** The attempt in flight. */
   attempt: Attempt<Batch, Answer> | undefined;
@@ -122,14 +122,14 @@ export class PartitionProducer<
   Answer extends LeaderAnswer,
 > {
   readonly #options: PartitionProducerOptions<Batch>;
-  /** Oldest first. The first `#inFlight` are in flight, and only the first ones have numbers. */
+  /** The unsettled batches, oldest first. The first `#inFlight` are in flight; only a prefix has sequence numbers. */
   readonly #queue: Pending<Batch, Answer>[] = [];
   #inFlight = 0;
   #identity: ProducerIdentity | undefined;
   #spentId: ProducerId | undefined;
   #nextSequence = 0;
   #restartsInARow = 0;
-  /** The oldest batch, if it has fewer records than its numbers were given for. */
+  /** The oldest batch, if invalid records were removed from it after it got its sequence numbers. */
   #reduced: Pending<Batch, Answer> | undefined;
 
   constructor(options: PartitionProducerOptions<Batch>) {
@@ -186,7 +186,7 @@ export class PartitionProducer<
     return attempt;
   }
 
-  /** Returns what to do, in this order. Nothing if the answer is late or comes before its turn. */
+  /** Applies an answer and returns the decisions, in order: none if it is stale, or earlier batches are unanswered. */
   answered(attempt: Attempt<Batch, Answer>, answer: Answer): Decision<Batch, Answer>[] {
     if (attempt.pending.attempt !== attempt) return [];
     attempt.answer = answer;
@@ -223,7 +223,7 @@ export class PartitionProducer<
   giveUp(pending: Pending<Batch, Answer>): void {
     this.#remove(pending);
     if (this.#options.isTransactional === true) return;
-    // Its numbers may be missing in the log. Later batches that have numbers find out.
+    // The log may lack this batch's sequence numbers. Restart, unless a later batch finds out.
     const isLast = this.#queue[0]?.numbers === undefined;
     if (pending.numbers !== undefined && isLast) this.#restart(false);
   }
@@ -273,7 +273,7 @@ export class PartitionProducer<
     }
     this.#restartsInARow++;
     this.sendAgain();
-    // Any producer may start at 0. If the leader refuses that, it does not accept the id.
+    // Any producer may start at sequence 0, so a leader that refuses it does not accept the id.
     const isIdRefused = code === 'UNKNOWN_PRODUCER_ID' && baseSequence === 0;
     this.#restart(isIdRefused || code === 'INVALID_PRODUCER_EPOCH');
     return 'restart';
@@ -314,7 +314,7 @@ export class PartitionProducer<
     return this.#options.isTransactional === true ? { ...numbers, isTransactional: true } : numbers;
   }
 
-  /** The parts share the numbers of the batch. If it may be in the log, the leader would only recognise it as one part. */
+  /** Splits a refused batch, keeping its sequence numbers. Not if it may be in the log: parts are not deduplicated. */
   #split(pending: Pending<Batch, Answer>, code: ErrorCode): boolean {
     const parts = this.#options.split?.(pending.batch, code);
     const { isInDoubt } = pending;
@@ -334,7 +334,7 @@ export class PartitionProducer<
     return true;
   }
 
-  /** False: the batch fails whole. */
+  /** Removes the invalid records from a batch, to send the rest again. Returns false if the whole batch fails. */
   #reduce(pending: Pending<Batch, Answer>, { recordErrors = [], notWritten }: Answer): boolean {
     const { reduce } = this.#options;
     if (reduce === undefined || recordErrors.length === 0 || !notWritten) return false;
@@ -355,7 +355,7 @@ export class PartitionProducer<
     return true;
   }
 
-  /** The log lacks numbers of the oldest batch, so it has none of the later batches. */
+  /** Starts a new epoch after the oldest batch has left a sequence gap. No later batch can be in the log. */
   #restartAfterGap(): void {
     this.sendAgain();
     for (const later of this.#queue.slice(1)) later.isInDoubt = false;

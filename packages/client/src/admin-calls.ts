@@ -28,7 +28,7 @@ interface Within {
 }
 
 export const TIMEOUT_MS = 30_000;
-/** Creating thousands of partitions takes a while. */
+/** The timeout of one attempt. It is long, because creating thousands of partitions takes a while. */
 const ATTEMPT_MS = 15_000;
 
 export class AdminCalls {
@@ -38,7 +38,7 @@ export class AdminCalls {
     this.#deps = deps;
   }
 
-  /** For calls that need no controller. */
+  /** Sends a call to any broker, without waiting for an active controller. */
   readonly anywhere: Call = (method, request, what, { timeoutMs = TIMEOUT_MS, signal }) =>
     this.#deps.metadata.anyBroker.call(method, request, {
       what,
@@ -71,7 +71,7 @@ export class AdminCalls {
     return anyBroker.call(method, request, { what, ...within, attemptMs });
   }
 
-  /** For calls that change nothing: no outcome is unknown. */
+  /** Sends a read-only call. It changes nothing, so its errors never report an unknown outcome. */
   async read<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: NoInfer<Request>,
@@ -92,7 +92,7 @@ export class AdminCalls {
     }
   }
 
-  /** Undefined: an earlier attempt, whose answer was lost, made the change. */
+  /** Sends a change. Returns undefined if an earlier attempt, whose answer was lost, has already made it. */
   async change<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: NoInfer<Request>,

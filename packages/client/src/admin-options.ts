@@ -141,7 +141,7 @@ const DELETION: NamesOf<RecordsDeletion> = {
 const ELECTION: NamesOf<ElectionRequest> = { topic: true, partitions: true, ...CALL };
 const LOG_DIRS: NamesOf<LogDirsQuery> = { topics: true, ...CALL };
 
-/** `names`: the options besides those of every call. */
+/** Validates the options of an admin call. `names` lists those allowed besides `timeoutMs` and `signal`. */
 export function checkCall(
   what: string,
   options: AdminCallOptions,
@@ -151,7 +151,7 @@ export function checkCall(
   checkCallValues(options);
 }
 
-/** For the calls that delete, restore and purge topics. An empty id would stand for any topic. */
+/** Validates the options for deleting, restoring or purging a topic. An empty id would match any topic. */
 export function checkUndo(
   what: string,
   options: TopicDeletionOptions & TopicRestoreOptions,
@@ -225,12 +225,11 @@ export function checkLogDirsQuery(options: LogDirsQuery): void {
 export const checkBroker = (id: number): number => wholeWithin('broker', id, 0, INT32_MAX);
 export const checkNode = (id: number): number => wholeWithin('node', id, 0, INT32_MAX);
 
-/** Only the type; the cluster itself checks which names are valid. */
+/** Checks only that the topic name is a string. The cluster decides which names are valid. */
 export function checkTopic(topic: string): void {
   if (typeof topic !== 'string') throw invalid('topic', 'a string', topic);
 }
 
-/** The new number of partitions. */
 export const checkTotal = (total: number): number =>
   wholeWithin('total', total, INT32_MIN, INT32_MAX);
 

@@ -32,9 +32,9 @@ export interface DescribedPartition {
   readonly elr: readonly number[];
   /** Replicas whose log is damaged or on a failing disk. The log of each broker says why. */
   readonly offline: readonly number[];
-  /** While the partition moves, `replicas` has the old and the new ones. These are new. */
+  /** The replicas that a running reassignment adds. Until it ends, `replicas` lists both old and new ones. */
   readonly adding: readonly number[];
-  /** These go when the move is done. */
+  /** The replicas that will be removed when the running reassignment is done. */
   readonly removing: readonly number[];
 }
 
@@ -65,7 +65,7 @@ export interface ListedOffset {
   readonly partition: number;
   /** -1: no record is that recent. For `latest`, the offset that the next record will get. */
   readonly offset: number;
-  /** Timestamp of that record; -1 for `earliest` and `latest`. */
+  /** The timestamp of the record at `offset`; -1 for `earliest` and `latest`. */
   readonly timestamp: number;
   readonly leaderEpoch: number;
 }
@@ -96,7 +96,7 @@ export interface RestoredTopic {
 export interface DeletedTopic extends RestoredTopic {
   /** The time of the deletion, in ms since 1970. */
   readonly deletedMs: number;
-  /** When it is purged, unless space is needed earlier. */
+  /** When the topic will be purged, unless its disk space is needed earlier. */
   readonly expiresMs: number;
   /** Partitions without a leader. */
   readonly offlinePartitions: number;

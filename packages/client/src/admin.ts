@@ -110,7 +110,7 @@ export interface AdminDeps {
 }
 
 const RECEIPTS_TIMEOUT_MS = 10_000;
-/** In `DeleteRecordsPartition.before`. */
+/** The value of `DeleteRecordsPartition.before` that deletes all records. */
 const ALL_RECORDS = -1;
 /** Time limit until a change appears in this client's metadata. */
 const SEEN_TIMEOUT_MS = 5_000;
@@ -170,7 +170,7 @@ export class Admin {
     });
   }
 
-  /** Creates a defined topic, whose brokers refuse records that do not fit, and registers its schemas. */
+  /** Creates a topic from `defineTopic` and registers its schemas. Brokers refuse records that do not match them. */
   createTopic(options: NewTypedTopic): Promise<CreatedTopic>;
   /**
    * Resolves when the topic exists and is in this client's metadata. Rejects with TOPIC_ALREADY_EXISTS,
@@ -237,8 +237,9 @@ export class Admin {
   }
 
   /**
-   * Frees the name at once. `restoreTopic` can undo this for the brokers' `deleted.topic.retention.ms`. Rejects with
-   * UNKNOWN_TOPIC_OR_PARTITION if the topic does not exist.
+   * Deletes a topic and frees its name at once. `restoreTopic` can undo this for the brokers'
+   * `deleted.topic.retention.ms`. Rejects with UNKNOWN_TOPIC_OR_PARTITION if there is no such
+   * topic.
    */
   async deleteTopic(
     topic: string,
@@ -279,7 +280,7 @@ export class Admin {
     checkTopic(topic);
     checkUndo('call of restoreTopic', options, { topicId: true, as: true });
     const { as: newName = topic, topicId: chosen, ...call } = options;
-    // With the id, a repeat after a lost answer succeeds.
+    // Look up the topic id first, so that a retry after a lost answer succeeds.
     const kept = chosen === undefined ? await this.listDeletedTopics(call) : [];
     const [only, other] = kept.filter((each) => each.topic === topic);
     const topicId = chosen ?? (only && !other ? only.topicId : '');
@@ -372,7 +373,7 @@ export class Admin {
     await this.#calls.call(AdminService.alterBrokerSettings, request, what, options);
   }
 
-  /** Sorted by name. */
+  /** Lists all topics, sorted by name. */
   async listTopics(options: AdminCallOptions = {}): Promise<readonly ListedTopic[]> {
     checkCall('call of listTopics', options);
     const request = { topics: [] };
@@ -510,7 +511,7 @@ export class Admin {
     );
   }
 
-  /** Sorted by name. */
+  /** Lists the groups, sorted by name. */
   async listGroups(options: GroupsQuery = {}): Promise<ListedGroups> {
     checkGroupsQuery(options);
     return this.#groups.list(options.states ?? [], options);
@@ -526,7 +527,7 @@ export class Admin {
     return this.#groups.describe(group, options);
   }
 
-  /** With its offsets. Rejects with NON_EMPTY_GROUP while the group has members. */
+  /** Deletes a group and its committed offsets. Rejects with NON_EMPTY_GROUP while the group has members. */
   async deleteGroup(group: string, options: AdminCallOptions = {}): Promise<void> {
     checkGroup(group);
     checkCall('call of deleteGroup', options);
@@ -534,8 +535,9 @@ export class Admin {
   }
 
   /**
-   * Its partitions move to the other members at once, so stop the member first. If it still runs, two members can process
-   * the same partition until it hears from the coordinator, or its lease ends. Then it joins again.
+   * Removes a member from its group. Its partitions move to the others at once, so stop it first.
+   * If it still runs, two members can process the same partition until it hears from the
+   * coordinator, or its lease ends. Then it joins again.
    */
   async removeGroupMember(options: MemberRemoval): Promise<void> {
     checkRemoval(options);
@@ -551,13 +553,13 @@ export class Admin {
     return this.#groups.reset(options, options);
   }
 
-  /** The group starts again where its consumers want without a committed offset. */
+  /** Deletes committed offsets of a group. Its consumers then start where their `from` option says. */
   async deleteGroupOffsets(options: OffsetDeletion): Promise<void> {
     checkDeletion(options);
     await this.#groups.deleteOffsets(options.group, options.topics, options);
   }
 
-  /** Sorted by partition. */
+  /** Looks up the earliest or latest offset of each partition, or its offset at a time. Sorted by partition. */
   async listOffsets(options: OffsetsQuery): Promise<readonly ListedOffset[]> {
     checkOffsetsQuery(options);
     const { at = 'latest', isolation = 'read_uncommitted' } = options;

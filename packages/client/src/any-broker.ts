@@ -21,7 +21,7 @@ import { onAbort, sleepUnlessAborted } from './waiting.ts';
 
 /** Timeout of one attempt, ms; then the next broker is tried. */
 const ATTEMPT_MS = 2_000;
-/** It doubles after each round of timeouts, up to this factor. */
+/** The attempt timeout doubles each time that all brokers have timed out, up to this factor. */
 const GROWTH_MAX = 8;
 
 export interface AnyBrokerCall {
@@ -31,7 +31,7 @@ export interface AnyBrokerCall {
   /** Default: 2,000. */
   readonly attemptMs?: number;
   readonly signal?: AbortSignal | undefined;
-  /** The refusal if an earlier attempt was carried out. It is final once it persists, even if its code is retriable. */
+  /** The error that a retry gets if an earlier attempt took effect. If it persists, it is final even if retriable. */
   readonly doneBefore?: ErrorCode;
   /** Try other addresses before this one. */
   readonly avoid?: string | undefined;
@@ -115,7 +115,7 @@ export class AnyBroker {
       const address = isPreferred ? preferred : this.pick(options.avoid);
       const sentMs = clock.monotonicMs();
       const left = deadline - sentMs;
-      // If no broker was in time, they or the link may have become slow.
+      // If every broker has timed out, they or the network may be slow, so allow more time.
       const lateRounds = Math.floor(timeouts / Math.max(1, this.#addresses().length));
       const growth = Math.min(2 ** lateRounds, GROWTH_MAX);
       const attemptMs = this.#connections.allowing((options.attemptMs ?? ATTEMPT_MS) * growth);

@@ -22,7 +22,7 @@ export type RemoteOnlyRecords = wire.RemoteOnlyRecords;
 export type TopicPoints = wire.TopicPointsResponse;
 
 export interface PointCreationOptions extends AdminCallOptions {
-  /** Do without partitions that have no working leader; `stalePartitions` names them. Default: false. */
+  /** Create the point even if partitions have no working leader; `stalePartitions` names them. Default: false. */
   readonly allowPartial?: boolean;
 }
 
@@ -32,7 +32,7 @@ export interface ArchiveResetOptions extends AdminCallOptions {
 }
 
 export interface FolderReleaseOptions extends AdminCallOptions {
-  /** Only tell what is at risk. Default: false. */
+  /** Only report what releasing the folder would put at risk. Default: false. */
   readonly validateOnly?: boolean;
 }
 
@@ -42,7 +42,7 @@ export interface ReleasedFolder extends wire.ReleaseFolderResponse {
 
 export interface PointCheck {
   readonly point: RestorePoint;
-  /** It ends near `point.bytes`. */
+  /** The bytes verified so far. At the end, this is close to `point.bytes`. */
   readonly checkedBytes: number;
   /** The damaged and missing objects. */
   readonly problems: readonly string[];
@@ -55,7 +55,7 @@ export interface PointCheckOptions extends AdminCallOptions {
 
 export interface RestoreProgress {
   readonly partitions: number;
-  /** They do not serve clients yet. */
+  /** The number of partitions that are still being restored, and do not serve clients yet. */
   readonly restoringPartitions: number;
   /** What fails in the archive at the moment. The cluster keeps trying. */
   readonly problems: readonly string[];
@@ -64,7 +64,7 @@ export interface RestoreProgress {
 export interface PointRestoreOptions extends AdminCallOptions {
   /** Wait until all partitions serve clients, without a limit unless `timeoutMs` is given. Default: true. */
   readonly wait?: boolean;
-  /** Called about twice a second during that wait. */
+  /** Called about twice a second while the call waits for the restored partitions. */
   readonly onProgress?: (progress: RestoreProgress) => void;
 }
 
@@ -74,7 +74,7 @@ export interface ClusterRestoreOptions extends PointRestoreOptions {
 }
 
 export interface PointTopicOptions extends PointRestoreOptions {
-  /** Its name at the point. */
+  /** The name that the topic had at the restore point. */
   readonly topic: string;
   /** The name of the new topic. Default: the same. */
   readonly as?: string | undefined;
@@ -116,7 +116,7 @@ export class BackupsAdmin {
     return this.#call(methods.listPoints, {}, 'listing the restore points', options);
   }
 
-  /** Stores a point with everything that was acknowledged with acks=all before the call. */
+  /** Creates a restore point with everything that was acknowledged with acks=all before the call. */
   async create(options: AdminCallOptions | PointCreationOptions = {}): Promise<RestorePoint> {
     checkCall('call of backups.create', options, { allowPartial: true });
     const allowPartial = flag(
@@ -154,7 +154,7 @@ export class BackupsAdmin {
     checkRestore('restoreCluster', point, options, { validateOnly: true });
     const validateOnly = flag('validateOnly', options.validateOnly ?? false);
     const what = 'restoring the cluster';
-    // Only a request with an id can be repeated after a lost answer.
+    // Resolve `latest` to an id first: only a request with an id is safe to retry.
     if (point === 'latest' && !validateOnly) {
       const plan = await this.restoreCluster(point, { ...options, validateOnly: true });
       return this.restoreCluster(plan.point.id, options);
@@ -173,7 +173,7 @@ export class BackupsAdmin {
     checkRestore('restoreTopic', point, options, { topic: true, as: true });
     const { topic, as = topic } = options;
     checkTopic(topic);
-    // With the id, a repeat after a lost answer succeeds.
+    // The client chooses the topic id, so that a retry after a lost answer succeeds.
     const topicId = uuidFromBytes(this.#ports.random.bytes(16));
     const request = { point, topic, newName: text('as', as), topicId };
     const what = `restoring topic "${topic}"`;
@@ -190,7 +190,7 @@ export class BackupsAdmin {
     return this.#call(methods.listTopicPoints, { topic }, what, options);
   }
 
-  /** Erases the purged topics of this name from those points. `warnings` says what stays. */
+  /** Erases the purged topics of this name from this cluster's restore points. `warnings` says what stays. */
   async eraseTopic(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
     checkTopic(topic);
     checkCall('call of backups.eraseTopic', options);
@@ -213,7 +213,7 @@ export class BackupsAdmin {
     return (await this.#call(methods.planReset, {}, 'planning the reset', options)).losses;
   }
 
-  /** The folders and pins of all clusters in the store. The cluster lists every object for it. */
+  /** Lists the folders and pins of all clusters in the object store. This scans the names of all objects. */
   async folders(options: AdminCallOptions = {}): Promise<readonly ClusterFolder[]> {
     checkCall('call of backups.folders', options);
     return (await this.#call(methods.listFolders, {}, 'listing the folders', options)).folders;

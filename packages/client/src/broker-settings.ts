@@ -8,7 +8,7 @@ import { RelevoError, callError } from './errors.ts';
 import { flag, list, text } from './options.ts';
 
 export interface BrokerSettingsQuery extends AdminCallOptions {
-  /** Default: the cluster, that is, a broker without values of its own. `file` is then the file of any broker. */
+  /** The broker to describe. Default: the cluster-wide values, with `file` taken from any broker. */
   readonly broker?: number | undefined;
   /** Default: all. */
   readonly names?: readonly string[];
@@ -34,7 +34,7 @@ export interface BrokerSetting {
   /** How it can be changed: `broker` (for one broker or the cluster), `cluster` or `restart`. */
   readonly scope: string;
   readonly meaning: string;
-  /** The value of each source that has one. The first counts. */
+  /** The value from each source that sets one, in order of precedence. The first is in effect. */
   readonly sources: readonly { readonly source: string; readonly value: string }[];
   /** In a description of the cluster: the brokers that have a value of their own. */
   readonly brokers: readonly { readonly broker: number; readonly value: string }[];
@@ -59,7 +59,7 @@ export function checkSettingsChange(options: BrokerSettingsChange): void {
   flag('validateOnly', options.validateOnly ?? false);
 }
 
-/** Only a node itself knows its file. */
+/** Asks a node directly for its settings, because only the node itself knows its configuration file. */
 export async function askForSettings(
   connections: Connections,
   { brokers, voters, observers }: DescribedCluster,

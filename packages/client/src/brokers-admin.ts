@@ -16,7 +16,7 @@ export interface StopCheck {
 }
 
 export interface DecommissionOptions extends AdminCallOptions {
-  /** Also if partitions end on fewer racks. Default: false. */
+  /** Decommission the broker even if partitions end up on fewer racks. Default: false. */
   readonly force?: boolean;
 }
 

@@ -1,13 +1,13 @@
 /** Lets users pass the logger of their application: `console`, winston or pino. */
 import type { LogFields, Logger } from '@relevo/base/ports';
 
-/** `console` and winston are such loggers. pino expects the fields first, and gets them so. */
+/** A logger such as `console`, winston or pino. pino is detected, and is called with the fields first. */
 export interface ClientLogger {
   debug(event: string, fields?: LogFields): void;
   info(event: string, fields?: LogFields): void;
   warn(event: string, fields?: LogFields): void;
   error(event: string, fields?: LogFields): void;
-  /** Allowed, but not used. */
+  /** A logger may have this method, but the SDK never calls it. */
   child?(fields: LogFields): unknown;
 }
 

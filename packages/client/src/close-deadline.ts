@@ -1,10 +1,10 @@
-/** The time limit of `Relevo.close`, as its readers and transactions see it. Without a limit, neither signal is aborted. */
+/** Tells readers and transactions about the time limit of `Relevo.close`. Without a limit, neither signal fires. */
 export interface CloseDeadline {
-  /** Unfinished work must be given up now. A moment is left to commit the finished work, and to leave. */
+  /** Fires shortly before the deadline: give up unfinished work, commit the rest, and leave the group. */
   readonly near: AbortSignal;
-  /** Nothing may be waited for any more. */
+  /** Fires at the deadline. After that, closing must not wait for anything. */
   readonly passed: AbortSignal;
-  /** How long readers wait for handlers, unless `near` comes first. Unset: `close` has no options, so a handler may be waiting for it. */
+  /** How long readers wait for handlers, at most until `near`. Unset for a plain `close()`: a handler may await it. */
   handlersMs?: number;
 }
 

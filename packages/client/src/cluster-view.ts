@@ -19,7 +19,7 @@ import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
 export interface PartitionView {
   readonly topicId: string;
   readonly partition: number;
-  /** -1: none. */
+  /** The id of the leader, or -1 if there is none. */
   readonly leader: BrokerId;
   readonly leaderEpoch: LeaderEpoch;
   readonly partitionEpoch: PartitionEpoch;

@@ -45,7 +45,7 @@ export class StatusKeeper {
   #status: ConnectionStatus = CONNECTED;
   /** When a broker last answered, on the monotonic clock. */
   #heardMs: number;
-  /** `connections.answers` at that time. */
+  /** The value of `connections.answers` at the last check, to detect new answers. */
   #answers = 0;
   #timer: TimerHandle | undefined;
 
@@ -90,7 +90,7 @@ export class StatusKeeper {
     this.#timer = this.#lookIn(SILENCE_MAX_MS - this.#silentMs());
   }
 
-  /** Listeners are told only if the client has stopped by itself, for the reason `failure`. */
+  /** Marks the client as disconnected. Listeners are called only if it has stopped because of a `failure`. */
   close(failure?: string): void {
     this.#deps.connections.onLeaderAnswer = undefined;
     this.#timer?.cancel();

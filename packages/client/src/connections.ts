@@ -10,17 +10,17 @@ import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { Dialer } from './client-ports.ts';
 import { SeenStarts } from './seen-starts.ts';
 
-/** The inner timeouts have room for a connection that takes this long. */
+/** If connecting takes longer than this, the link counts as slow, and the client's internal timeouts grow. */
 const FAST_MS = 250;
-/** Until the first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call itself. */
+/** The round trips of a new connection until its first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call. */
 const CONNECT_ROUND_TRIPS = 7;
-/** The calls by which a client that has lost its cluster finds out whether another has replaced it. */
+/** A disconnected client sends these calls without its cluster id, to find out if the cluster was replaced. */
 const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.authenticate.path]);
 
 export class Connections {
   /** How often a broker has answered a producer, a consumer or a call. */
   answers = 0;
-  /** Is told of the answers of leaders. */
+  /** Called whenever a partition leader answers a produce or fetch request. */
   onLeaderAnswer: ((address: string) => void) | undefined;
   /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
   clusterId: string | undefined;
@@ -40,17 +40,17 @@ export class Connections {
     this.connectMs = connectMs;
   }
 
-  /** An inner timeout, with the time that the link needs. */
+  /** Extends an internal timeout by the measured time to connect, if the link is slow. */
   allowing(timeoutMs: number): number {
     return this.#slowMs > FAST_MS ? timeoutMs + Math.ceil(this.#slowMs) : timeoutMs;
   }
 
-  /** On a slow link, an address that needs no new connection. */
+  /** On a slow link, the address of the watched broker. Calls try it first, because it is already connected. */
   get preferred(): string | undefined {
     return this.#slowMs > FAST_MS ? this.#watched : undefined;
   }
 
-  /** The metadata watch has its first answer, after this long. */
+  /** Records that the metadata watch at `address` got its first answer after `tookMs`. */
   connected(address: string, tookMs: number): void {
     this.#watched = address;
     this.#slowMs = Math.min(Math.max(this.#slowMs, tookMs), this.connectMs);

@@ -77,7 +77,7 @@ export type ClientErrorCode = RelevoErrorCode;
 
 const isErrorCode = (code: RelevoErrorCode): code is ErrorCode => code in ERRORS;
 
-/** An error from a broker: its code, and its message after `what`, unless it begins with that. */
+/** Converts a broker's error code and message. The message gets the prefix `what`, unless it already has it. */
 export function brokerError(what: string, error: number, message: string): RelevoError {
   const code = errorCodeOf(error);
   if (message.startsWith(`${what}: `)) return new RelevoError(code, message);

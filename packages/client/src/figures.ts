@@ -11,7 +11,7 @@ export interface ClientMetrics {
   /** Whether a broker can be reached, see `Relevo.status`. */
   readonly isConnected: boolean;
   readonly recordsAcknowledged: number;
-  /** Size of these records before compression. */
+  /** The size of the acknowledged records before compression. */
   readonly bytesAcknowledged: number;
   /** Records whose `send` was rejected, or whose delivery failed, after they were accepted. */
   readonly recordsFailed: number;

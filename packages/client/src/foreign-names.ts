@@ -1,4 +1,4 @@
-/** What to write instead of an option of KafkaJS or BullMQ. The most similar name of the SDK is often the wrong one. */
+/** Hints for users who pass an option of KafkaJS or BullMQ. The SDK's most similar name is often the wrong one. */
 
 type Hints = Readonly<Record<string, string>>;
 
@@ -63,7 +63,7 @@ const SENDING: Hints = {
   timeout: 'pass "deliveryTimeoutMs" to relevo.producer()',
 };
 
-/** The keys say whose options they are, as the error messages do. */
+/** The hints for each kind of options object, keyed by the name that error messages use for that kind. */
 const HINTS: Readonly<Record<string, Hints>> = {
   client: {
     ...forAll(['connection', 'host', 'port', 'bootstrap.servers'], `use "bootstrap": 'HOST:PORT'`),
@@ -140,7 +140,7 @@ const HINTS: Readonly<Record<string, Hints>> = {
   },
 };
 
-/** `what`: whose option `name` was given as, for example "producer". */
+/** Returns the hint for the unknown option `name`. `what` is the kind of options, for example "producer". */
 export function foreignNameHint(what: string, name: string): string | undefined {
   const hints = HINTS[what] ?? {};
   return Object.hasOwn(hints, name) ? hints[name] : undefined;

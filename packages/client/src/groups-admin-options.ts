@@ -42,7 +42,7 @@ export interface GroupsQuery extends AdminCallOptions {
 
 export interface MemberRemoval extends AdminCallOptions {
   readonly group: string;
-  /** One of the two. */
+  /** The member to remove. Give either this or `instanceId`. */
   readonly memberId?: string;
   readonly instanceId?: string;
 }

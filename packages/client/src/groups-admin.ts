@@ -68,16 +68,16 @@ export interface DescribedGroupPartition extends TopicPartition {
   readonly highWatermark: number | undefined;
   /** Records that the group has not read yet; undefined: not known. */
   readonly lag: number | undefined;
-  /** Age of the first of them, ms. */
+  /** The age of the first unread record, ms. */
   readonly lagMs: number | undefined;
   /** Set if only an upper bound of the unread records is known: nothing was committed, or some offsets may hold no record. */
   readonly maxLag?: number | undefined;
   /** The open transaction that members with `read_committed` cannot get past. */
   readonly blockedBy?: BlockingTransaction | undefined;
-  /** Undefined: no member has it. */
+  /** The member that owns the partition; undefined if there is none. */
   readonly memberId: string | undefined;
   readonly assignedMs: number;
-  /** Why it moved to this member. */
+  /** Why the partition was assigned to its current owner. */
   readonly reason: string;
   /** The group does not get past this record, although the member that has the partition is alive. */
   readonly stall: GroupStall | undefined;
@@ -87,7 +87,7 @@ export interface BlockingTransaction {
   /** Undefined: no coordinator names it, or you may not describe it. */
   readonly transactionalId: string | undefined;
   readonly producerId: number;
-  /** Where and when it began in this partition. */
+  /** The offset and the time at which the transaction began in this partition. */
   readonly firstOffset: number;
   readonly sinceMs: number;
 }
@@ -102,14 +102,14 @@ export interface GroupStall {
 export interface Rebalance {
   readonly epoch: number;
   readonly startedMs: number;
-  /** Undefined: it is not complete. */
+  /** How long the rebalance took; undefined while it is still running. */
   readonly tookMs: number | undefined;
   readonly reason: string;
   readonly movedPartitions: number;
   readonly waits: readonly {
     /** The member that gave up partitions. */
     readonly memberId: string;
-    /** The member that waited for them. */
+    /** The member that waited for the partitions. */
     readonly forMemberId: string;
     readonly ms: number;
   }[];
@@ -121,17 +121,17 @@ export interface DescribedGroup extends Omit<ListedGroup, 'members'> {
   readonly members: readonly DescribedMember[];
   /** The partitions of its topics that have an owner, a committed offset or records. */
   readonly partitions: readonly DescribedGroupPartition[];
-  /** The latest, newest first. */
+  /** The most recent rebalances, newest first. */
   readonly rebalances: readonly Rebalance[];
 }
 
 export interface ResetOffset extends TopicPartition {
-  /** Undefined: nothing was committed. */
+  /** The committed offset before the reset; undefined if there was none. */
   readonly before: number | undefined;
-  /** Undefined: it cannot be moved. */
+  /** The offset after the reset; undefined if it cannot be moved. */
   readonly after: number | undefined;
   readonly error: RelevoError | undefined;
-  /** What to know about the new offset, for people; empty: nothing. */
+  /** A human-readable remark on the new offset; empty if there is none. */
   readonly note: string;
 }
 
@@ -142,7 +142,7 @@ export type Call = <Request, Response>(
   options: AdminCallOptions,
 ) => Promise<Response>;
 
-/** Queues have calls with the same messages. */
+/** The admin calls that have the same messages for groups and for queues. */
 type Methods = Pick<typeof GroupAdminService, 'listGroups' | 'deleteGroup' | 'resetOffsets'>;
 
 export class GroupsAdmin {

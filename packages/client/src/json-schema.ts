@@ -1,3 +1,3 @@
-/** JSON Schema for `defineTopic`. It is an entry point of its own, so that other programs do not load its code. */
+/** JSON Schema support for `defineTopic`. It is a separate entry point, so only programs that use it load it. */
 export * from '@relevo/schema/json/typed';
 export type { TypedSchema } from '@relevo/schema/typed-schema';

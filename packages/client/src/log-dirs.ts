@@ -41,7 +41,7 @@ export interface LogDir {
   readonly error: RelevoError | undefined;
 }
 
-/** `topics` empty: all. */
+/** Asks each broker for the sizes of its logs. An empty `topics` means all topics. */
 export function describeLogDirs(
   connections: Connections,
   brokers: readonly { readonly id: number; readonly address: string }[],

@@ -8,7 +8,7 @@ import type { Connections } from './connections.ts';
 
 /** Twice the interval at which a watched broker sends messages. */
 const SILENCE_MS = 1_000;
-/** Extra time after that: if this process itself was blocked, pending messages are read first. */
+/** An extra wait after `SILENCE_MS`, so that pending messages are read first if this process was blocked. */
 const SECOND_LOOK_MS = 50;
 
 interface WatchEvents {
@@ -48,7 +48,7 @@ export class Watch {
     );
   }
 
-  /** Starts to look out for silence. Call it at first, and to give a late broker another turn. */
+  /** Starts the timer that detects a silent broker. Call it after opening, and to give a late broker more time. */
   expectMessage(withinMs: number = SILENCE_MS): void {
     const { timers } = this.#ports;
     this.#timer?.cancel();

@@ -40,7 +40,7 @@ import { RollbackCheck } from './rollback-check.ts';
 import { bounded, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
-/** Minimum time between refreshes, and as a multiple of how long the last one took. */
+/** Refreshes are at least this far apart, and at least `REFRESH_PART` times the duration of the last one. */
 const REFRESH_INTERVAL_MS = 100;
 const REFRESH_PART = 4;
 const REFRESH_TIMEOUT_MS = 2_000;
@@ -51,7 +51,7 @@ const PROBE_TIMEOUT_MS = 3_000;
 /** How long to wait for an active controller. An election takes less than a second or two. */
 export const CONTROLLER_WAIT_MS = 5_000;
 const CONTROLLER_RETRY_MS = 100;
-/** Time limit for asking a broker which controllers there are, for an error. */
+/** The timeout for asking a broker for the list of controllers, which only goes into an error message. */
 const VOTERS_TIMEOUT_MS = 500;
 
 export type ViewListener = (change: ViewChange) => void;
@@ -105,7 +105,7 @@ export class Metadata {
   readonly #late = new Map<string, Watch>();
   #retryTimer: TimerHandle | undefined;
   #failedInARow = 0;
-  /** How many addresses had been tried when this one was. */
+  /** The sequence number of the last attempt at each address, to find the least recently tried one. */
   readonly #tried = new Map<string, number>();
   #tries = 0;
   #nextRefreshMs = -Infinity;
@@ -168,7 +168,7 @@ export class Metadata {
     return () => this.#failureListeners.delete(listener);
   }
 
-  /** Closes the connections first, so that no consumer commits a position that has lost its meaning. */
+  /** Stops the client. Connections close before listeners are told, so that no consumer commits a stale position. */
   #fail(error: RelevoError): void {
     if (this.#closed) return;
     this.#failure = error;
@@ -223,10 +223,7 @@ export class Metadata {
       });
   }
 
-  /**
-   * Returns the topic, waiting until it is known. Rejects with UNKNOWN_TOPIC_OR_PARTITION if brokers keep
-   * reporting that it does not exist.
-   */
+  /** Waits until the topic is known. Rejects with UNKNOWN_TOPIC_OR_PARTITION if brokers keep saying it is missing. */
   async waitForTopic(name: string, options: WaitForTopic): Promise<TopicView> {
     this.checkNotFailed();
     const known = this.view.topic(name);
@@ -344,7 +341,7 @@ export class Metadata {
     return [...addresses];
   }
 
-  /** The one that was tried longest ago, or a random one of those that were not tried yet. */
+  /** Picks the least recently tried broker address, or a random one among those never tried. */
   #nextAddress(): string {
     const candidates = this.#candidates();
     const triedAt = (address: string): number => this.#tried.get(address) ?? 0;
@@ -372,7 +369,7 @@ export class Metadata {
       },
       onLate: (reason) => {
         this.#late.set(address, watch);
-        // On a slow link, the error of the attempt before says more.
+        // Keep the previous attempt's error: on a slow link, it says more than "no answer".
         this.#onWatchEnd(address, this.#failures.get(address) ?? reason);
       },
       onEnd: (reason, error) => {
@@ -390,7 +387,7 @@ export class Metadata {
     return watch;
   }
 
-  /** This watch was the first to be answered. */
+  /** Keeps the watch that was answered first, and cancels all others. */
   #keepOnly(watch: Watch): void {
     const all = [this.#watch, ...this.#late.values()];
     this.#late.clear();
@@ -411,7 +408,7 @@ export class Metadata {
       }
       const ids = { before: known, now: update.clusterId };
       this.#ports.logger.warn('another cluster has replaced all brokers, continuing with it', ids);
-      // Its versions start anew. The update then deletes the earlier topics.
+      // The new cluster's metadata versions start over. The update then deletes the old topics.
       this.view.version = 0;
     }
     if (update.clusterId !== '') this.#connections.clusterId = update.clusterId;
@@ -428,7 +425,7 @@ export class Metadata {
     this.#ready.resolve();
   }
 
-  /** A broker that does not answer may still belong to the known cluster. */
+  /** Whether all unfenced brokers answer with this other cluster id. A silent one may still be in the old cluster. */
   #isReplacedBy(clusterId: string): boolean {
     const brokers = this.view.brokers();
     const isReplaced = ({ address }: KnownBroker): boolean =>
@@ -470,7 +467,7 @@ export class Metadata {
     for (const listener of [...this.#listeners]) listener(change);
   }
 
-  /** Nobody listens at any address, or TLS fails at each, so waiting would only hide a wrong address or a stopped cluster. */
+  /** Fails `connect` if all addresses refuse or fail TLS. Waiting would hide a wrong address or a stopped cluster. */
   #failIfRefused(): void {
     this.#mustFailFast = false;
     if ([...this.#firstErrors.values()].every((reason) => reason.includes(TLS_REFUSED))) {
@@ -490,7 +487,7 @@ export class Metadata {
       });
   }
 
-  /** gRPC's own error does not tell a broker's Kafka or HTTP port from a broken network. */
+  /** Checks whether the address is a Kafka or HTTP port. gRPC reports that like a network failure. */
   #checkPort(address: string): void {
     if (this.#portsInCheck.has(address) || this.#wrongPorts.has(address)) return;
     this.#portsInCheck.add(address);
@@ -525,7 +522,7 @@ export class Metadata {
   }
 }
 
-/** In the error of a handshake that waiting cannot fix. */
+/** This text marks the errors of TLS handshakes that a retry cannot fix. */
 const TLS_REFUSED = 'TLS failed';
 /** These errors come before any protocol is spoken. */
 const NOT_CONNECTED = new RegExp(`ECONNREFUSED|ENOTFOUND|${TLS_REFUSED}`);

@@ -55,7 +55,7 @@ export function metricFamily<Metrics>(
       registrations.set(registry, known);
     }
     const { metrics, sources } = known;
-    // Again for each source, because the registry may have been cleared. It accepts the same object twice.
+    // Register every time, as the registry may have been cleared. It accepts the same object twice.
     for (const metric of metrics) registry.registerMetric(metric as never);
     sources.set(source, labels);
     return () => sources.delete(source);

@@ -39,10 +39,10 @@ interface Deps {
 const methods = wire.MirrorsService;
 /** A broker may take two minutes to examine a source. */
 const WORK_MS = 150_000;
-/** This is enough for a cluster to notice a dead broker, and to elect new leaders. */
+/** How long calls wait out transient problems: enough to notice a dead broker, and to elect new leaders. */
 const PASSING_MS = 15_000;
 const VERIFY_ATTEMPTS_MAX = 5;
-/** A broker reports every second, once the source has answered it. */
+/** A verification is retried after this much silence. A broker reports every second once the source has answered. */
 const VERIFY_SILENCE_MS = 60_000;
 
 /**
@@ -107,7 +107,7 @@ export class MirrorsAdmin {
     return status;
   }
 
-  /** Like `status`, which tells of this instant, but waits out problems that pass by themselves. Use it to judge a mirror's health. */
+  /** Like `status`, but first waits for transient problems to pass. Use it to judge a mirror's health. */
   async settledStatus(name: string, options: AdminCallOptions = {}): Promise<wire.MirrorStatus> {
     checkCall('call of mirrors.settledStatus', options);
     return this.#waitOut(
@@ -188,7 +188,7 @@ export class MirrorsAdmin {
     });
   }
 
-  /** Tells what would happen. With `execute`, it resolves when the topics are complete and writable. */
+  /** Plans the promotion of mirrored topics. With `execute`, it resolves when they are complete and writable. */
   async promote(
     name: string,
     options: Watched<wire.PromoteMirrorRequest, wire.MirrorStatus> = {},
@@ -224,8 +224,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * At an old site, tells what would happen if its topics followed the new one. With `execute`, it resolves when they do.
-   * `status` then names the topics with the records that only this site had. An existing mirror needs no definition.
+   * On the former primary cluster, plans to make its topics mirror the new one. With `execute`, it
+   * resolves when they do. `status` then names the topics with the records that only this site had.
+   * An existing mirror needs no definition.
    */
   async rejoin(
     name: string,
@@ -311,7 +312,7 @@ export class MirrorsAdmin {
     ).catch(explainNoMirrors);
   }
 
-  /** Every call may be repeated, as it is when its answer is lost. */
+  /** Repeats a call while it reports transient problems. Every mirror call is safe to repeat. */
   #waitOut<Result>(
     { timeoutMs = Infinity, signal }: AdminCallOptions,
     attempt: () => Promise<Result>,
@@ -427,7 +428,7 @@ function definitionOf(definition: MirrorDefinition): wire.MirrorDefinition {
   };
 }
 
-/** Each given field must have the type of its default. Errors never show a value, because it may be a password. */
+/** Merges `given` into `defaults`, checking the types. Errors never show a value, because it may be a password. */
 function filled<Fields extends object>(what: string, defaults: Fields, given: object): Fields {
   checkNames(what, given, namesOf(defaults));
   const entries = Object.entries(given).filter(([, value]) => value !== undefined);

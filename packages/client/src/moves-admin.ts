@@ -17,7 +17,7 @@ export type ListedMoves = wire.ListMovesResponse;
 export type RunningMove = wire.RunningMove;
 
 export interface ThrottledOptions extends AdminCallOptions {
-  /** A limit that the moves of this call share, and that ends with them. Default: none; moves still give way to clients. */
+  /** A rate limit that the moves of this call share. Default: none; moves still give way to client traffic. */
   readonly bytesPerSecond?: number;
 }
 
@@ -67,7 +67,7 @@ export type MovesWait = ProgressOptions & Pick<MovesQuery, 'topics'>;
 /** Calls that the active controller answers, for `admin.moves` and `admin.brokers`. */
 export interface ControllerCalls {
   readonly ports: ClientPorts;
-  /** For a change that is safe to repeat. */
+  /** Sends a change, with retries. The change must be safe to repeat. */
   readonly call: Call;
   readonly read: Call;
 }
@@ -189,13 +189,13 @@ export class MovesAdmin {
   }
 }
 
-/** For the end of a message; empty if all moves make progress. */
+/** Describes the first stalled move, as the end of an error message. It is empty if all moves make progress. */
 export function firstStall({ moves }: ListedMoves): string {
   const move = moves.find(({ stalled }) => stalled !== '');
   return move === undefined ? '' : `; ${move.topic}-${move.partition} is stalled: ${move.stalled}`;
 }
 
-/** Returns the limit as the wire has it. */
+/** Validates the options of a throttled call, and returns `bytesPerSecond`, where 0 means no limit. */
 function checkThrottled(
   what: string,
   options: ThrottledOptions,

@@ -31,14 +31,14 @@ export interface OffsetQuery {
   readonly name: string;
   readonly topicId: string;
   readonly partition: number;
-  /** Ms since 1970 UTC, or one of the two above. */
+  /** The time to look up, in ms since 1970 UTC, or `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP`. */
   readonly timestampMs: number;
 }
 
 export interface FoundOffset {
   /** -1: no record is that recent. */
   readonly offset: number;
-  /** Timestamp of that record; -1 for the ends of a log. */
+  /** The timestamp of the record at `offset`; -1 for the start or end of a log. */
   readonly timestamp: number;
   readonly leaderEpoch: number;
 }
@@ -49,7 +49,7 @@ export interface OffsetLookupOptions {
   readonly signal?: AbortSignal | undefined;
   /** Give up after 5 s if there is no active controller: then leaders that are down are not replaced. */
   readonly needsController?: boolean;
-  /** `listingOf` or `deletionOf`. */
+  /** Sends the request to one leader. Make it with `listingOf` or `deletionOf`. */
   readonly ask: AskLeader;
   /** Called for each failed query, after each attempt. */
   readonly onRefused?: (query: OffsetQuery, code: ErrorCode, message: string) => void;
@@ -76,10 +76,7 @@ export interface LookupDeps {
   readonly connections: Connections;
 }
 
-/**
- * Calls `onFound` for each query when it is answered. Rejects with a RelevoError if one fails for good, or on
- * timeout.
- */
+/** Calls `onFound` for each answered query. Rejects with a RelevoError on a permanent failure or a timeout. */
 export async function lookUpOffsets(
   deps: LookupDeps,
   queries: readonly OffsetQuery[],
@@ -137,7 +134,7 @@ export async function lookUpOffsets(
       for (const query of refused) {
         options.onRefused?.(query, code ?? 'LEADER_NOT_AVAILABLE', messageOf(error));
       }
-      // A last attempt without its full time says nothing about the reason.
+      // If the deadline cut this attempt short, keep the earlier, more telling error.
       if (attemptMs === fullMs || attempt === 0 || !isTimeout(error)) last = error;
     }
   }
@@ -252,7 +249,7 @@ export const deletionOf =
   (before: number): AskLeader =>
   async (channel, asked, deadlineMs) => {
     const partitions = asked.map(({ topicId, partition }) => ({ topicId, partition, before }));
-    // The answer needs time too.
+    // Give the broker 80% of the deadline, to leave time for its response.
     const request = { partitions, timeoutMs: Math.ceil(0.8 * deadlineMs) };
     const response = await channel.call(FetchService.deleteRecords, request, { deadlineMs });
     return response.partitions.map(({ logStartOffset: offset, ...rest }) =>

@@ -1,22 +1,22 @@
-/** The consumers and workers of a client, with names for its log. Unlike a producer, a dropped reader cannot be told from a slow one. */
+/** Tracks the open consumers and workers of a client. Unlike producers, abandoned ones look the same as slow ones. */
 import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from './errors.ts';
 import type { Activity } from './health/health.ts';
 
 interface Reader {
   close(): Promise<void>;
-  /** Only of a reader whose `close` can resolve before it is closed. */
+  /** Resolves when closing is complete. Only readers whose `close` can resolve earlier have it. */
   readonly closed?: Promise<void>;
 }
 
 export interface ReaderLabel {
-  /** For people: `a worker of queue "mail"`. */
+  /** A human-readable name, for example `a worker of queue "mail"`. */
   readonly name: string;
   /** A member of a group or a queue has work to finish when it is closed. */
   readonly isMember: boolean;
 }
 
-/** The first warning comes well before the readers have used up the streams of a connection. */
+/** The number of open readers at the first warning, well before they use up the streams of a connection. */
 const MANY = 100;
 const FAILURES_KEPT_MAX = 100;
 
@@ -74,7 +74,7 @@ export class OpenReaders {
   #noteFailure(reader: Reader, { message }: RelevoError): void {
     const name = this.#labels.get(reader)?.name;
     if (name === undefined || this.#failures.size >= FAILURES_KEPT_MAX) return;
-    // A loop gets the error before its consumer has left, so the replacement may be there already.
+    // A loop gets the error before its consumer has left, so the application may have replaced it.
     const [newest] = [...this.#labels].findLast(([, label]) => label.name === name) ?? [];
     if (newest === reader) this.#failures.set(name, message);
   }

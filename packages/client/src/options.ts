@@ -15,7 +15,7 @@ export type NamesOf<Options> = Readonly<Record<keyof Options, true>>;
 
 const SHOWN_CHARACTERS_MAX = 80;
 
-/** The error for a value that is not `right`. */
+/** Builds the INVALID_ARGUMENT error "`name` must be `right`, not `value`". */
 export const invalid = (name: string, right: string, value: unknown, hint = ''): RelevoError => {
   const shown = inspect(value, { depth: 0, breakLength: Infinity });
   const cut =
@@ -40,7 +40,7 @@ export function checkNames(
   }
 }
 
-/** `has`: for example "a record has no field". The error suggests `hint`, or the most similar name. */
+/** Builds the error for an unknown name, with `hint` or the closest name. `has` is like "a record has no field". */
 export function unknownName(
   has: string,
   name: string,
@@ -53,13 +53,11 @@ export function unknownName(
   return new RelevoError('INVALID_ARGUMENT', `${message} (valid names: ${known.join(', ')})`);
 }
 
-/** A number from `min` to `max`. */
 export function within(name: string, value: number, min: number, max: number): number {
   if (typeof value === 'number' && value >= min && value <= max) return value;
   throw invalid(name, `a number from ${min} to ${max}`, value);
 }
 
-/** A whole number from `min` to `max`. */
 export function wholeWithin(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
   throw invalid(name, `a whole number from ${min} to ${max}`, value);
@@ -93,7 +91,7 @@ export function list<Item>(name: string, value: readonly Item[]): readonly Item[
   throw invalid(name, 'an array', value);
 }
 
-/** An object with these methods, or undefined. */
+/** Throws INVALID_ARGUMENT unless the value is undefined, or an object with these methods. */
 export function checkMethods<Value extends object>(
   name: string,
   value: Value | undefined,
@@ -107,16 +105,12 @@ export function checkMethods<Value extends object>(
   throw invalid(name, `an object with ${methods.join(', ')}`, value, hint);
 }
 
-/** A function, or undefined. */
 export function checkFunction(name: string, value: unknown): void {
   if (value === undefined || typeof value === 'function') return;
   throw invalid(name, 'a function', value);
 }
 
-/**
- * The serializers of a producer or consumer, from `serializers: { key, value }` or the short form `key`, `value`.
- * `method`: what they need.
- */
+/** Reads the serializers from `serializers`, or from the short options `key` and `value`. Each must have `method`. */
 export function serializersOf<Key extends object, Value extends object>(
   options: {
     readonly serializers?: { readonly key?: Key; readonly value?: Value };

@@ -1,7 +1,4 @@
-/**
- * A client for one cluster. Its producers, consumers and admin share the metadata and one connection per
- * broker.
- */
+/** A client for one cluster. Its producers, consumers and admin share the metadata and one connection per broker. */
 import { parseHostPort } from '@relevo/base/host-port';
 import { Admin } from './admin.ts';
 import type { ClientLogger } from './client-logger.ts';
@@ -117,7 +114,7 @@ export interface RelevoOptions extends SecurityOptions {
 export type DefaultInput = Uint8Array | string | null;
 
 const CONNECT_TIMEOUT_MS = 10_000;
-/** The timeout of one attempt. TCP retries less and less often, so a longer one would notice a host's return late. */
+/** The bounds of one connect attempt's timeout. TCP backs off, so a longer one would notice a host's return late. */
 const ATTEMPT_MS_MIN = 5_000;
 const ATTEMPT_MS_MAX = 30_000;
 const CLIENT_ID = /^[\w.:/-]{1,100}$/;
@@ -254,7 +251,8 @@ export class Relevo {
 
   /** With `group`, the consumer shares the partitions of its topics with the other consumers of the group. */
   consumer<Key = DefaultData, Value = DefaultData>(
-    // With `partitions`, the compiler knows their type although this overload does not fit. They are refused in a group.
+    // Groups refuse `partitions`. It is listed so that the compiler knows its type even when this
+    // overload does not match.
     options: GroupConsumerOptions<Key, Value> & Pick<ConsumerOptions<Key, Value>, 'partitions'>,
   ): GroupConsumer<Key, Value>;
   /** Reads several defined topics in a group. The `topic` of a record tells its types. */
@@ -265,15 +263,15 @@ export class Relevo {
   consumer<From extends Topic>(
     options: TypedGroupOptions<From>,
   ): GroupConsumer<TopicKey<From>, TopicValue<From>>;
-  /** Reads several defined topics alone. */
+  /** Reads several topics from `defineTopic`, without a group. */
   consumer<From extends Topic>(
     options: TypedConsumerOptions<From> & IfSeveral<From>,
   ): TopicsConsumer<From>;
-  /** Reads defined topics alone. */
+  /** Reads topics from `defineTopic`, without a group. */
   consumer<From extends Topic>(
     options: TypedConsumerOptions<From>,
   ): Consumer<TopicKey<From>, TopicValue<From>>;
-  /** Reads the given topics or partitions alone. */
+  /** Reads the given topics or partitions, without a group. */
   consumer<Key = DefaultData, Value = DefaultData>(
     options: ConsumerOptions<Key, Value>,
   ): Consumer<Key, Value>;
@@ -311,7 +309,7 @@ export class Relevo {
   ): Processor;
   processor(given: object): Processor {
     const [options, typed] = withNames<GivenOptions>(given, this.#deps());
-    // The consumer only waits for the schemas, because dead letters need the bytes.
+    // The consumer loads the schemas but does not decode, because dead letters need the raw bytes.
     const decoderOf: DecoderOf<object> | undefined =
       typed &&
       ((record) => {
@@ -363,7 +361,7 @@ export class Relevo {
     return this.#tracing === undefined ? work() : this.#tracing.process(all, work);
   }
 
-  /** For readiness and liveness probes: whether each reader and writer gets on, and if not, why. It asks no broker. */
+  /** For readiness and liveness probes: whether each reader and writer progresses, or why not. It asks no broker. */
   health(options: HealthOptions = {}): Health {
     return this.#health.check(options);
   }
@@ -409,7 +407,7 @@ export class Relevo {
    */
   close(options: CloseOptions): Promise<CloseReport>;
   close(options?: CloseOptions): Promise<CloseReport | void> {
-    // As the listener of an event, this gets the name of a signal, an Event or an Error.
+    // If `close` is used as an event listener, its argument is a signal name, an Event or an Error.
     const isEvent = options instanceof Event || options instanceof Error;
     return typeof options === 'object' && options !== null && !isEvent
       ? this.#shutdown.closeWithin(options)
@@ -426,7 +424,7 @@ export class Relevo {
     this.#connections.close();
   }
 
-  /** What running handlers need stays available until they have finished. */
+  /** Throws if the client is closing. With `isForHandlers`, it throws only once running handlers have finished. */
   #checkOpen({ isForHandlers } = { isForHandlers: false }): void {
     this.#metadata.checkNotFailed();
     if (isForHandlers ? this.#producers.isClosing : this.#shutdown.hasBegun)

@@ -5,7 +5,7 @@
 import { incarnationAmong, laterStart, startOf } from '@relevo/base/incarnation';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 
-/** A start takes 50 bytes, and proxies limit the size of headers. */
+/** The most broker starts in one request header. Each takes 50 bytes, and proxies limit the size of headers. */
 const NAMED_MAX = 16;
 
 export class SeenStarts {
@@ -16,7 +16,7 @@ export class SeenStarts {
     return this.#brokers.map(({ start }) => start.slice(0, start.indexOf('/')));
   }
 
-  /** Call it with each list of brokers. An empty one means that none has changed. */
+  /** Records the latest start of each broker from a metadata update. An empty list means that none has changed. */
   note(brokers: readonly BrokerMetadata[]): void {
     if (brokers.length === 0) return;
     const seen = new Map(this.#brokers.map(({ id, start }) => [id, start]));
@@ -28,7 +28,7 @@ export class SeenStarts {
       .filter(({ start }) => start !== '');
   }
 
-  /** Call it with the starts that come with records. */
+  /** Records the broker starts that a fetch response reports. */
   advance(starts: string): void {
     this.note(
       this.#brokers.map((broker) => {
@@ -38,7 +38,7 @@ export class SeenStarts {
     );
   }
 
-  /** The header for a call. It also names other brokers, because an address may lead to any. */
+  /** Builds the header that lists the seen broker starts. It names several, as an address may lead to any broker. */
   headerFor(address: string): string {
     return this.#brokers
       .toSorted((a, b) => Number(b.address === address) - Number(a.address === address))

@@ -36,7 +36,7 @@ interface ShutdownDeps {
   readonly disconnect: () => void;
 }
 
-/** The time from `near` to `passed`. */
+/** The time that is reserved before the close deadline to commit finished work and to leave groups. */
 const LEAVE_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 
@@ -58,7 +58,7 @@ export class Shutdown {
     return this.#closing !== undefined;
   }
 
-  /** Does not wait for the busy loop of a group, which may be the caller. */
+  /** Closes the client without a deadline. It does not wait for a group's busy loop, which may be the caller. */
   async close(): Promise<void> {
     const { readers, producers } = this.#deps;
     this.#closing ??= this.#close();

@@ -15,7 +15,7 @@ export const portsOf = (client: object): ClientPorts => Reflect.get(client, PORT
 
 interface Waiting {
   readonly signal: AbortSignal | undefined;
-  /** Default: that of the client. */
+  /** Where to log the waiting. Default: the client's logger. */
   readonly logger?: { warn(event: string, fields: { readonly why: string }): void };
 }
 

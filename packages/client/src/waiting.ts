@@ -140,7 +140,7 @@ interface PollLimits {
 }
 
 const POLLING: RetryPolicy = { initialMs: 20, maxMs: 500 };
-/** The time that one look gets: enough even just before the deadline, and not for ever without one. */
+/** The bounds of one poll's timeout: long enough even just before the deadline, and finite without a deadline. */
 const LOOK_MS_MIN = 1_000;
 const LOOK_MS_MAX = 30_000;
 const FAILING_MS_MAX = 60_000;

@@ -5,13 +5,13 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ShardMarker, ShardProducer } from './shard.ts';
 
-/** Last markers that are remembered. A repeat of a forgotten one is written again, and ends nothing. */
+/** The most producers whose last marker is remembered. A forgotten marker can be written twice, harmlessly. */
 const MARKERS_MAX = 10_000;
 
 export class ShardProducers {
   /** The epoch of each producer's open transaction. */
   readonly #open = new Map<number, number>();
-  /** By producer id, oldest first. */
+  /** The last transaction marker of each producer id, oldest first. */
   readonly #lastMarkers = new Map<number, ShardMarker>();
 
   /** Throws an ApiError if the producer may not write now. */

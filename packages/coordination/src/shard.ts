@@ -21,7 +21,7 @@ export interface CoordinatorRecord {
 export type Steps = Generator<readonly CoordinatorRecord[], void>;
 
 export interface Now {
-  /** For sessions and deadlines. Stands still while callers cannot reach the coordinator. */
+  /** The clock for sessions and deadlines. It stands still while callers cannot reach the coordinator. */
   readonly monotonicMs: number;
   /** For timestamps that are stored or shown. */
   readonly wallMs: number;
@@ -50,7 +50,6 @@ export interface Reply<Response> {
   readonly outcome: { readonly response: Response } | { readonly refusal: CallRefusal };
 }
 
-/** A transactional producer. */
 export interface ShardProducer {
   readonly producerId: number;
   readonly producerEpoch: number;
@@ -63,15 +62,15 @@ export interface ShardMarker extends ShardProducer {
 }
 
 export interface Decision<Response, Notice> {
-  /** Appended and replayed together, or not at all. */
+  /** The records to write. They are appended and replayed together, or not at all. */
   readonly records: readonly CoordinatorRecord[];
   /** The records are part of this producer's transaction. Default: of none. */
   readonly producer?: ShardProducer;
-  /** Appended and replayed after the records. */
+  /** A transaction marker, which is appended and replayed after the records. */
   readonly marker?: ShardMarker;
-  /** A decision without records waits too: for all records that are in the log by then. */
+  /** Replies are sent when all records so far are committed, even if this decision writes none. */
   readonly replies: readonly Reply<Response>[];
-  /** For members that are connected. Sent with the replies. May be lost. */
+  /** Notifications, for example to connected members. They are sent with the replies, and may be lost. */
   readonly notices: readonly Notice[];
 }
 
@@ -81,7 +80,7 @@ export const NOTHING: Decision<never, never> = { records: [], replies: [], notic
 export interface ReplayedAt {
   readonly offset: number;
   readonly timestampMs: number;
-  /** -1: not part of a transaction. */
+  /** The producer whose transaction the record belongs to, or -1 if there is none. */
   readonly producerId: number;
   readonly producerEpoch: number;
 }
@@ -116,7 +115,7 @@ export interface Shard<Request, Response, Notice> {
    * from then on, until the state is loaded again. Default: false.
    */
   needsAllWritten?(request: Request): boolean;
-  /** The estimated heap of the state that clients have created. It is asked for often. */
+  /** Returns the estimated heap size of the state that clients have created. It is called often. */
   sizes?(): StateSizes;
   /** Returns undefined for a call that only uses the state that exists. Such a call is never refused for memory. */
   newState?(request: Request): NewState | undefined;
@@ -125,11 +124,11 @@ export interface Shard<Request, Response, Notice> {
    * later, before any newer call that needs a lease. Default: false.
    */
   isSentOnce?(request: Request): boolean;
-  /** Nobody waits for the reply any more. */
+  /** Called when the caller no longer waits for its reply. */
   forget(call: CallId): void;
   /** Called when `nextDeadlineMs` has passed. */
   tick(now: Now): Decision<Response, Notice>;
-  /** Monotonic time; undefined: nothing to wait for. */
+  /** Returns the monotonic time at which `tick` is next due, or undefined if there is no deadline. */
   nextDeadlineMs(): number | undefined;
   /** Topics were created, deleted or changed. */
   topicsChanged(names: ReadonlySet<string>, now: Now): Decision<Response, Notice>;
@@ -137,7 +136,7 @@ export interface Shard<Request, Response, Notice> {
   rightsChanged?(): Decision<Response, Notice>;
   /** Applies a record, during loading and after each decision. Must accept records of unknown types. */
   replay(record: CoordinatorRecord, at: ReplayedAt): void;
-  /** Like `replay`. Only for shards that write in transactions. */
+  /** Applies a transaction marker. Only shards that write in transactions need it. */
   replayMarker?(marker: ShardMarker): void;
   /** All records were replayed, and calls are served from now on. Members get a full session. */
   loaded(now: Now): Decision<Response, Notice>;

@@ -68,7 +68,7 @@ export function blockers(
   return [...found.values()];
 }
 
-/** For a partition or a total. Undefined: not even a bound is known. */
+/** Formats the lag of a partition or a total. Returns undefined if not even a bound is known. */
 export function lagText(
   { lag, maxLag, unavailablePartitions = 0 }: ReportedLag,
   format: (records: number) => string,
@@ -79,7 +79,7 @@ export function lagText(
   return maxLag === 0 ? format(0) : `no commit yet, up to ${format(maxLag)} unread`;
 }
 
-/** Undefined: records may be unread, but the age of none of them is known. */
+/** Formats the age of the oldest unread record. Returns undefined if records may be unread, but no age is known. */
 export function lagTimeText(
   { lag, lagMs, uncommittedPartitions = 0, unavailablePartitions = 0 }: ReportedLag,
   format: (ms: number) => string,

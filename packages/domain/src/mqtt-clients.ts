@@ -3,9 +3,9 @@
 export interface MqttClient {
   readonly clientId: string;
   readonly user: string;
-  /** `offline`: its session waits for it. `ended`: it has no session any more. */
+  /** `offline` means disconnected with a stored session. `ended` means that the session is gone too. */
   readonly state: 'connected' | 'offline' | 'ended';
-  /** These four are about its latest connection. */
+  /** `broker`, `address`, `version` and `connectedMs` describe the client's latest connection. */
   readonly broker: number;
   readonly address: string;
   readonly version: string;
@@ -15,9 +15,9 @@ export interface MqttClient {
 }
 
 export interface MqttClientList {
-  /** By client id. */
+  /** One page of clients, sorted by client id. */
   readonly clients: readonly MqttClient[];
-  /** All that match the search, also those on other pages. */
+  /** The number of clients that match the search, including those on other pages. */
   readonly total: number;
   readonly connected: number;
 }
@@ -25,7 +25,7 @@ export interface MqttClientList {
 export interface MqttClientQuery {
   /** A part of the client id or user. */
   readonly search: string;
-  /** Only greater client ids. */
+  /** For paging: list only the client ids that sort after this one. */
   readonly after: string;
   readonly limit: number;
 }
@@ -40,7 +40,7 @@ export interface MqttClientDetails extends MqttClient {
     readonly topic: string;
     readonly partition: number;
     readonly offset: number;
-    /** Records from there on, whether they match its filters or not. Undefined: the leader did not answer. */
+    /** The records from `offset` on, whether they match the filters or not. Undefined: the leader did not answer. */
     readonly lag?: number | undefined;
   }[];
   /** Records that retention deleted before the session had read them, whether they matched or not. */
@@ -55,7 +55,7 @@ export const MQTT_PAGE_MAX = 1_000;
 export const originText = ({ address, version }: MqttClient): string =>
   address === '' ? 'as a shared subscription' : `from ${address}, with MQTT ${version}`;
 
-/** Undefined: that of a partition is unknown. */
+/** Sums a client's lag over its partitions. Returns undefined if the lag of any partition is unknown. */
 export const totalLag = ({ positions }: Pick<MqttClientDetails, 'positions'>): number | undefined =>
   positions.some(({ lag }) => lag === undefined)
     ? undefined

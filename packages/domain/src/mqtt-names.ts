@@ -7,7 +7,7 @@ export const isMqttName = (text: string): boolean => !/[+#]/.test(text) && fits(
 export const isMqttFilter = (text: string): boolean =>
   !/[^/][+#]|\+[^/]|#./s.test(text) && fits(text);
 
-/** `$share/GROUP/filter` has a group. Undefined: it is not valid. */
+/** Parses a filter, or a shared subscription `$share/GROUP/filter`. Returns undefined if it is invalid. */
 export function parseSubscription(
   text: string,
 ): { readonly group: string | undefined; readonly filter: string } | undefined {

@@ -8,7 +8,7 @@ export const CLIENT_ID_PLACEHOLDER = '{clientId}';
 export const isPlaceholder = (level: string): boolean =>
   level === USER_PLACEHOLDER || level === CLIENT_ID_PLACEHOLDER;
 
-/** Also those of other brokers. Taken literally, they would make a rule that silently denies nothing. */
+/** Also matches other MQTT brokers' placeholders. Taken literally, they would make a rule silently deny nothing. */
 const resemblesPlaceholder = (level: string): boolean =>
   /\{(user|client)[\w-]*\}|^%[uc]$/i.test(level);
 
@@ -32,8 +32,8 @@ export function validateMqttRule({
 }
 
 /**
- * What a rule names for this client. A user or client id that is not one plain level gains nothing by that:
- * a rule that allows then names nothing (undefined), and one that denies names all from that level on.
+ * Fills in a rule's placeholders for a client. If the user or client id is not one plain level, an
+ * allow rule matches nothing (undefined), and a deny rule everything from that level on.
  */
 export function filterFor(
   { name, deny }: Pick<Acl, 'name' | 'deny'>,

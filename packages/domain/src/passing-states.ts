@@ -10,19 +10,19 @@ import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 
 const ADVICE = 'try again shortly';
-/** Each attempt may examine a whole cluster. */
+/** The backoff for waiting out a transient state. It is slow, because each attempt may examine a whole cluster. */
 const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1_000 };
 
 export const isPassing = (text: string): boolean => text.includes(ADVICE);
 
-/** Marks a text as that of a passing state. */
+/** Marks an error text as transient, by adding the advice to try again. */
 export const passing = (text: string): string => (isPassing(text) ? text : `${text}; ${ADVICE}`);
 
-/** Marks the text of a refusal if its code is that of a passing state. Damage does not pass. */
+/** Marks an error text as transient if its code is retriable. Corruption never counts as transient. */
 export const refusalText = (code: ErrorCode, text: string): string =>
   ERRORS[code].retriable && code !== 'CORRUPT_MESSAGE' ? passing(text) : text;
 
-/** Returns an error's message, which is marked if the error is a passing state. */
+/** Returns an error's message, which is marked as transient if the error is retriable. */
 export const problemOf = (error: unknown): string =>
   error instanceof ApiError ? refusalText(error.code, error.message) : messageOf(error);
 
@@ -33,7 +33,7 @@ interface Patience<Result> {
   readonly problemsOf?: (result: Result) => readonly string[];
 }
 
-/** Repeats `attempt` while its error or one of its problems is passing, and gives its last outcome. */
+/** Repeats `attempt` while its error or one of its problems is transient, and returns its last outcome. */
 export async function waitOut<Result>(
   { clock, random }: Pick<Ports, 'clock' | 'random'>,
   { waitMs, sleep, problemsOf = () => [] }: Patience<Result>,

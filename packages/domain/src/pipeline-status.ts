@@ -27,15 +27,15 @@ export interface TaskStatus {
       }
     | undefined;
   readonly progress?: { readonly done: number; readonly total: number } | undefined;
-  /** Since this worker has the task. */
+  /** The number of records since this worker took over the task. */
   readonly records: number;
   readonly deadLetters: number;
-  /** Of the pipeline on this worker. */
+  /** The last error of the whole pipeline on this worker. */
   readonly lastError?: { readonly message: string; readonly atMs: number } | undefined;
   readonly atMs: number;
 }
 
-/** `lost`: its worker has died or hangs, and no other has taken over. A pipeline has the first state that one of its tasks has. */
+/** The task states; a pipeline has the first that any task has. `lost`: the worker died or hangs, with no successor. */
 const STATES = ['retrying', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
 
 export interface CurrentTask extends Omit<TaskStatus, 'state'> {
@@ -68,7 +68,7 @@ export const pipelineIds = (topics: readonly string[]): string[] =>
     .filter((topic) => topic.endsWith(STATUS_SUFFIX))
     .map((topic) => topic.slice(0, -STATUS_SUFFIX.length));
 
-/** `values`: of the status topic, oldest first. The group decides who is alive, so clocks do not matter. */
+/** Derives a pipeline's status from its status topic's values, oldest first. The group, not a clock, shows liveness. */
 export function pipelineStatus(
   id: string,
   values: Iterable<string>,
@@ -112,7 +112,7 @@ export function pipelineStatus(
   };
 }
 
-/** Empty for a record of another program. */
+/** Parses a record of the status topic. Returns an empty list if it is not a valid task status. */
 function parseStatus(json: string): TaskStatus[] {
   try {
     const status: TaskStatus = JSON.parse(json);

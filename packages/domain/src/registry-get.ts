@@ -5,7 +5,7 @@ export interface RegistryRequest {
   readonly origin: string;
   readonly path: string;
   readonly authorization?: string | undefined;
-  /** These three are PEM text. */
+  /** `ca`, `cert` and `key` are PEM text. */
   readonly ca?: string | undefined;
   readonly cert?: string | undefined;
   readonly key?: string | undefined;

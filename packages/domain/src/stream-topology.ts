@@ -3,7 +3,7 @@
  * one partition. The next start checks itself against it.
  */
 
-/** The topology topic's name is the application's id and this. Its group's name is the id. */
+/** An application's topology topic is named with its id and this suffix. Its group is named with the id alone. */
 export const TOPOLOGY_SUFFIX = '.streams-topology';
 
 /** The applications that have their topology in one of these topics. */
@@ -18,7 +18,7 @@ export function applicationState(groupState = 'Empty'): 'running' | 'rebalancing
   return groupState === 'Stable' ? 'running' : 'rebalancing';
 }
 
-/** The start of an instance's member id, so that all who can describe the group know where it is and what it runs. */
+/** Builds the prefix of an instance's member id, so that describing the group shows its address and topology epoch. */
 export const memberName = (storageId: string, address: string, epoch = 0): string =>
   storageId + (epoch === 0 ? '' : `+topology.${epoch}`) + (address === '' ? '' : `(${address})`);
 
@@ -33,9 +33,9 @@ export interface StoredTopology {
   /** Each step comes after its inputs. */
   readonly steps: readonly StoredStep[];
   readonly stores: readonly StoredStore[];
-  /** All its own topics but the topology topic, also those that earlier topologies used. */
+  /** The application's internal topics except the topology topic, including those of earlier topologies. */
   readonly internalTopics: readonly string[];
-  /** Of the topics that its offsets and its state belong to. A topic that is created again has another id. */
+  /** The ids of the topics that the application's offsets and state belong to. A re-created topic has a new id. */
   readonly topicIds?: readonly (readonly [topic: string, id: string])[];
   /** The timeline that each of its topics was on at the last start. */
   readonly timelines?: readonly (readonly [topic: string, id: string])[];
@@ -66,19 +66,19 @@ export interface StoredStep {
 
 export interface StoredStore {
   readonly name: string;
-  /** All that the meaning of the stored entries depends on: `count, tumbling 1m`. */
+  /** Describes everything that the meaning of the stored entries depends on, for example `count, tumbling 1m`. */
   readonly kind: string;
   readonly changelog: string;
   readonly partitions: number;
   /** The application's input topics that it is computed from. */
   readonly sources: readonly string[];
-  /** The same for each side of a join, and whether their keys are used: `orders and payments with new keys`. */
+  /** The input topics of each side of a join, and whether they are re-keyed: `orders and payments with new keys`. */
   readonly origin: string;
-  /** Whether its results wait for the time of its sources. */
+  /** Whether the store has windows or timers, whose results wait for the event time of its sources. */
   readonly hasTimers?: boolean | undefined;
 }
 
-/** Undefined: it is something else. Whoever may write to the topic can put anything there. */
+/** Parses a stored topology, or returns undefined if it is invalid: any writer of the topic can put anything there. */
 export function parseTopology(json: string): StoredTopology | undefined {
   const areTexts = (...values: readonly unknown[]): boolean =>
     values.every((value) => typeof value === 'string');

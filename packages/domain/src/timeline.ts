@@ -10,7 +10,7 @@
  * timeline's id with it, and can then tell whether the offset still holds.
  */
 
-/** A topic keeps its first ancestor and the latest ones, this many in all. */
+/** The most ancestor timelines that a topic keeps: its first one, and the latest ones. */
 const ANCESTORS_MAX = 32;
 
 export interface Timeline {

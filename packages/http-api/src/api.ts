@@ -43,7 +43,7 @@ export const ROUTES: Routes = {
 };
 
 export type RouteName = keyof Routes;
-/** What a caller sends, and the same with all defaults. */
+/** The input of a route as a caller sends it. `CheckedInput` is the same with the defaults filled in. */
 export type Input<Name extends RouteName> = z.input<Routes[Name]['input']>;
 export type CheckedInput<Name extends RouteName> = z.output<Routes[Name]['input']>;
 export type Output<Name extends RouteName> = Frozen<z.output<Routes[Name]['output']>>;

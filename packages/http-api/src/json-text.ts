@@ -1,4 +1,4 @@
-/** JSON as text. JSON.parse would round 9007199254740993, and make 1.1 of 1.10. */
+/** Works on JSON as text, because JSON.parse would round 9007199254740993, and turn 1.10 into 1.1. */
 import { JSON_VALUES_MAX, NESTING_MAX } from './limits.ts';
 
 /** Calls `see` with each of `{}[]:,` outside strings. Brackets have the depth of what they enclose. */

@@ -1,10 +1,10 @@
 /** The limits of the HTTP API. docs/http.md lists them. */
 const MIB = 1024 * 1024;
 
-/** A body with records, and any other. */
+/** The size limit of a request body with records. `BODY_BYTES_MAX` applies to all other bodies. */
 export const RECORDS_BODY_BYTES_MAX: number = 16 * MIB;
 export const BODY_BYTES_MAX: number = MIB;
-/** All unanswered bodies on one broker. */
+/** The total size of the bodies of all requests in flight on one broker. */
 export const BODIES_BYTES_MAX: number = 256 * MIB;
 /** A body may be compressed with these. Its limit holds before and after decompression. */
 export const CONTENT_CODINGS = ['gzip', 'deflate', 'br', 'zstd'] as const;
@@ -13,15 +13,15 @@ export const CONTENT_CODINGS_MAX = 2;
 export const TRACE_STATE_LENGTH_MAX = 512;
 export const JSON_VALUES_MAX = 1_000_000;
 export const IDEMPOTENCY_KEY_LENGTH_MAX = 255;
-/** Objects and arrays within each other. */
+/** The deepest nesting of objects and arrays in JSON. */
 export const NESTING_MAX = 256;
 export const RECORDS_MAX = 10_000;
-/** The headers of one record, and of all in a request. */
+/** The most headers in one record. `HEADERS_MAX` limits those of all records in a request. */
 export const RECORD_HEADERS_MAX = 1_000;
 export const HEADERS_MAX = 100_000;
 export const WAIT_MAX_MS = 60_000;
-/** A cursor must fit into a header. */
+/** The most partitions in one cursor, which must fit into an HTTP header. */
 export const CURSOR_PARTITIONS_MAX = 2_000;
-/** On one broker. */
+/** The most event streams that one broker serves at a time. */
 export const STREAMS_MAX = 1_000;
 export const SCAN_MAX_MS = 10_000;

@@ -37,7 +37,7 @@ export function openApiDocument(): object {
   };
 }
 
-/** Always as input, which leaves room for later fields in answers. */
+/** Converts a zod type to JSON Schema. The input form is used for responses too, so they can gain fields later. */
 export function schemaOf(type: z.ZodType): Schema {
   const { $schema: _, ...schema } = z.toJSONSchema(type, { io: 'input' });
   return schema;

@@ -114,7 +114,7 @@ function headers(value: unknown, textOf: (name: string | number) => string): rea
 
 function timestamp(fields: Fields): number | undefined {
   const value = fields['timestamp'];
-  // The file may come from another time zone.
+  // Accept a date only with a time zone, because the record may have been written in another zone.
   const hasZone = typeof value === 'string' && /:[\d.,]+ ?(?:Z|UTC|GMT|[+-][\d:]+)$/i.test(value);
   return (
     (hasZone ? parseTime(value) : undefined) ??

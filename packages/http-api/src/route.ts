@@ -4,20 +4,20 @@ import { WAIT_MAX_MS } from './limits.ts';
 
 export interface Route {
   readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
-  /** `{name}` is a field of `input`. */
+  /** The URL path. A placeholder `{name}` refers to a field of `input`. */
   readonly path: string;
   readonly summary: string;
   /** The fields that are not in the path: a query for GET, DELETE and routes with `content`, otherwise a JSON body. */
   readonly input: z.ZodObject;
   /** The answer, with status 200. Other fields are not sent. */
   readonly output: z.ZodType;
-  /** For a route that reads its body itself: by media type. */
+  /** The schemas of the request body by media type, for a route that reads its body itself. */
   readonly content?: Readonly<Record<string, z.ZodType>>;
   /** Optional request headers, each with its meaning. */
   readonly headers?: Readonly<Record<string, string>>;
   /** The answer is a stream of server-sent events, each with an `output`. */
   readonly isStream?: true;
-  /** It needs no login. */
+  /** Whether the route can be called without authentication. */
   readonly isOpen?: true;
 }
 
@@ -34,7 +34,7 @@ export const nothing = z.object({});
 export const text = string
   .max(32_767)
   .refine((given) => !/\p{Surrogate}/u.test(given), 'has half of a surrogate pair');
-/** It fits into a URL. */
+/** Text that is short enough to fit into a URL. */
 export const short = text.max(1_024);
 export const name = short.min(1);
 export const index = z.int32().min(0);

@@ -29,11 +29,11 @@ function timeMs(given: string): number {
   return exists ? Date.parse(text) : NaN;
 }
 
-/** As seconds it is in the years 2001 to 2286, as ms in the first months of 1970. */
+/** Whether a timestamp is probably in seconds: that gives the years 2001 to 2286, but as ms it is in early 1970. */
 export const looksLikeSeconds = (timestamp: number): boolean =>
   timestamp >= 1e9 && timestamp < 1e10;
 
-/** `isExpired`: the topic does not keep records that old. */
+/** Words the warning for a timestamp in seconds. `isExpired` means that the topic does not keep records that old. */
 export const secondsWarning = (ms: number, isExpired: boolean): string =>
   `timestamp ${ms} looks like seconds, but timestamps are in milliseconds: it is stored as ${new Date(ms).toISOString()}` +
   (isExpired ? ', and retention may delete the record at once' : '') +

@@ -10,7 +10,7 @@ const INTRODUCED_MAX = 1000;
 export class AddressBook {
   readonly #options: RaftDriverOptions;
   readonly #known: RaftDriverDeps['known'];
-  /** A log that is behind does not have the members that joined later, and one of them may lead. */
+  /** The addresses of nodes that introduced themselves. A lagging log lacks newer members, and one may lead. */
   readonly #introduced = new Map<BrokerId, string>();
   #members: Configuration = makeConfiguration([]);
 

@@ -10,7 +10,7 @@ export interface ContentChecks {
    * What is wrong with an entry's data from another node; undefined: `onCommitted` can apply it.
    */
   readonly validateData?: (data: Uint8Array) => string | undefined;
-  /** The same for a snapshot's data and `restoreSnapshot`. */
+  /** Returns what is wrong with a snapshot's data, or undefined if `restoreSnapshot` can load it. */
   readonly validateSnapshot?: (bytes: Uint8Array, index: LogIndex) => string | undefined;
 }
 

@@ -24,7 +24,7 @@ const CRC_END = 9;
 const FAILED = 1;
 
 export interface Mark {
-  /** 0: nothing is durable. */
+  /** The index of the last durable log entry, or 0 if there is none. */
   readonly index: LogIndex;
   readonly term: Term;
   /** A write or sync has failed: the page cache may show data that is not on the disk. */
@@ -82,7 +82,7 @@ export class DurableMark {
     return this.#slot;
   }
 
-  /** Durable when it resolves. Must not be called again before that. */
+  /** Writes the mark, and resolves when it is durable. Calls must not overlap. */
   async write(mark: Mark): Promise<void> {
     const slot = { ...mark, sequence: this.#slot.sequence + 1 };
     const position = (slot.sequence % 2) * SLOT_BYTES;

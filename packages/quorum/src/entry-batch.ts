@@ -19,7 +19,7 @@ const KEY_BYTES = 13;
 /** The most bytes that a batch needs besides the entry's data. */
 const OVERHEAD_BYTES_MAX = 128;
 
-/** Identical bytes on every node, so there is no timestamp. */
+/** Encodes an entry as a batch. The batch has no timestamp, so that its bytes are identical on every node. */
 export function entryToBatch(entry: Entry, crc32c: Crc32c): Uint8Array {
   const { index, term, kind, data } = entry;
   const key = new ByteWriter(KEY_BYTES)

@@ -65,25 +65,23 @@ export type VoterCondition = 'new' | 'started' | 'lost';
 export interface IntroducedVoter {
   readonly key: ReplicaKey;
   condition(): VoterCondition;
-  /** The founding that its log descends from; empty: unknown. */
+  /** The id of the cluster founding that this voter's log descends from, or empty if it is unknown. */
   history(): string;
   isMember(key: ReplicaKey): boolean;
-  /**
-   * Binds it durably to the first members; false if it has started, or is finally bound to others.
-   */
+  /** Durably commits this voter to the founding members. False if it has started, or has agreed on others. */
   bind(members: readonly Member[]): Promise<boolean>;
-  /** All voters are bound to these members. */
+  /** Called when all voters have committed to these founding members, so that the cluster exists. */
   founded(members: readonly Member[]): void;
   term(): Term;
   /** The peer itself has confirmed its term. */
   hasTerm(peer: BrokerId, term: number): void;
   /** A voter has introduced itself. */
   met(peer: Member, condition: VoterCondition, history: string): void;
-  /** The starts of the data directory that its log has seen, oldest first, ending with this one. */
+  /** The ids of the node's starts that this voter's log has seen, oldest first, ending with the current one. */
   incarnations(): readonly string[];
-  /** A start of the peer that is missing in its list; undefined: the list is complete. */
+  /** Returns a start of the peer that we remember but `incarnations` lacks, or undefined if there is none. */
   missingStart(peer: ReplicaKey, incarnations: readonly string[]): string | undefined;
-  /** A peer remembers a start of our directory that we do not know. */
+  /** Called when a peer remembers a start of this node that our directory lacks: it is an older copy. */
   isOlderCopy(peer: BrokerId, laterIncarnation: string): void;
 }
 
@@ -99,7 +97,7 @@ export interface IntroductionsOptions {
   readonly clusterId: string;
   readonly nodeId: BrokerId;
   readonly voters: readonly { readonly id: number; readonly address: string }[];
-  /** See `RaftDriverOptions`. */
+  /** True if the cluster already exists, so that this node must not found one. */
   readonly joins?: boolean;
 }
 
@@ -116,7 +114,7 @@ interface Answer {
   readonly key: ReplicaKey;
   readonly condition: VoterCondition;
   readonly agreed: boolean;
-  /** It considers this voter a member. */
+  /** True if the answering peer considers this voter a member. */
   readonly knowsUs: boolean;
 }
 
@@ -137,10 +135,10 @@ export class Introductions {
   readonly #deps: IntroductionsDeps;
   readonly #options: IntroductionsOptions;
   readonly #book: AddressBook;
-  /** It is one of the nodes that found the cluster, if there is none. */
+  /** True if this node takes part in founding the cluster when none exists yet. */
   readonly isFounder: boolean;
   #peers: readonly Peer[] = [];
-  /** The nodes that have answered since this start, and know no later one. */
+  /** The peers that have confirmed, since this start, that our data directory is not an older copy. */
   readonly #acceptedBy = new Set<BrokerId>();
   #voter: IntroducedVoter | undefined;
   #founding = false;
@@ -186,7 +184,7 @@ export class Introductions {
     return this.#peers.filter(({ answer }) => answer?.condition === 'started').map(({ id }) => id);
   }
 
-  /** Asks the voters that are new in the address book, and forgets all other nodes. */
+  /** Introduces this node to the voters that are new in the address book, and drops peers that are no voters. */
   meetVoters(): void {
     const voters = this.#book.voters();
     const stays = ({ id, address }: Peer): boolean =>
@@ -196,7 +194,7 @@ export class Introductions {
     for (const id of voters) if (!this.#peers.some((peer) => peer.id === id)) this.ask(id);
   }
 
-  /** Asks a node at its own address; the answer goes to the local voter. */
+  /** Sends an introduction to the node's known address, and passes the answer to the local voter. */
   ask(id: BrokerId, { skipsBackoff = false }: { skipsBackoff?: boolean } = {}): void {
     const address = this.#book.addressOf(id);
     const isRunning = this.#voter !== undefined && !this.#closed;
@@ -260,7 +258,7 @@ export class Introductions {
     }
   }
 
-  /** Both are members and know it, so there is nothing left to ask. */
+  /** True if this voter and the peer know each other as members, so that no more introductions are needed. */
   #isSettledWith({ key, knowsUs }: Answer): boolean {
     const voter = this.#voter;
     return knowsUs && voter !== undefined && voter.isMember(voter.key) && voter.isMember(key);
@@ -288,7 +286,7 @@ export class Introductions {
       });
       return this.#answered(peer, response);
     } catch (error) {
-      // The first release lacks this call, and remembers no starts.
+      // Peers on the first release lack `introduce`, and cannot detect that we are an older copy.
       if (isUnimplemented(error) && (await this.#answersItself(peer)))
         this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
@@ -297,7 +295,7 @@ export class Introductions {
     }
   }
 
-  /** Stale DNS may lead to another node, which lacks the quorum's calls if it is only a broker. */
+  /** Checks that the peer itself is at its address. Stale DNS may lead to a broker without the quorum's calls. */
   async #answersItself({ id, channel }: Peer): Promise<boolean> {
     const options = { deadlineMs: overDistance(this.#deps, ANSWER_TIMEOUT_MS) };
     try {

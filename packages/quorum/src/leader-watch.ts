@@ -7,7 +7,7 @@ import type { SoftState } from '@relevo/raft/ready';
 import { absenceLevel } from '@relevo/base/absence-level';
 import { areNearlyUsedUp } from './term-growth.ts';
 
-/** The first line comes after this long without a leader. */
+/** How long the quorum may be without a leader before that is first logged as a problem. */
 const WARN_AFTER_MS = 2000;
 const REPEAT_MS = 10_000;
 const START_OVER =

@@ -25,9 +25,9 @@ import type { RaftStatus } from '@relevo/raft/raft-node';
 export interface MemberUpkeepOptions {
   /** The configured voters. */
   readonly voters: readonly { readonly id: number; readonly address: string }[];
-  /** Default: 3,000 ms. */
+  /** How long to wait before replacing a member that is back with another disk. Default: 3,000 ms. */
   readonly delayMs: number | undefined;
-  /** See `RaftDriverDeps`. */
+  /** Whether all nodes of the cluster understand observers and `Intents`. */
   readonly hasObservers: () => boolean;
   readonly change: (change: MembershipChange) => Promise<void>;
 }
@@ -42,7 +42,7 @@ export const VOTER_TIMEOUT_MS = 2500;
 const OBSERVER_GONE_MS = 30_000;
 /** The interval between checks, also after a failed step. */
 const PACE_MS = 200;
-/** The last removals that are remembered. */
+/** How many removed voters `Intents.removed` remembers. The oldest are dropped first. */
 const REMOVED_MAX = 1000;
 
 /** A node that is not a member with this disk and address. */
@@ -52,7 +52,7 @@ interface Newcomer {
   lastMs: number;
 }
 
-/** The intents with `id` in the list `intent`, or in none. */
+/** Returns the intents with `id` moved to the list named `intent`, or removed from all lists if none is named. */
 export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents): Intents {
   const list = (name: keyof Intents): BrokerId[] => [
     ...(before[name] ?? []).filter((other) => other !== id),
@@ -65,7 +65,7 @@ export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents
   };
 }
 
-/** Makes a learner a voter. It gets its own vote back, or else a vacant one. */
+/** Builds the change that makes a learner a voter. Unless it is a former voter, it fills the oldest vacancy. */
 export function promotion(before: Intents, id: BrokerId): MembershipChange {
   const { returning, vacant = [] } = before;
   const isOwn = returning.includes(id) || vacant.includes(id);
@@ -119,7 +119,7 @@ export class MemberUpkeep {
     });
   }
 
-  /** Leadership was lost. */
+  /** Forgets the nodes that wait to join. It is called when this node loses leadership. */
   reset(): void {
     this.#newcomers.clear();
   }
@@ -132,7 +132,7 @@ export class MemberUpkeep {
     if (change !== undefined) void this.#make(change);
   }
 
-  /** The most urgent first. */
+  /** Lists the membership changes that are due, the most urgent first. */
   #steps(status: RaftStatus, nowMs: number): MembershipChange[] {
     const { voters, learners } = status.configuration;
     const intents = intentsOf(status.configuration);
@@ -186,7 +186,7 @@ export class MemberUpkeep {
       this.#turn = 0;
       this.#logger.info('members of the quorum changed', { peer, step: change.kind });
     } catch (error) {
-      // Usually the learner has not caught up yet. It is retried after the other steps.
+      // Usually the learner has not caught up yet. The change is retried after the others.
       this.#turn++;
       const facts = { peer, step: change.kind, error: messageOf(error) };
       this.#logger.debug('a change of the quorum members must wait', facts);

@@ -75,7 +75,7 @@ export class PeerLink {
       this.#pieces = piecesOf(this.#options.clusterId, message);
       this.#sendPieces();
     } else if (stream.queuedBytes() <= QUEUE_BYTES_MAX) {
-      // Only snapshots go in pieces.
+      // The cast is safe: only snapshots are sent in pieces, and they were handled above.
       const body = bodyToWire(message.body as WholeBody);
       stream.send(envelopeToWire(this.#options.clusterId, message, body));
     }
@@ -110,7 +110,7 @@ export class PeerLink {
       },
       onDrain: () => {
         if (this.#stream !== stream) return;
-        // Replies to heartbeats are late behind large pieces, but the peer is reading.
+        // The peer is reading, so it is alive, even if snapshot pieces delay its heartbeat replies.
         this.heard();
         this.#sendPieces();
       },

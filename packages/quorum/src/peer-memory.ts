@@ -29,7 +29,7 @@ export interface PeerMemoryDeps {
 export class PeerMemory {
   readonly #deps: PeerMemoryDeps;
   readonly #path: string;
-  /** By id and directory id; the most recently heard are last. */
+  /** The newest start of each peer, by node id and directory id. The most recently updated are last. */
   readonly #newest: Map<string, string>;
   #writing: Promise<void> | undefined;
   #isWritten = true;

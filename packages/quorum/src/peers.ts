@@ -34,13 +34,13 @@ export interface PeersOptions {
 const PROBE_TIMEOUT_MS = 100;
 /** This many unanswered attempts in a row count as a refusal. */
 const SILENCES_MAX = 2;
-/** Delays between the attempts after a break. */
+/** The delays between the connection probes after a peer's stream has broken. */
 const PROBE_AGAIN_MS: readonly number[] = [30, 100];
 
 interface Peer {
   readonly id: BrokerId;
   link: PeerLink | undefined;
-  /** It has sent something since the last break, so another break is worth a check. */
+  /** True if the peer has sent something since its stream last broke. Only then does a break cause a probe. */
   isUp: boolean;
   probing: boolean;
 }

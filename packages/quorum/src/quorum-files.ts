@@ -46,7 +46,7 @@ export interface StateOwner {
 /** Members that were proposed as a cluster's first ones; see `introductions.ts`. */
 export interface Founding {
   readonly members: readonly Member[];
-  /** All of them have bound themselves to these members: the cluster is founded. */
+  /** True once all these members have durably committed to this list, which founds the cluster. */
   readonly agreed: boolean;
 }
 
@@ -56,9 +56,9 @@ export interface Founding {
  */
 export interface VoterIdentity {
   readonly directoryId: Uuid;
-  /** `rejoins`: its previous log was lost. It does not found a cluster, but waits to be added. */
+  /** `rejoins` means that the voter lost its previous log. It then founds no cluster, but waits to be added. */
   readonly origin: 'new' | 'rejoins';
-  /** The founding that its log descends from; empty: unknown. */
+  /** The id of the cluster founding that this voter's log descends from, or empty if it is unknown. */
   readonly history: string;
   readonly founding: Founding | undefined;
 }
@@ -77,7 +77,7 @@ const MAGIC = 0x524c5651;
 const CHECKPOINT_VERSION = 1;
 const CRC_END = 9;
 
-/** Durable data was lost or changed. Nothing was modified. */
+/** Builds the error for a file whose durable data was lost or changed. The file is left as it is. */
 export const damaged = (path: string, what: string, cause?: unknown): LogError =>
   new LogError('corrupt', `${path} is damaged: ${what}`, { cause });
 
@@ -145,7 +145,7 @@ export interface StateFile {
   readonly directory: string;
 }
 
-/** Durable when it resolves. Must not be called again before that. */
+/** Replaces the file `quorum-state`, and resolves when it is durable. Calls must not overlap. */
 export const writeState = (
   deps: QuorumFilesDeps,
   { owner, directory }: StateFile,
@@ -158,7 +158,7 @@ export const writeState = (
     encodeState(owner, identity, state, deps.crc32c),
   );
 
-/** Durable when it returns. */
+/** Replaces the file `quorum-state` synchronously. It is durable when this returns. */
 export const writeStateNow = (
   deps: QuorumFilesDeps,
   { owner, directory }: StateFile,
@@ -256,7 +256,7 @@ function voteOf(vote: unknown): ReplicaKey | undefined {
 export const checkpointName = (index: number, term: number): string =>
   `${String(index).padStart(20, '0')}-${String(term).padStart(10, '0')}.checkpoint`;
 
-/** Durable when it resolves. */
+/** Writes a snapshot file, and resolves when it is durable. */
 export async function writeCheckpoint(
   deps: QuorumFilesDeps,
   directory: string,

@@ -203,7 +203,7 @@ function appendReplyFromWire(wire: RaftAppendResponse): MessageBody {
   };
 }
 
-/** Invalid ids and numbers are the fault of the peer, not a bug here. */
+/** Runs `make`, and turns its range and syntax errors into a MalformedMessage: they are the peer's fault. */
 export function checked<Value>(make: () => Value): Value {
   try {
     return make();

@@ -59,7 +59,7 @@ export class QuorumMetrics {
   }
 }
 
-/** Only a leader knows its peers. */
+/** Returns one sample for each other voter. The list is empty unless this node leads. */
 const ofVoters = (
   status: QuorumStatus,
   value: (peer: QuorumPeer, status: QuorumStatus) => number,

@@ -110,7 +110,7 @@ export class QuorumScrubber {
     this.#deps.logger.warn('repaired a damaged file of the quorum', { file, do: 'check the disk' });
   }
 
-  /** False: the scrubber was stopped. */
+  /** Sleeps for `ms`. Returns false if the scrubber was stopped. */
   async #pause(ms: number): Promise<boolean> {
     if (this.#stopped) return false;
     await new Promise<void>((resume) => {

@@ -75,7 +75,7 @@ export interface QuorumStorageOptions extends StateOwner {
   readonly configured: readonly Member[];
   /** Called before a term or vote is written. */
   readonly beforePromise?: () => void;
-  /** Accepts everything readable, even if more was durable. Default: false. */
+  /** Opens the log with whatever is readable, even if durable entries are missing. Default: false. */
   readonly acceptLoss?: boolean;
 }
 
@@ -83,7 +83,7 @@ export interface QuorumStorageOptions extends StateOwner {
 export interface StoredQuorum {
   readonly hardState: HardState;
   readonly snapshot: Snapshot | undefined;
-  /** After the snapshot, or from index 1. */
+  /** The stored log entries. They start after the snapshot, or at index 1. */
   readonly entries: readonly Entry[];
 }
 
@@ -101,7 +101,7 @@ export class QuorumStorage {
   #durable: DurableMark;
   #identity: VoterIdentity;
   #hardState: HardState;
-  /** The newest durable one; the log may start after it. */
+  /** The newest durable snapshot. The log may lack the entries that it covers. */
   #snapshot: Snapshot | undefined;
   /** A write of Readies is running or has failed, so the mark must not be replaced. */
   #isWriting = false;
@@ -123,7 +123,7 @@ export class QuorumStorage {
     }
   }
 
-  /** Only for `open`. */
+  /** Use `QuorumStorage.open` instead of calling this directly. */
   constructor(
     options: QuorumStorageOptions,
     deps: QuorumStorageDeps,
@@ -153,7 +153,7 @@ export class QuorumStorage {
     return (this.#snapshot ?? NOTHING).index;
   }
 
-  /** For the scrubber. */
+  /** The underlying partition log, which the scrubber checks and repairs. */
   get log(): Pick<PartitionLog, 'scrub' | 'repair'> {
     return this.#log;
   }
@@ -196,7 +196,7 @@ export class QuorumStorage {
     old.close();
   }
 
-  /** Effective at once; durable with the next hard state, or when `writeIdentity` resolves. */
+  /** Changes the identity in memory. It becomes durable with the next hard state, or with `writeIdentity`. */
   changeIdentity(change: Partial<Omit<VoterIdentity, 'directoryId'>>): void {
     this.#identity = { ...this.#identity, ...change };
   }
@@ -226,7 +226,7 @@ export class QuorumStorage {
     try {
       await this.#durable.noteFailure();
     } catch (error) {
-      // Then the next start has only the durable mark to detect lost entries.
+      // Without the failure flag, the next start can detect lost entries only by the mark's index.
       const facts = { directory: this.#options.directory, why: messageOf(error) };
       this.#deps.logger.error(
         'could not record in failed-logs that the metadata log has failed',
@@ -265,7 +265,7 @@ export class QuorumStorage {
 
   #append(entry: Entry): void {
     assertValid(validateEntry(entry));
-    // An earlier attempt has already written it.
+    // Skip an entry that an earlier attempt wrote before the disk became full.
     if (entry.index < this.#log.logEndOffset) return;
     const nowMs = this.#deps.clock.wallMs();
     this.#log.appendAsFollower(entryToBatch(entry, this.#deps.crc32c), nowMs);
@@ -282,7 +282,7 @@ export class QuorumStorage {
     this.#log.truncateFullyAndStartAt(offsetOf(snapshot.index + 1));
   }
 
-  /** The log is durable up to `index`, or will be truncated to it. */
+  /** Moves the durable mark to `index`: after a sync up to there, or before a truncation to there. */
   async #mark(index: number): Promise<void> {
     const { mark } = this.#durable;
     const term = this.#termAt(index);
@@ -365,7 +365,7 @@ async function openStorage(
     if (!acceptLoss) checkEnd(last, found.hardState, directory);
     const hardState = acceptLoss ? lowered(found.hardState, last) : found.hardState;
     const identity = found.isOld ? ofOldCluster(found, options) : found.identity;
-    // Also covers entries that a killed process had written but not synced.
+    // The mark moves to the log's end, past entries that a killed process wrote but did not sync.
     const isCurrent = mark !== undefined && mark.index === last.index && mark.term === last.term;
     const durable = isCurrent
       ? DurableMark.reopen(deps, directory, mark)
@@ -461,7 +461,7 @@ function markOf(directory: string, deps: QuorumStorageDeps): WrittenMark {
   return mark;
 }
 
-/** A first start. If there are other files, `quorum-state` existed before them and was lost. */
+/** Creates the state of a first start. Throws if a log or snapshot exists: then `quorum-state` was lost. */
 function makeState(options: QuorumStorageOptions, deps: QuorumStorageDeps): FoundState {
   const { directory, newIdentity } = options;
   const names = deps.disk.list(directory).map(({ name }) => name);
@@ -499,7 +499,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
   }
 }
 
-/** The message of a partition log, without its advice, which is for partitions. */
+/** Strips the advice from the error message of a partition log, because it does not apply to the quorum. */
 const withoutAdvice = (error: unknown): string =>
   messageOf(error).split(/\. Nothing was truncated|: move it away/)[0] ?? '';
 

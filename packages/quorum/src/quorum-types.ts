@@ -22,9 +22,7 @@ export interface AppliedEntry {
 }
 
 export interface QuorumLeadership {
-  /**
-   * It has committed and applied an entry of its own term, and with it everything committed before.
-   */
+  /** True if this node leads and has applied an entry of its own term, and so everything committed before. */
   readonly isLeader: boolean;
   readonly term: Term;
   /** Undefined while no leader is known. */
@@ -37,9 +35,9 @@ export interface QuorumLeadership {
 export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Ports, 'hmacSha256'> {
   /** Applies entries, in order and without gaps. They must be applied when it returns. */
   readonly onCommitted: (entries: readonly AppliedEntry[]) => void;
-  /** Replaces the state up to `index`. */
+  /** Replaces the state machine's state with a snapshot that covers the entries up to `index`. */
   readonly restoreSnapshot: (bytes: Uint8Array, index: LogIndex) => void;
-  /** The state after the entries that are applied at the call. A large one may take several turns to encode. */
+  /** Encodes the state as it is at the time of the call. A large state may take several event loop turns. */
   readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
   /** Whether the state machine has got entries after `index` from another node. Default: never. */
   readonly isAheadOf?: (index: LogIndex) => boolean;
@@ -48,7 +46,7 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   readonly onLeadership: (leadership: QuorumLeadership) => void;
   /** The quorum has stopped because of a disk error or a bug. The process should exit. */
   readonly onFailure?: (error: unknown) => void;
-  /** Default: only the configured voters and the members in the log are known. */
+  /** The node's own record of the voters. Default: only the configured voters and the log's members are known. */
   readonly known?: VoterAddresses;
   /** Whether all nodes understand observers and `Intents`. Default: they do not. */
   readonly hasObservers?: () => boolean;
@@ -67,7 +65,7 @@ export interface RaftDriverOptions {
   readonly address?: string;
   /** The cluster exists, so this node does not found one even if it is among `voters`. Default: false. */
   readonly joins?: boolean;
-  /** The starts of the data directory, oldest first, ending with this one. Default: unknown. */
+  /** The ids of the node's starts on this data directory, oldest first, up to the current one. Default: unknown. */
   readonly incarnations?: readonly string[];
   /**
    * An operator has decided that this voter founds the cluster alone, or continues alone with its
@@ -89,11 +87,11 @@ export interface RaftDriverOptions {
   readonly heartbeatIntervalMs?: number;
   /** A snapshot is taken after this many entries. Default: 10,000. */
   readonly snapshotEntries?: number;
-  /** Or after this many bytes of entries. Default: the size of the last snapshot, but at least 2 MiB. */
+  /** A snapshot is also taken after this many bytes of entries. Default: the last one's size, at least 2 MiB. */
   readonly snapshotBytes?: number;
   /** A voter that comes back with another disk is replaced after this time. Default: 3,000. */
   readonly wipedVoterDelayMs?: number;
-  /** Default: the files are only checked at the start. */
+  /** Settings for checking the voter's files in the background. Default: they are only checked at the start. */
   readonly scrub?: QuorumScrubOptions;
 }
 
@@ -123,11 +121,11 @@ export interface QuorumStatus {
 }
 
 export interface QuorumPeer extends PeerStatus {
-  /** How long ago the leader last heard from it, ms. */
+  /** How long ago the leader last heard from this peer. */
   readonly silentForMs: number;
 }
 
-/** Peer `peer` knows the start `later` of the data directory, and the log of this voter does not. */
+/** Builds the error for files that are an older copy: `peer` remembers the start `later`, and they do not. */
 export function olderCopy(
   { directory, incarnations }: RaftDriverOptions,
   peer: BrokerId,
@@ -162,10 +160,7 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
   };
 }
 
-/**
- * The factor for the configured timeouts, if stalls call for `factor` times the default ones. A longer
- * timeout already allows for stalls. If it grew as much, one split vote could cost minutes.
- */
+/** Scales the stall `factor` down for a longer election timeout, or one split vote could cost minutes. */
 export function timeoutFactorFor(options: RaftDriverOptions, factor: number): number {
   const share = DEFAULT_ELECTION_MS / (options.electionTimeoutMs ?? DEFAULT_ELECTION_MS);
   return Math.max(1, factor * Math.min(1, share));

@@ -50,10 +50,10 @@ import { WaitingCalls } from './waiting-calls.ts';
 
 /** If a write takes longer than this, the disk hangs and the leader hands over. */
 const DISK_STALL_MS = 1500;
-/** Added to the time limit of a transfer, after which it has failed. */
+/** How long after the core's timeout a leadership transfer is reported as failed. */
 const TRANSFER_GRACE_MS = 100;
 const NO_DATA = new Uint8Array(0);
-/** How long a voter waits at the start to be told that it is an older copy. */
+/** How long a starting voter waits for its peers, which may report that its directory is an older copy. */
 const GREETING_MS = 300;
 
 type State = 'new' | 'running' | 'stopped';
@@ -88,11 +88,11 @@ export class RaftDriver {
   #reported: QuorumLeadership | undefined;
   /** The newest term whose leader has had its first entry applied here. */
   #appliedTerm: Term | undefined;
-  /** Only meaningful on a leader. */
+  /** True once this node, as the leader, has seen that the log has a committed configuration. */
   #membersAreCommitted = false;
   #appliedIndex: LogIndex = logIndex(0);
   #context = 0;
-  /** Requested, but its round has not started. */
+  /** The read barrier whose confirmation round has not started yet. New callers share it. */
   #barrier: Promise<void> | undefined;
   #timer: { readonly handle: TimerHandle; readonly dueMs: number } | undefined;
   #pumpScheduled = false;
@@ -105,7 +105,7 @@ export class RaftDriver {
     this.#raft = raftOptions(options);
     this.#book = new AddressBook(options, deps.known);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
-    // It may have been removed while it was cut off. Then the leader adds it again.
+    // A node without a leader introduces itself again: it may have been removed while cut off.
     this.#watch = new LeaderWatch(deps.logger, () => this.#introductions.askAll());
     this.#growth = new TermGrowth(deps, (peer) => this.#introductions.ask(peer));
     this.#peers = new Peers(deps, {
@@ -116,7 +116,7 @@ export class RaftDriver {
         this.#with((core, nowMs) => core.peerUnreachable(id, { refused }, nowMs));
       },
       onRefused: (id) => this.#introductions.ask(id),
-      // Deferred: the first piece is sent while effects of the core are carried out.
+      // The call is deferred, because the first piece is sent while a Ready is still being handled.
       onSnapshotProgress: (id) => {
         deps.timers.soon(() => this.#with((core, nowMs) => core.snapshotProgressed(id, nowMs)));
       },
@@ -156,7 +156,7 @@ export class RaftDriver {
       onOlderCopy: (peer, later) => this.#fail(olderCopy(this.#options, peer, later)),
       onTerm: (peer, term) => this.#growth.confirmed(peer, term),
     });
-    // The others may tell it that it is an older copy: wait for that before it applies its log.
+    // Wait for the peers before applying the log: they may report that it is an older copy.
     const alone = this.#options.forceNewCluster === true;
     const hasVoted = voter.condition() === 'started';
     await this.#introductions.start(voter, alone || hasVoted ? GREETING_MS : 0);
@@ -226,7 +226,7 @@ export class RaftDriver {
     await voter.continueAlone(this.#book.ownAddress, uuidFromBytes(this.#deps.random.bytes(16)));
   }
 
-  /** Stops at any stage; hand over leadership before. */
+  /** Stops the voter, even while it is starting. The caller should transfer leadership first. */
   stop(): Promise<void> {
     this.#stopping ??= this.#stop();
     return this.#stopping;
@@ -326,7 +326,7 @@ export class RaftDriver {
 
   status(): QuorumStatus {
     const status = this.#core?.status();
-    // The report follows a change of term one turn later.
+    // `#reported` lags a change of term by one turn, so its leader may be that of an old term.
     const leaderId = this.#reported?.term === status?.term ? this.#reported?.leaderId : undefined;
     const nowMs = this.#nowMs();
     return {
@@ -373,7 +373,8 @@ export class RaftDriver {
 
   #receive(message: Message): void {
     this.#peers.heard(message.from.id);
-    // A leader was accepted by those that elected it, and must not keep its learners waiting.
+    // Ignore a peer until it has checked that we are no older copy. A leader was checked by its
+    // electors, and must not keep its learners waiting.
     if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
     this.#with((core, nowMs) => {
       this.#deps.onWriting?.(this.#writer?.stalledForMs() ?? 0);
@@ -481,7 +482,7 @@ export class RaftDriver {
     );
     const last = defined(entries.at(-1), 'a committed entry');
     this.#appliedIndex = last.index;
-    // Terms never decrease along the log, so the last one is the newest.
+    // Terms never decrease along the log, so the last `leaderStart` entry has the newest term.
     this.#appliedTerm =
       entries.findLast(({ kind }) => kind === 'leaderStart')?.term ?? this.#appliedTerm;
     this.#calls.applied(entries);
@@ -556,7 +557,7 @@ export class RaftDriver {
     this.#watch.observe(soft, this.#nowMs());
   }
 
-  /** A leader only counts as one when its own first entry is applied. */
+  /** Calls `onLeadership` after a change. A leader counts as one only once its own first entry is applied. */
   #report(): void {
     const soft = this.#soft;
     if (soft === undefined) return;

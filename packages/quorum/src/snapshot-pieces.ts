@@ -9,9 +9,9 @@ import type { InstallSnapshot, Message, Snapshot } from '@relevo/raft/messages';
 import type { RaftMessage, RaftSnapshotRequest } from '@relevo/rpc/gen/cluster/raft';
 import { MalformedMessage, checked, envelopeFromWire, envelopeToWire } from './quorum-messages.ts';
 
-/** Small, because on a slow link other messages wait for a few pieces. */
+/** The size of a snapshot piece. It is small, because on a slow link other messages wait behind a few pieces. */
 export const PIECE_BYTES: number = 128 * 1024;
-/** Only the last piece may be smaller. */
+/** The smallest snapshot piece that is accepted, except for the last piece. */
 const PIECE_BYTES_MIN = 16 * 1024;
 /** Larger snapshots are refused as invalid. */
 export const SNAPSHOT_BYTES_MAX: number = 2 ** 30;
@@ -21,7 +21,7 @@ export type SnapshotMessage = Message & { readonly body: InstallSnapshot };
 export const isSnapshot = (message: Message): message is SnapshotMessage =>
   message.body.kind === 'snapshot';
 
-/** At least one piece. */
+/** Splits a snapshot into wire messages. Even an empty snapshot yields one. */
 export function* piecesOf(clusterId: string, message: SnapshotMessage): Generator<RaftMessage> {
   const { index, term, configuration, data } = message.body.snapshot;
   const membership = encodeConfiguration(configuration);

@@ -11,22 +11,22 @@ import type { QuorumStorage } from './quorum-storage.ts';
 export interface SnapshotsDeps {
   readonly storage: QuorumStorage;
   readonly core: RaftNode;
-  /** The state after the entries that are applied at the call. A large one may take several turns to encode. */
+  /** Encodes the state as it is at the time of the call. A large state may take several event loop turns. */
   readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
   readonly isAheadOf?: (index: LogIndex) => boolean;
   readonly logger: Logger;
 }
 
 export interface SnapshotsOptions {
-  /** Default: 10,000. */
+  /** A snapshot is taken after this many entries. Default: 10,000. */
   readonly snapshotEntries?: number;
-  /** Default: the size of the last snapshot taken, but at least 2 MiB. */
+  /** A snapshot is also taken after this many bytes of entries. Default: the last one's size, at least 2 MiB. */
   readonly snapshotBytes?: number;
   readonly onFailure: (error: unknown) => void;
 }
 
 const DEFAULT_ENTRIES = 10_000;
-/** A start replays the entries since the snapshot, and a failover writes 40 bytes for each partition. */
+/** The lowest default of `snapshotBytes`, which bounds replay at a start. A failover adds 40 bytes per partition. */
 const DEFAULT_BYTES_MIN = 2 * 2 ** 20;
 
 export class Snapshots {
@@ -46,7 +46,7 @@ export class Snapshots {
     this.#options = options;
   }
 
-  /** The state machine has applied these. */
+  /** Counts entries that the state machine has applied, and starts a snapshot if one is due. */
   applied(entries: readonly Entry[]): void {
     this.#entries += entries.length;
     for (const { data } of entries) this.#bytes += data.length;

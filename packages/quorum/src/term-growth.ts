@@ -21,7 +21,7 @@ const LINE_EVERY_MS = 60_000;
 const UNCONFIRMED_MAX = 3;
 const TERMS_LEFT_MIN = 2 ** 28;
 
-/** A quorum never gets this far by its own elections. */
+/** True if the term is close to `TERM_MAX`. A quorum never gets that far by its own elections. */
 export const areNearlyUsedUp = (term: Term): boolean => TERM_MAX - term < TERMS_LEFT_MIN;
 
 export class TermGrowth {

@@ -41,7 +41,7 @@ import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
 
 const VOTER_FILE = 'quorum-voter';
-/** Two copies: a flipped bit in one must not make an intact log look like an older copy. */
+/** The last start is stored twice, so that one flipped bit cannot make an intact log look like an older copy. */
 const START_FILES = ['last-start', 'last-start.copy'] as const;
 /** The prefix of the line with the start number. */
 const START = 'starts ';
@@ -65,7 +65,7 @@ export interface VoterDirectoryOptions {
   readonly acceptLoss: boolean;
   /** The data directory has partitions, so the node has been part of a cluster. */
   readonly hasPartitions: boolean;
-  /** This start of the data directory. */
+  /** The id of the node's current start on this data directory. */
   readonly incarnation: string | undefined;
 }
 
@@ -92,7 +92,7 @@ export class VoterDirectory {
     this.#isNoted = deps.disk.exists(this.#notePath);
   }
 
-  /** The starts of the data directory with this voter, oldest first, ending with this one. */
+  /** The ids of the node's starts that this voter has seen, oldest first, ending with the current one. */
   get incarnations(): readonly string[] {
     return this.#incarnations;
   }
@@ -207,8 +207,8 @@ export class VoterDirectory {
   }
 
   /**
-   * Written to the directory first, so that a crash in between does not make it look like an older
-   * copy. Throws a DiskError.
+   * Records this start, first inside the quorum's directory, so that a crash in between does not
+   * make the directory look like an older copy. Throws a DiskError.
    */
   #noteStart(): void {
     const { disk } = this.#deps;
@@ -275,7 +275,7 @@ export class VoterDirectory {
     return START_FILES.map((name) => `${this.#directory}/${name}`);
   }
 
-  /** The last start that the directory knows. */
+  /** Reads the newest start that the `last-start` files record. */
   #lastStart(): Start {
     return this.#startPaths
       .map((path) => readStart(this.#deps.disk, path))
@@ -288,7 +288,7 @@ export class VoterDirectory {
 }
 
 interface Start {
-  /** 0 if the file is missing, damaged, or from an older version. */
+  /** How often the voter has started. It is 0 if the file is missing, damaged, or from an older version. */
   readonly number: number;
   readonly incarnations: readonly string[];
 }

@@ -34,7 +34,7 @@ export interface VoterOptions {
   readonly directory: string;
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   readonly forceNewCluster?: boolean;
-  /** See `VoterDirectoryOptions`. */
+  /** True if the data directory has partitions, so that the node has been part of a cluster. */
   readonly hasPartitions?: boolean;
   readonly isSole: boolean;
   readonly incarnations?: readonly string[];
@@ -77,11 +77,11 @@ export async function openVoter(
 }
 
 export interface VoterEvents {
-  /** The first members are final. */
+  /** Called when all founding voters have agreed on the cluster's first members. */
   readonly onFounded: (members: Configuration) => void;
-  /** A voter of this cluster has introduced itself; not called for voters with another history. */
+  /** Called when a voter has introduced itself, unless its log belongs to a different quorum. */
   readonly onMet: (peer: Member) => void;
-  /** The peer knows a later start of the data directory than the log of this voter. */
+  /** Called when a peer remembers a later start of this node than our log does: the log is an older copy. */
   readonly onOlderCopy: (peer: BrokerId, laterIncarnation: string) => void;
   /** The peer itself has confirmed its term. */
   readonly onTerm: (peer: BrokerId, term: number) => void;
@@ -108,7 +108,7 @@ export class Voter implements IntroducedVoter {
     return this.#stored;
   }
 
-  /** From now on the state of the core is used. */
+  /** Attaches the running Raft core. From now on, the voter answers from it instead of from the stored state. */
   runs(core: RaftNode): void {
     this.#core = core;
   }
@@ -152,12 +152,12 @@ export class Voter implements IntroducedVoter {
     if (founding !== undefined && sameMembers(founding.members, members)) return true;
     if (founding?.agreed === true) return false;
     storage.changeIdentity({ founding: { members, agreed: false } });
-    // A single voter promises this to nobody.
+    // A sole founder makes no promise to other nodes, so it need not store the members yet.
     if (members.length > 1) {
       directory.note();
       await storage.writeIdentity();
     }
-    // Check again: during the write it may have voted, or have been bound to others.
+    // Check again: during the write, this voter may have voted or committed to other members.
     const bound = storage.identity.founding;
     return this.condition() === 'new' && bound !== undefined && sameMembers(bound.members, members);
   }
@@ -166,8 +166,8 @@ export class Voter implements IntroducedVoter {
     const { storage, logger } = this.#deps;
     const bound = storage.identity.founding;
     if (bound === undefined || !sameMembers(bound.members, members)) return;
-    // Becomes durable with the first term. If that is lost, nothing was committed, and founding can
-    // start over.
+    // This becomes durable with the first term. If it is lost, nothing was committed, and founding
+    // can start over.
     storage.changeIdentity({ founding: { members, agreed: true }, history: historyOf(members) });
     logger.info('created the cluster with these controllers', {
       voters: members.map(({ id }) => id),

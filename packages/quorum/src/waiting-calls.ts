@@ -29,11 +29,11 @@ export const leadershipLost = (what: string): ApiError =>
   );
 
 export class WaitingCalls {
-  /** In the order of their indexes. */
+  /** The proposals that wait to be applied, in the order of their log indexes. */
   #proposals: ProposalWaiter[] = [];
-  /** By context, until leadership is confirmed. */
+  /** The reads that wait for leadership to be confirmed, by their context number. */
   readonly #reads = new Map<number, ReadWaiter>();
-  /** Confirmed, but waiting for entries to be applied. */
+  /** The reads whose leadership check has passed, and that wait for entries to be applied. */
   #confirmedReads: Waiter[] = [];
 
   /** Resolves when the entry at `index` is applied, if it still has that term. */
@@ -62,7 +62,7 @@ export class WaitingCalls {
     read?.reject(leadershipLost('a read'));
   }
 
-  /** Entries were applied. */
+  /** Settles the proposals up to these applied entries. A proposal fails if its entry has another term. */
   applied(entries: readonly Entry[]): void {
     for (const { index, term } of entries) {
       while (this.#proposals[0] !== undefined && this.#proposals[0].index <= index) {
@@ -87,7 +87,7 @@ export class WaitingCalls {
     for (const proposal of this.#proposals.splice(0)) proposal.reject(leadershipLost('a proposal'));
   }
 
-  /** The quorum has stopped. */
+  /** Rejects all waiting proposals and reads, because the quorum has stopped. */
   dropAll(error: ApiError): void {
     const reads = [...this.#reads.values(), ...this.#confirmedReads.splice(0)];
     this.#reads.clear();

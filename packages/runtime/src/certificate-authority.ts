@@ -1,4 +1,4 @@
-/** A CA for development and tests. Production has its own. */
+/** Creates CAs and certificates for development and tests. Production uses a CA of its own. */
 import { KeyObject, createPrivateKey, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
 
@@ -13,18 +13,18 @@ export interface CertificateOptions {
   readonly subject: string;
   /** The names and IP addresses of a server. Default: none. */
   readonly hosts?: readonly string[];
-  /** Default: ten years for a CA, and otherwise 825, the most that macOS accepts. */
+  /** How long the certificate is valid. Default: ten years for a CA, else 825, the most that macOS accepts. */
   readonly days?: number;
-  /** Default: only if it has no issuer. */
+  /** Whether the certificate is a CA. Default: true if it has no issuer. */
   readonly isAuthority?: boolean;
-  /** Default: both. */
+  /** The extended key usages of the certificate. Default: both. */
   readonly purposes?: readonly ('serverAuth' | 'clientAuth')[];
 }
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const DAY_MS = 86_400_000;
 
-/** For servers and clients alike. Without `issuer` it signs itself. */
+/** Creates a key and a certificate for a server, client or CA. Without `issuer`, it is self-signed. */
 export async function createCertificate(
   options: CertificateOptions,
   issuer?: Identity,

@@ -24,7 +24,7 @@ export interface ClientConnection {
   close(): void;
 }
 
-/** `unknown`: it has made no client call, and the caller has not proved to be a node. */
+/** Who uses a connection. It is `unknown` until the peer makes a client call or authenticates as a node. */
 type Owner = 'unknown' | 'client' | 'node';
 
 interface Open {
@@ -35,16 +35,17 @@ interface Open {
 }
 
 /**
- * Connections of unknown owners, beyond which one is closed. They are not counted among those of clients: a node that
- * has just connected must not be turned away because clients have taken all places. A connection counts as a
- * node's only after the proof, because anybody can call the cluster's services and be refused.
+ * The most connections whose peer is not yet known as a client or a node; beyond it, one is closed.
+ * They are counted separately, so that clients cannot crowd out a node that has just connected. A
+ * peer counts as a node only once it has authenticated, because anybody can call the cluster's
+ * services.
  */
 const UNKNOWN_MAX = 1_000;
 
 export class ConnectionLimiter {
   readonly #limits: ClientLimits;
   readonly #onRefused: (why: string) => void;
-  /** By the peer's address and port, least recently used first. */
+  /** The open connections by the peer's address and port, least recently used first. */
   readonly #connections: Map<string, Open> = new Map();
   #clientCalls = 0;
   readonly #owned: Record<Owner, number> = { unknown: 0, client: 0, node: 0 };
@@ -79,7 +80,8 @@ export class ConnectionLimiter {
     this.#owned.unknown += 1;
     if (this.#owned.unknown <= UNKNOWN_MAX) return;
     const idle = this.#oldest('unknown', 'idle');
-    // If all others have calls, they are authenticating or will be refused. A node needs one round trip for its proof.
+    // If no other one is idle, the oldest is closed. They are authenticating or will be refused,
+    // and a node needs only one round trip to authenticate.
     this.#close(idle === peer ? this.#oldest('unknown', 'any') : idle);
   }
 
@@ -99,7 +101,7 @@ export class ConnectionLimiter {
     return true;
   }
 
-  /** `connection`: only if it is still the one of this peer. */
+  /** Forgets a peer's connection. If `connection` is given, it must still be the peer's current one. */
   disconnected(peer: string, connection?: ClientConnection): void {
     const from = this.#connections.get(peer);
     if (from === undefined || (connection ?? from.connection) !== from.connection) return;
@@ -148,8 +150,8 @@ export class ConnectionLimiter {
   }
 
   /**
-   * Counts a call, or says why it is refused. What was counted must be released. `isQueued`: HTTP/2 enforces the
-   * connection's limit. It lets the next call in a moment before the last one is released here.
+   * Counts a call, which must be released later, or returns why it is refused. With `isQueued`,
+   * HTTP/2 enforces the connection's limit, and may admit a call just before another is released.
    */
   open(peer: string, audience: 'client' | 'cluster', isQueued = false): RpcError | undefined {
     const from = this.#connections.get(peer);

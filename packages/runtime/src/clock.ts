@@ -4,7 +4,7 @@ import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 
 /** Maximum delay of `setTimeout`, about 24 days. Longer delays are shortened to it. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
-/** Shorter timers pace work, and are not timeouts. */
+/** Timers shorter than this are taken to pace work. Longer ones are treated as timeouts. */
 const TIMEOUT_MS_MIN = 100;
 
 export class SystemClock implements Clock {
@@ -106,5 +106,5 @@ export class CryptoRandom implements Random {
 }
 
 const POOL_BYTES = 4096;
-/** A random number is made from 53 of these 64 bits. */
+/** A random float takes this many bytes from the pool, and uses 53 of their 64 bits. */
 const FLOAT_BYTES = 8;

@@ -24,7 +24,7 @@ const ZSTD_LEVEL = 3;
  */
 const LZ4_LARGE_BYTES = 2 << 20;
 
-/** Works on single blocks, without xerial's framing. */
+/** Loads a snappy library. It works on single blocks, without the xerial framing that Kafka uses. */
 export async function loadSnappy(findNative: FindNative): Promise<CodecLibrary> {
   const native = findNative('snappy');
   if (native !== undefined) {

@@ -30,7 +30,7 @@ const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 
 /** The output of gzip is collected in pieces of up to this size. */
 const GZIP_PIECE_BYTES = 1 << 20;
-/** Snappy's blocks give so much per event-loop turn. A call counts like so many more bytes. */
+/** Snappy decompression yields after this much output. Each call also counts as `SNAPPY_CALL_BYTES`. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
 
@@ -94,7 +94,7 @@ export function createCodecs(findNative: FindNative): CompressionCodecs {
   };
 }
 
-/** A library that cannot be loaded is the fault of the installation, not of the records. */
+/** Loads a codec library lazily. If that fails, the error blames the installation and not the records. */
 function onFirstUse<Library>(
   type: CompressionType,
   nativeName: string,
@@ -114,7 +114,7 @@ function onFirstUse<Library>(
   return () => (library ??= loadOrExplain());
 }
 
-/** Lets the event loop run between the blocks of much data. */
+/** Wraps snappy so that it yields to the event loop between the blocks of a large input. */
 function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlocks {
   let turnBytes = 0;
   return {
@@ -131,7 +131,7 @@ function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlocks {
   };
 }
 
-/** Like Java, it ignores bytes that follow the last member. */
+/** Decompresses gzip. Like Java, it ignores bytes that follow the last gzip member. */
 async function gzipDecompress(
   bytes: Buffer,
   maxBytes: number,

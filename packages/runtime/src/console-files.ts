@@ -4,13 +4,13 @@ import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const PLACES = [
-  // Next to the bundle of an npm package or of the image.
+  // In an npm package or the container image, the console is next to the bundle.
   './console',
   // In the repository, from `src` or `dist` of any package.
   '../../console/dist/site',
 ];
 
-/** By the path in their URL, such as `/index.html`. Empty if the console is not built. */
+/** Reads the console's files, keyed by URL path such as `/index.html`. Empty if the console is not built. */
 export function readConsoleFiles(): ReadonlyMap<string, Uint8Array> {
   const folders = PLACES.map((place) => fileURLToPath(new URL(place, import.meta.url)));
   const folder = folders.find((one) => existsSync(join(one, 'index.html')));

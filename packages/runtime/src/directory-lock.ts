@@ -146,9 +146,9 @@ function isAlive(holder: string): boolean {
 const DEAD_STATES: ReadonlySet<string> = new Set(['Z', 'X', 'x']);
 
 interface ProcessStat {
-  /** One letter. */
+  /** The process state from /proc, as one letter. */
   readonly state: string;
-  /** In clock ticks since boot. */
+  /** When the process started, in clock ticks since boot. */
   readonly started: string;
 }
 

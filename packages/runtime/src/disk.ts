@@ -46,7 +46,7 @@ const MODES = {
 /** Linux reads at most 2^31 bytes minus one page per call. */
 const IO_BYTES_MAX = 2 ** 30;
 
-/** The descriptors of all `NodeFile`s, with their inodes if somebody has asked for those. */
+/** The descriptors of all open `NodeFile`s, each with its inode once that has been looked up. */
 const openFiles = new Map<number, number | undefined>();
 
 function isInUse(inode: number): boolean {
@@ -98,7 +98,7 @@ class NodeFile implements DiskFile {
     try {
       futimesSync(this.#open('touch'), wallMs / 1000, wallMs / 1000);
     } catch {
-      // Only the owner of a file may, and not on every file system. It then looks younger.
+      // Setting the time needs ownership and file system support. Without it, the file looks newer.
     }
   }
 
@@ -238,7 +238,7 @@ async function writeAndSync(path: string, bytes: Uint8Array): Promise<void> {
   }
 }
 
-/** Without links. */
+/** Lists all regular files below a directory, without following symbolic links. */
 function filesBelow(directory: string): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = `${directory}/${entry.name}`;
@@ -261,7 +261,7 @@ const blockBytes = (stats: { readonly bsize: number; readonly frsize?: number })
   stats.frsize ?? stats.bsize;
 
 export class NodeDisk implements Disk {
-  /** Linux reports a failed sync only once. So the next sync of the directory repeats an error that the freer got. */
+  /** Errors of the `SpaceFreer`'s directory syncs. Linux reports them only once, so the next sync throws them. */
   readonly #unreported = new Map<string, unknown>();
   readonly #freer = new SpaceFreer({
     isInUse,
@@ -284,7 +284,7 @@ export class NodeDisk implements Disk {
     return existsSync(path);
   }
 
-  /** Sorted by name. */
+  /** Lists a directory's entries, sorted by name. */
   list(directory: string): readonly DirectoryEntry[] {
     const entries = attempt('list', directory, () =>
       readdirSync(directory, { withFileTypes: true }),

@@ -9,7 +9,7 @@ import { Pings } from './grpc-pings.ts';
 interface AcceptedOptions {
   readonly origin: Origin;
   readonly clients: ConnectionLimiter;
-  /** The limit of calls that the session has begun with. */
+  /** The limit of concurrent streams that the HTTP/2 session announced when it began. */
   readonly announced: number;
 }
 
@@ -42,7 +42,7 @@ export class AcceptedConnection {
     this.#announce();
   }
 
-  /** Whether calls above the limit for clients wait at the caller. */
+  /** Whether HTTP/2 makes the caller queue the calls that exceed the per-connection limit for clients. */
   get queuesCalls(): boolean {
     return !this.#hasClusterCalls;
   }
@@ -52,7 +52,7 @@ export class AcceptedConnection {
     this.#announce();
   }
 
-  /** The limit for clients can change at any time, and must not hold up other nodes. */
+  /** Tells the peer its current limit of concurrent streams. Other nodes are exempt from the clients' limit. */
   #announce(): void {
     const limit = this.#hasClusterCalls ? CONCURRENT_CALLS_MAX : this.#clients.callsPerConnection;
     if (limit === this.#announced || this.#session.destroyed) return;

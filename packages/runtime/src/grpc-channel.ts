@@ -43,7 +43,7 @@ const NOTHING: Codec<never> = {
 };
 
 export interface DialOptions extends ConnectionOptions {
-  /** For quotas and the audit log. */
+  /** The client id that is sent with each call, for quotas and the audit log. */
   readonly clientId?: string;
   /**
    * Called once per channel. Its result gives the header `authorization` for a call of a method, when the channel is

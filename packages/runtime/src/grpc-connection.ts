@@ -28,7 +28,7 @@ import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 const { READY, TRANSIENT_FAILURE } = connectivityState;
-/** If the name still has a connection's address after this long, that was not a stale answer. */
+/** How long DNS may be stale. If a name still has the connection's IP after this, `checkAddress` stops. */
 const STALE_DNS_MS_MAX = 10 * 60_000;
 
 export interface ConnectionOptions {
@@ -97,7 +97,7 @@ export class GrpcConnection {
     if (expectedNode !== undefined && expectedNode !== this.confirmedNode) void this.checkAddress();
   }
 
-  /** Breaks the connection if the name has only other addresses, and somebody listens at one. */
+  /** Closes the connection if the host name now resolves only to other IPs, and one of them is listening. */
   async checkAddress(): Promise<void> {
     const nowMs = performance.now();
     if (this.#ended || this.#connected === undefined || nowMs < this.#nextCheckMs) return;
@@ -108,7 +108,7 @@ export class GrpcConnection {
       if (nowMs - startMs > STALE_DNS_MS_MAX) this.#nextCheckMs = Infinity;
       return;
     }
-    // It may be this answer that is stale, if it comes from another DNS server.
+    // The new IPs are probed first, because another DNS server may have given a stale answer.
     const probes = ips.map((host) => probe({ host, port: this.#peer.port }, this.#probeMs));
     if ((await Promise.all(probes)).includes('accepted'))
       this.#fail(`the connection to ${this.#address} broke: the name no longer leads to ${ip}`);

@@ -11,7 +11,7 @@ import type { Codec, Logger, MessageStream, Method, Route } from '@relevo/base/p
 import { asBuffer } from './as-buffer.ts';
 import { fromGrpcFailure } from './grpc-status.ts';
 
-/** By method path. */
+/** The handlers of the health and reflection services, by gRPC method path. */
 type Handlers = ReadonlyMap<string, Handler>;
 
 interface Handler {
@@ -57,7 +57,7 @@ export interface DescribeOptions {
 interface DescribeDeps extends DescribeOptions {
   /** Logs packages that cannot be loaded. */
   readonly logger: Logger;
-  /** Default: from the packages themselves. */
+  /** Loads the health and reflection handlers. Default: they are imported from their npm packages. */
   readonly load?: typeof loadHandlers;
 }
 

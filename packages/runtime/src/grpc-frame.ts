@@ -7,7 +7,7 @@ export const HEADER_BYTES = 5;
 
 /** An encoded message, with room for gRPC's header. Its memory is used again after it was sent. */
 export class Frame {
-  /** Without the header. */
+  /** The size of the message, without gRPC's header. */
   readonly length: number;
   readonly #bytes: Buffer;
 
@@ -30,7 +30,7 @@ export class Frame {
     return new Frame(bytes);
   }
 
-  /** The message with its header: not compressed, and its length. */
+  /** The message with gRPC's header in front, which gives its length and marks it as uncompressed. */
   get withHeader(): Buffer {
     this.#bytes.writeUInt8(0, 0);
     this.#bytes.writeUInt32BE(this.length, 1);

@@ -53,7 +53,7 @@ export function credentialsWith(secure: (socket: Socket) => Promise<Socket>): Ch
   })();
 }
 
-/** Both methods have the same parameters, and return calls with the same methods. */
+/** The two private call factories of a grpc-js channel. They are interchangeable. */
 interface CallFactory {
   createRetryingCall: unknown;
   readonly createLoadBalancingCall: unknown;
@@ -82,7 +82,7 @@ interface WireCall {
   sendMessageWithContext(context: { callback: () => void }, messages: Buffer): void;
 }
 
-/** A client's call has this layer only after it has sent or received something. */
+/** Returns the lowest layer of a grpc-js call. A client's call has it only after it has sent or received. */
 function wireOf(call: object): WireCall {
   const { child } = call as { child?: object | null };
   if (child) return wireOf(child);

@@ -65,7 +65,7 @@ export interface ListenOptions {
   readonly clients: ConnectionLimiter;
   readonly logger: Logger;
   readonly threadBudget: ThreadBudget;
-  /** Undefined: the address is for gRPC only. */
+  /** The port that hands its gRPC connections to this listener. If undefined, grpc-js binds the address. */
   readonly shared?: SharedPort | undefined;
 }
 
@@ -81,20 +81,20 @@ export class GrpcListener implements Listener {
   readonly #logger: Logger;
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
-  /** By HTTP/2 session. */
+  /** The state of each accepted connection, by its HTTP/2 session. */
   readonly #accepted = new WeakMap<object, AcceptedConnection>();
   /** The limit of calls that each session begins with. */
   readonly #announced: number;
   /** Set while a connection is handed to grpc-js, which makes its session at once. */
   #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
-  /** Clients may wait for other nodes, so these never wait for clients. */
+  /** Clients and nodes get separate memory pools for large requests, because client calls may wait for nodes. */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
-  /** A burst of new calls from nodes is spread over several turns too, but waits for no client. */
+  /** Calls from nodes have their own event-loop budget: their bursts are spread out, but wait for no client. */
   readonly #budgets: Readonly<Record<Audience, ThreadBudget>>;
   readonly #shared: SharedPort | undefined;
   #address: string;
-  /** Closes the port for new connections, if others serve it too. */
+  /** Stops taking new connections from a shared port. It does nothing if grpc-js has bound the port. */
   #leave: () => Promise<void> = () => Promise.resolve();
   #closed: Promise<void> | undefined;
 
@@ -318,9 +318,9 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #context: CallContext;
   /** The request has arrived (for calls with a single request). */
   #requested = false;
-  /** Whatever the caller calls itself. */
+  /** The caller's `user-agent` header, for the log. */
   #userAgent: string | undefined;
-  /** Set while a large message has its turn, or waits for it. */
+  /** Releases a large message's place in the `RequestMemoryPool`. It is set while one arrives or waits. */
   #endTurn: (() => void) | undefined;
 
   constructor(
@@ -370,7 +370,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   #begin(): void {
-    // The user is not known yet, so the request itself takes another turn.
+    // The user is unknown so far, so the request is charged to the budget separately.
     if (!this.#hasTurn('gRPC call start')) return;
     this.#isNew = false;
     this.#guard(() => this.#admit(this.#context));
@@ -402,7 +402,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     return Math.min(super.queueBytesMax(), this.#queueLimit?.bytesMax() ?? Infinity);
   }
 
-  /** Clients report this code of HTTP/2 as UNAVAILABLE, so they try again. */
+  /** Resets the stream of a slow reader. Clients report REFUSED_STREAM as UNAVAILABLE, so they retry. */
   readonly #reset = (): void => {
     const stream = http2StreamOf(this.#call);
     const timer = setTimeout(this.#disconnect, RESET_TIMEOUT_MS).unref();
@@ -418,7 +418,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     stream.on('data', () => {
       const bytes = reader.messageBytes;
       if (bytes <= LARGE_MESSAGE_BYTES) return;
-      // Paused: an earlier message is not delivered yet.
+      // A paused stream still has an earlier message to deliver.
       if (this.#endTurn !== undefined || this.finished || stream.isPaused()) return;
       const message: LargeMessage = {
         bytes,

@@ -4,7 +4,7 @@ import { EARLIER_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/ba
 
 /** Maximum size of a message. */
 export const MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
-/** A server receives messages above this size in turns: see `request-memory-pool.ts`. */
+/** A server receives only a few messages above this size at a time: see `request-memory-pool.ts`. */
 export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
 export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
@@ -20,7 +20,7 @@ export const CONNECT_TIMEOUT_MS = 5000;
 export const REDIAL_MS = 250;
 /** A connection checks this often whether its peer is silent, and whether a silent one has moved. */
 export const SILENCE_MS = 500;
-/** To find half-open connections. The protocols above have their own, much faster heartbeats. */
+/** How often pings look for half-open connections. Higher protocols have their own, much faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
 /** A connection that does not even take the reset of a stream in this time is closed. */
@@ -53,7 +53,8 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
 
 export const SERVER_OPTIONS: ChannelOptions = {
   ...COMMON,
-  // For messages that gRPC itself compresses: their size is not known before. The listener allows others more.
+  // This limits messages that gRPC has compressed, whose size is not known in advance. The listener
+  // allows larger uncompressed ones.
   'grpc.max_receive_message_length': EARLIER_RPC_MESSAGE_BYTES_MAX,
 };
 

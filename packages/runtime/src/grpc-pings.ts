@@ -51,7 +51,7 @@ export class Pings {
     this.#after(KEEPALIVE_INTERVAL_MS, () => this.send());
   }
 
-  /** The silence is counted in steps, so that a block of this process counts as only one of them. */
+  /** Waits for a ping's answer in short steps, so that a stall of this process counts as only one step. */
   #wait(silentMs: number): void {
     this.#isWaiting = true;
     this.#after(SILENCE_MS, () => {

@@ -1,6 +1,6 @@
 /**
- * Cuts the bytes of a call into messages, in place of the reader of grpc-js. That one copies each
- * message, and then stops the stream while the message passes several promises.
+ * Splits the bytes of a gRPC call into messages. It replaces the decoder of grpc-js, which copies
+ * each message and pauses the stream while the message passes through several promises.
  */
 import { HEADER_BYTES } from './grpc-frame.ts';
 
@@ -11,11 +11,11 @@ export class MessageReader {
   messageBytes = 0;
   readonly #bytesMax: number;
   readonly #onMessage: (message: Buffer) => void;
-  /** The start of a message, with its header, and how long it must get before it is read again. */
+  /** The chunks of an incomplete message, with its header. They are parsed once they reach `#neededBytes`. */
   #pieces: Buffer[] = [];
   #piecesBytes = 0;
   #neededBytes = 0;
-  /** grpc-js decompresses. To keep the order, it also gets all messages after a compressed one. */
+  /** Set by the first compressed message. grpc-js decompresses it, and gets all later ones to keep the order. */
   #isHandedOver = false;
 
   constructor(bytesMax: number, onMessage: (message: Buffer) => void) {

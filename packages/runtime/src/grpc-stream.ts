@@ -28,7 +28,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   readonly #queue: (Frame | undefined)[] = [];
   #queueStart = 0;
   #queuedBytes = 0;
-  /** Passed to gRPC but not written yet. */
+  /** The number of writes that were passed to gRPC and have not completed. */
   #writes = 0;
   #writingBytes = 0;
   #isFlushDue = false;
@@ -73,7 +73,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract handlerFailed(thrown: unknown): void;
   /** Before the connection is up, grpc-js can hold only one message; a second one would replace it. */
   protected abstract isConnected(): boolean;
-  /** A received message is passed to the handler. */
+  /** Called just before a received message is passed to the handler. */
   protected delivering(): void {}
   /** Calls `deliver` if the stream has time for a message. False: it must wait for `wake`. */
   protected inTurn(deliver: () => void): boolean {
@@ -127,7 +127,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   resume(): void {
     if (!this.#paused) return;
     this.#paused = false;
-    // Not synchronously, see README.md.
+    // Handlers must not be called from within `resume`: see README.md.
     process.nextTick(() => this.#deliver());
   }
 
@@ -181,7 +181,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     this.#deliver();
   }
 
-  /** False: there is no onHalfClose handler, so call `tellEnd` instead. */
+  /** Reports the peer's half-close. Returns false if there is no handler for it: then call `tellEnd`. */
   protected tellHalfClose(): boolean {
     const events = this.#events;
     if (events?.onHalfClose === undefined) return false;
@@ -216,7 +216,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
 
   // ---------------------------------------------------------------------------------------- reading
 
-  /** A loop, because requestRead may provide the next message synchronously. */
+  /** Delivers received messages. It loops, because `requestRead` may provide the next one synchronously. */
   #deliver(): void {
     if (this.#delivering) return;
     this.#delivering = true;
@@ -307,7 +307,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 }
 
-/** Messages that are sent together share a write, up to this size. That is too small for reused memory. */
+/** Small messages are joined into one write up to this size. Such small buffers are never pooled. */
 const JOINED_BYTES_MAX = 16 * 1024;
 /** How many sent entries may remain in the queue before they are removed. */
 const QUEUE_SLACK = 1024;

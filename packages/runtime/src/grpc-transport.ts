@@ -17,10 +17,10 @@ export interface GrpcTransportOptions {
   readonly describe?: DescribeOptions | undefined;
   /** Counts and limits what clients have open. Default: with the default limits. */
   readonly clients?: ConnectionLimiter;
-  /** Default: each listener has its own. */
+  /** Shares the event loop's time among clients. Default: each listener has its own budget. */
   readonly threadBudget?: ThreadBudget;
   readonly listenPorts?: ListenPorts | undefined;
-  /** For connections to others. Default: plaintext. */
+  /** The TLS of outgoing connections. Default: plaintext. */
   readonly tls?: TlsConnect | undefined;
 }
 

@@ -15,7 +15,7 @@ import { Pings } from './grpc-pings.ts';
 const FROZEN_MS = 2000;
 /** The old connection gets this much time before a new one is tried, and again after that has answered. */
 const HEAD_START_MS = 300;
-/** The limit is reported after this many checks in a row, because short bursts are normal, and then ever more rarely. */
+/** Waiting calls are reported after this many checks in a row, then ever more rarely. Short bursts are normal. */
 const CHECKS_AT_LIMIT = 3;
 const REPORT_GROWTH = 10;
 
@@ -37,7 +37,7 @@ export class Watchdog {
   readonly #pings: Pings;
   readonly #timer: NodeJS.Timeout;
   #session: Http2Session | undefined;
-  /** On the wall clock, because the monotonic one may stand still in a frozen machine. */
+  /** The wall-clock time of the last check. The monotonic clock may stand still in a frozen machine. */
   #checkedMs: number = Date.now();
   #wakeUps = 0;
   #checksAtLimit = 0;
@@ -92,7 +92,7 @@ export class Watchdog {
       !isAnswered && wakeUp === this.#wakeUps && this.#session?.destroyed === false;
     await headStart();
     if (!isInDoubt()) return;
-    // On a narrow link, the answer waits behind other bytes.
+    // Any received bytes count as life: on a slow link, the ping's answer queues behind them.
     const bytesRead = this.#session?.socket.bytesRead;
     if (!(await this.#watched.isPeerAlive())) return;
     await headStart();

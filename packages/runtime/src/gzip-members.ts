@@ -19,7 +19,7 @@ export async function gzipMembersSize(bytes: Buffer, maxBytes: number): Promise<
   return end;
 }
 
-/** Beyond the end of `bytes` if there is no whole header at `start`. */
+/** Returns where the gzip header at `start` ends. The result is past the end if there is no whole header. */
 function headerEnd(bytes: Buffer, start: number): number {
   let at = start + HEADER_BYTES;
   if (at + 2 > bytes.length || bytes.readUIntBE(start, 3) !== 0x1f8b08) return Infinity;

@@ -9,17 +9,17 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
 
-/** In percent of the live heap. */
+/** How far the heap may grow between full collections, in percent of the live heap. */
 const QUIET_GROWTH = 35;
 const BUSY_GROWTH = 300;
-/** A large heap, as with many partitions, needs no more room for buffers than a small one. */
+/** The cap on a busy heap's growth. A large heap needs no more room for buffers than a small one. */
 const BUSY_GROWTH_BYTES_MAX = 160 * 2 ** 20;
 /** A broker is busy after so many full collections in this time. V8 makes up to three to shrink an idle heap. */
 const BUSY_COLLECTIONS = 4;
 const BUSY_WITHIN_MS = 5_000;
 /** A collection does not count if the live heap has grown by this factor, as it does while state is loaded. */
 const LOADING_FACTOR = 1.1;
-/** Collections are then rare again, so the broker only learns by trying whether it is still busy. */
+/** How long the busy limit applies. It makes collections rare, so only lowering it shows if it is needed. */
 const BUSY_FOR_MS = 60_000;
 
 export class HeapGrowth {
@@ -41,7 +41,7 @@ export class HeapGrowth {
 
 const allow = (percent: number): void => setFlagsFromString(`--heap-growing-percent=${percent}`);
 
-/** Call it once, when the process of a broker starts. */
+/** Starts adapting V8's heap growth to the load. Call it once, when a broker process starts. */
 export function adaptHeapGrowth(): void {
   const growth = new HeapGrowth();
   allow(QUIET_GROWTH);

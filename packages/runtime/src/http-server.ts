@@ -25,16 +25,16 @@ export interface HttpServerOptions {
   readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
   /** Makes the handler of all other paths, when it is first needed. Default: they get 404. */
   readonly others?: (() => Promise<Handler>) | undefined;
-  /** Serve on this port instead, which has TLS or other protocols. */
+  /** A port with TLS or other protocols to serve on, instead of binding `host` and `port`. */
   readonly shared?: SharedPort | undefined;
 }
 
 const WARNINGS_MAX = 20;
-/** On a shared port, where others than operators may connect. */
+/** The idle timeout of HTTP connections on a shared port, which is open to more than operators. */
 const IDLE_MS = 30_000;
-/** For the other paths: longer than any wait that a request can ask for. */
+/** The timeout of HTTP API requests. It is longer than any wait that a request can ask for. */
 const SILENCE_MS = 120_000;
-/** Their cursors grow with the partitions. */
+/** The header limit is high, because the HTTP API's cursors grow with the number of partitions. */
 const HEADER_BYTES_MAX = 64 * 1024;
 
 export interface HttpServer {

@@ -13,12 +13,12 @@ import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import { certificatesIn, pemText } from './tls-files.ts';
 
 export interface JwtOptions {
-  /** http, https or file. */
+  /** The http, https or file URL of the identity provider's keys. */
   readonly jwksUrl: string;
   /** A PEM file with the CAs that are trusted for `jwksUrl`. Empty: those of Node.js. */
   readonly caFile: string;
   readonly issuer: string;
-  /** A token needs one of these. */
+  /** The accepted audiences. A token must name at least one of them. */
   readonly audience: readonly string[];
   /** The claim that is compared with `audience`. */
   readonly audienceClaim: string;
@@ -94,7 +94,7 @@ export class JwtVerifier implements TokenVerifier {
     }
   }
 
-  /** A set of keys has only public ones, so it refuses the algorithms `none` and HMAC. */
+  /** Finds a token's key. The key set has only public keys, so the algorithms `none` and HMAC are refused. */
   readonly #keyFor: JWTVerifyGetKey = async (...token) => (await this.#currentKeys())(...token);
 
   async #currentKeys(): Promise<JWTVerifyGetKey> {
@@ -144,7 +144,7 @@ async function textAt(url: URL, caFile: string): Promise<string> {
   return response.text();
 }
 
-/** `fetch` has no option for CAs. */
+/** Downloads a URL with custom CAs. It uses `node:https`, because `fetch` has no option for them. */
 async function textWithCa(url: URL, ca: string[]): Promise<string> {
   const { get } = await import('node:https');
   const options = {
@@ -166,12 +166,12 @@ const authoritiesIn = (file: string): string[] =>
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
 
-/** A wrong signature counts too, because a provider's new key may have the id of the old one, or none. */
+/** Whether the token may be signed with an unknown key. A new key can have the old one's id, or none. */
 const isOfOtherKey = (error: unknown): boolean =>
   codeOf(error) === 'ERR_JWKS_NO_MATCHING_KEY' ||
   codeOf(error) === 'ERR_JWS_SIGNATURE_VERIFICATION_FAILED';
 
-/** Quotes nothing of the token. */
+/** Says why a token was refused, without quoting any of its content. */
 function problemOf(error: unknown, { issuer, audience, audienceClaim }: JwtOptions): string {
   const claim = error instanceof Error && 'claim' in error ? String(error.claim) : undefined;
   const code = codeOf(error);

@@ -7,7 +7,7 @@ import type { PortTls } from './shared-port.ts';
 export interface ListenPortsOptions {
   /** An address at which gRPC, HTTP and Kafka clients are served. Default: each has its own. */
   readonly sharedAddress?: string | undefined;
-  /** By address. Default: no port has TLS. */
+  /** The TLS settings of each listen address. Default: no port has TLS. */
   readonly tls?: ReadonlyMap<string, PortTls>;
   /** IP addresses and CIDR ranges whose PROXY headers are believed. Default: none. */
   readonly trustedProxies?: readonly string[];
@@ -33,7 +33,7 @@ export class ListenPorts {
     return address === this.#options.sharedAddress;
   }
 
-  /** Undefined: the protocol's server listens itself. */
+  /** Returns the `SharedPort` for an address, or undefined if the protocol's server should bind it itself. */
   at(address: string): SharedPort | undefined {
     const { sharedAddress, tls, trustedProxies = [] } = this.#options;
     if (address === sharedAddress) return this.#shared;

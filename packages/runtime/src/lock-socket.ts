@@ -16,7 +16,7 @@ import { Worker } from 'node:worker_threads';
 const SOCKET = '.lock.socket';
 /** How many stale sockets in a row are removed; each was left by a process that died in the meantime. */
 const ATTEMPTS_MAX = 5;
-/** The kernel answers at once, but a busy machine can need seconds to start the thread that asks. */
+/** The timeout for probing the lock socket. A busy machine can need seconds to start the probing thread. */
 const ANSWER_MS = 30_000;
 
 export interface LockSocket {

@@ -26,7 +26,7 @@ export interface LoggerOptions {
 export interface ClosableLogger extends Logger {
   /** Writes buffered lines. Also done when the process exits. */
   flush(): void;
-  /** Also for the children that exist. */
+  /** Changes the level of this logger and of all its children, including existing ones. */
   setLevel(level: LogLevel): void;
 }
 
@@ -54,7 +54,7 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
 
 const SEVERITY = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 } as const;
 
-/** pino-pretty undoes JSON's escapes in events and errors. Only the breaks between the frames of a stack are ours. */
+/** Escapes control characters, except between stack frames, because pino-pretty undoes JSON's escapes. */
 const prettyInput = (line: string): string =>
   `${JSON.stringify(JSON.parse(line), (key, value: unknown) => {
     if (typeof value !== 'string') return value;
@@ -107,7 +107,7 @@ type PrettyModule = (options: Readonly<Record<string, unknown>>) => DestinationS
 
 class PinoLogger implements Logger {
   readonly #pino: Pino;
-  /** Shared with the parent and the children. */
+  /** The lowest severity that is logged. The object is shared with the parent and the children. */
   readonly #least: { readonly severity: number };
   /** The fields of this child and its parents, innermost first. pino's children would repeat keys. */
   readonly #bound: readonly LogFields[];
@@ -145,7 +145,7 @@ class PinoLogger implements Logger {
 
 const OWN_KEYS: ReadonlySet<string> = new Set(['level', 'time', 'event']);
 
-/** All values of the layers, each under a key of its own. An earlier layer has the first claim to a key. */
+/** Merges sets of log fields. In a conflict, the earlier set keeps the key and the later gets `key_`. */
 function merged(layers: readonly LogFields[]): LogFields {
   // The fields of the children come first in the line.
   const line = new Map<string, unknown>();
@@ -157,7 +157,7 @@ function merged(layers: readonly LogFields[]): LogFields {
       if (value === undefined || Object.is(line.get(key), value)) continue;
       let free = `${key}_`;
       while (line.has(free)) free += '_';
-      // pino finds errors by their key.
+      // pino serializes an error only under its usual key, so a renamed one is converted here.
       line.set(free, value instanceof Error ? stdSerializers.err(value) : value);
     }
   }

@@ -15,7 +15,7 @@ const UNCOMPRESSED_BIT = 0x8000_0000;
 const MIN_MATCH = 4;
 /** The format demands so many literals after the last match. Java relies on it. */
 const LAST_LITERALS = 5;
-/** Output per event-loop turn. */
+/** LZ4 coding yields to the event loop after this many uncompressed bytes. */
 const TURN_BYTES = 1 << 20;
 /** Up to this length a loop is faster than a native call. */
 const SHORT_COPY = 32;

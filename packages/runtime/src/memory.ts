@@ -6,14 +6,11 @@ const REUSED_BYTES_MIN = 32 * 1024;
 const FREE_BYTES_MAX = 32 * 1024 * 1024;
 const KEPT_FREE_MS = 5_000;
 
-/** A larger block would displace all others. */
+/** Whether buffers of this size are pooled. A very large one would displace all others. */
 const isReused = (length: number): boolean =>
   length >= REUSED_BYTES_MIN && length <= FREE_BYTES_MAX / 2;
 
-/**
- * Not zeroed. An ordinary array and not a Buffer, whose `slice` would not copy. Large ones have an
- * ArrayBuffer of their own.
- */
+/** Allocates unzeroed bytes. It is no Buffer, whose `slice` would not copy. Large ones own their ArrayBuffer. */
 export function newBytes(length: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(length);
   return new Uint8Array(buffer, byteOffset, length);
@@ -25,7 +22,7 @@ export function newBytes(length: number): Uint8Array {
  * collects all garbage after every 64 MiB. That can take more time than all other work together.
  */
 export class NodeMemory implements Memory {
-  /** The most recently used last. */
+  /** The free blocks, with the most recently returned one last. */
   #free: ArrayBuffer[] = [];
   #freeBytes = 0;
   #emptying: NodeJS.Timeout | undefined;

@@ -11,7 +11,7 @@ type Labels = Readonly<Record<string, string>>;
 
 /** One line of the Prometheus output. */
 interface Sample {
-  /** Only if it differs from the family's name: `…_bucket`, `…_sum`, `…_count`. */
+  /** The sample's name, if it differs from its family's: `…_bucket`, `…_sum` or `…_count`. */
   readonly metricName?: string;
   readonly labels: Labels;
   readonly value: number;

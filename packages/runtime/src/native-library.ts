@@ -27,7 +27,7 @@ interface NativeLibraries {
   snappy: typeof snappy;
 }
 
-/** A bundle finds the packages of the application around it, which may be old versions. */
+/** Checks each native library's API, because a bundle may find an old version in the host application. */
 const HAS_OUR_API: Record<keyof NativeLibraries, (library: object) => boolean> = {
   '@mongodb-js/zstd': (library) => 'decompress' in library,
   '@node-rs/crc32': (library) => 'crc32c' in library,

@@ -18,7 +18,7 @@ export interface NetworkOptions extends Omit<ListenPortsOptions, 'tls'> {
         readonly listeners: readonly (Omit<PortTls, 'node' | 'threadBudget'> & {
           readonly address: string;
         })[];
-        /** Connections to other nodes use it. */
+        /** Whether outgoing connections to other nodes use TLS. */
         readonly isDialed: boolean;
       }
     | undefined;
@@ -31,7 +31,7 @@ export interface Network {
   readonly listenPorts: ListenPorts;
   readonly tokens: TokenVerifier | undefined;
   readonly certificates: () => readonly CertificateExpiry[];
-  /** Why the TLS files on disk are not the ones in use; undefined: they are. */
+  /** Returns why the TLS files on disk were rejected, or undefined if they are in use. */
   readonly tlsRefusal: () => string | undefined;
   /** Stops looking for new certificates. */
   readonly closeTls: () => void;

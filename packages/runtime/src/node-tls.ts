@@ -28,9 +28,9 @@ interface Verified {
 export class NodeTls {
   readonly #files: TlsRenewal;
   readonly #logger: Logger;
-  /** They do handshakes, and do not listen. */
+  /** Two TLS servers that only do handshakes and never listen. One asks for client certificates. */
   readonly #servers: { readonly asking: Server; readonly plain: Server };
-  /** By the addresses of the connection. */
+  /** The callback of each running handshake, by the connection's remote and local address. */
   readonly #handshakes = new Map<string, Accepted>();
   readonly #verified = new Set<Verified>();
   #nextLineMs = 0;
@@ -42,12 +42,12 @@ export class NodeTls {
     this.#servers = { asking: this.#server(true), plain: this.#server(false) };
   }
 
-  /** Why the files on disk are not the ones in use; undefined: they are. */
+  /** Why the TLS files on disk were rejected, or undefined if they are in use. */
   get refusal(): string | undefined {
     return this.#files.refusal;
   }
 
-  /** A bundle may keep expired CAs, so only the one that has signed this node's certificate counts. */
+  /** Returns when the certificate and its CA expire. Other CAs are ignored, since a bundle may keep old ones. */
   expiry(): CertificateExpiry[] {
     const { chain, authorities } = this.#files.material;
     const issuers = authorities.filter(({ publicKey }) => chain.at(-1)?.verify(publicKey));

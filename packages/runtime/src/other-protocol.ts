@@ -31,7 +31,7 @@ export async function otherProtocolAt(
   return isKafka ? 'Kafka' : 'HTTP';
 }
 
-/** The answer is empty if the connection fails. Waiting for it does not keep the process alive. */
+/** Sends a probe and returns the first bytes of the answer, or none. It does not keep the process alive. */
 function firstAnswer(
   address: string,
   question: Buffer | string,

@@ -33,7 +33,7 @@ export interface ProcessPorts extends Ports, Network {
   readonly transport: Network['transport'];
 }
 
-/** Throws like `createNetwork`. */
+/** Creates the Node.js implementations of all ports. Throws if the TLS files cannot be used. */
 export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();

@@ -97,7 +97,7 @@ function memoryLimit(): number {
   return limit > 0 ? Math.min(limit, totalmem()) : totalmem();
 }
 
-/** 0 if the system does not provide it. */
+/** Counts the open file descriptors of this process. Returns 0 on systems without /proc. */
 function openFiles(): number {
   try {
     return readdirSync('/proc/self/fd').length - 1;

@@ -16,9 +16,9 @@ export interface ToldAddresses {
 }
 
 export interface ProxyHeader {
-  /** Its size; 0: the bytes do not start with a header. */
+  /** The size of the PROXY header, or 0 if the connection does not start with one. */
   readonly bytes: number;
-  /** Undefined: none, or the load balancer itself has connected to check our health. */
+  /** The addresses in the header. Undefined if there are none, as in a load balancer's health check. */
   readonly told: ToldAddresses | undefined;
 }
 
@@ -44,7 +44,7 @@ export function readProxyHeader(bytes: Uint8Array): ProxyHeader | undefined {
   return NONE;
 }
 
-/** Whether they agree as far as both go. */
+/** Whether `bytes` begins with `start`, or could once more bytes arrive. */
 const startsLike = (bytes: Uint8Array, start: Uint8Array): boolean =>
   start.every((byte, at) => at >= bytes.length || bytes[at] === byte);
 

@@ -11,7 +11,7 @@ const BUSY_STATUSES = [429, 502, 503, 504];
 const RETRY_DELAYS_MS = [200, 1_000, 3_000, 10_000];
 const REGISTRY_HEADERS = {
   accept: 'application/vnd.schemaregistry.v1+json, application/json',
-  // Without it, Confluent's registry leaves out the GUID.
+  // Without this header, Confluent's registry leaves out a schema's GUID.
   'confluent-accept-unknown-properties': 'true',
 };
 const FORM_HEADERS = {
@@ -19,7 +19,7 @@ const FORM_HEADERS = {
   'content-type': 'application/x-www-form-urlencoded',
 };
 
-/** Requests that check the host must not reuse these connections. */
+/** A separate pool for requests that skip the host name check, so that others never reuse its connections. */
 const anyHost = new Agent({ keepAlive: true, checkServerIdentity: () => undefined });
 
 export const registryGet: RegistryGet = (request) => requestWithRetries(request);

@@ -1,15 +1,15 @@
 /**
- * Large messages arrive in turns, so that their memory does not grow with the number of callers. A turn lasts until the
- * handler has taken the message. Flow control holds back the callers that wait. While some do, a caller that hardly
- * sends loses its call.
+ * Limits how many large gRPC messages are received at once, so that memory does not grow with the
+ * callers. A message holds its share until the handler takes it, and flow control holds back the
+ * others. While any are waiting, a call that sends too slowly is cancelled.
  */
 
-/** For the messages that have a turn, together. */
+/** The total size of the large messages that may be received at the same time. */
 const ARRIVING_BYTES_MAX = 80 * 1024 * 1024;
-/** While others wait, a caller must send this much in this time. */
+/** While other messages wait, a caller must send `PROGRESS_BYTES_MIN` within this time. */
 const RATE_WINDOW_MS = 2_000;
 const PROGRESS_BYTES_MIN = 256 * 1024;
-/** So many reviews may pass until the handler takes a complete message. It may wait for its caller to read. */
+/** How many rate checks a complete message may wait for its handler, which may be blocked by a slow reader. */
 const IDLE_REVIEWS_MAX = 15;
 
 export interface LargeMessage {
@@ -21,7 +21,7 @@ export interface LargeMessage {
 }
 
 interface Turn {
-  /** At the last review; Infinity: there was none yet. */
+  /** How many bytes were missing at the last rate check, or Infinity before the first. */
   missingBytes: number;
   idleReviews: number;
 }
@@ -38,7 +38,7 @@ export class RequestMemoryPool {
     this.#admit();
   }
 
-  /** The handler has the message, or its call has ended. */
+  /** Releases a message's memory, when the handler has taken it or its call has ended. */
   remove(message: LargeMessage): void {
     this.#waiting.delete(message);
     if (this.#arriving.delete(message)) this.#bytes -= message.bytes;

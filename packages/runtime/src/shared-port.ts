@@ -48,9 +48,9 @@ const TLS_HANDSHAKE = 0x16;
 /** TLS's alert "unexpected message". Kafka's clients recognise it, and tell their user. */
 const TLS_ALERT = Uint8Array.of(0x15, 3, 3, 0, 2, 2, 10);
 
-/** A connection that has not said by then what it speaks is closed. */
+/** A connection is closed if its protocol is still unknown after this time. */
 const FIRST_BYTES_MS = 10_000;
-/** Connections that have not said it yet. Above the limit, the oldest is closed. As many may wait for a handshake. */
+/** The most connections of unknown protocol, and the most that await a TLS handshake. The oldest is closed. */
 const UNDECIDED_MAX = 1_000;
 
 export class SharedPort {
@@ -58,9 +58,9 @@ export class SharedPort {
   readonly address: string;
   readonly #options: SharedPortOptions;
   readonly #takers = new Map<Protocol, TakeSocket>();
-  /** Oldest first. */
+  /** The connections whose protocol is not known yet, oldest first. */
   readonly #undecided = new Set<Socket>();
-  /** Those whose TLS handshake waits for the thread, oldest first. */
+  /** The connections whose TLS handshake waits for event-loop time, oldest first. */
   readonly #queued = new Set<Socket>();
   #server: Promise<Server> | undefined;
 
@@ -91,7 +91,7 @@ export class SharedPort {
     });
   }
 
-  /** The last one closes the port. Connections belong to the servers that have taken them. */
+  /** Stops serving a protocol, and closes the port after the last one. Handed-over connections stay open. */
   async #leave(protocol: Protocol): Promise<void> {
     this.#takers.delete(protocol);
     if (this.#takers.size > 0) return;
@@ -110,7 +110,8 @@ export class SharedPort {
     const isTls =
       this.#options.tls !== undefined && (await peek(plain, ([first]) => first)) === TLS_HANDSHAKE;
     if (isTls) {
-      // If the wait counted against the limits, a long queue would end each handshake just as it begins.
+      // The limits for undecided connections pause during the wait. Otherwise a long queue would
+      // end each handshake just as it begins.
       decided();
       await this.#handshakeTurn(plain, host);
       if (plain.destroyed) return;
@@ -196,7 +197,7 @@ function peek<Found>(
   });
 }
 
-/** Undefined: more bytes are needed. */
+/** Detects a connection's protocol from its first bytes. Returns undefined if more are needed. */
 export function protocolOf(
   bytes: Uint8Array,
   served: Iterable<Protocol> = [],

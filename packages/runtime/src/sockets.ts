@@ -26,7 +26,7 @@ import type { Upgrade } from './web-sockets.ts';
 /** With more queued bytes than this, `send` returns false. */
 const QUEUED_BYTES_MAX = 64 * 1024;
 const JOINED_BYTES_MAX = 8 * 1024;
-/** Using a connection is noted at most this often. */
+/** A connection's activity is reported to the `ConnectionLimiter` at most this often. */
 const USED_EVERY_MS = 1_000;
 /** A connection without traffic is checked after this time, so that vanished peers are noticed. */
 const KEEPALIVE_MS = 30_000;
@@ -52,7 +52,8 @@ export class NodeSockets implements Sockets {
     const open = new Set<NetSocket>();
     const shared = this.#ports?.at(address) ?? (webSocket && new SharedPort(address));
     if (shared !== undefined) {
-      // On a port of its own, the protocol also gets the clients that are wrong here, and can say so.
+      // On its own port, a protocol gets all connections, so that it can tell clients of other
+      // protocols what is wrong.
       const isAlone = webSocket !== undefined && this.#ports?.isShared(address) !== true;
       const upgraded =
         webSocket &&
@@ -219,7 +220,7 @@ class Connection implements Socket {
   #peer: string;
   #local: string;
   #isProxied = false;
-  /** The start of a connection, until it is known whether it is a header. */
+  /** The first bytes of the connection, kept until it is known whether they are a PROXY header. */
   #first: Uint8Array | undefined;
 
   constructor(socket: NetSocket, handler: SocketHandler, opening: Opening, origin?: Origin) {
@@ -236,7 +237,7 @@ class Connection implements Socket {
     };
     socket.on('data', arrived);
     socket.on('drain', () => events.onDrain?.());
-    // `close` follows. Node.js would drop what has arrived during a pause.
+    // On an error, Node.js would drop the bytes received during a pause. `close` follows.
     socket.on('error', () => {
       for (let unread: unknown; Buffer.isBuffer((unread = socket.read()));) arrived(unread);
     });
@@ -289,7 +290,7 @@ class Connection implements Socket {
       if (at === last && onSent !== undefined) socket.write(part, () => onSent());
       else socket.write(part);
     }
-    // Small answers that are sent together share it too.
+    // Small answers that are sent in the same tick share one system call.
     if (socket.writableLength < JOINED_BYTES_MAX) process.nextTick(this.#uncork);
     else this.#uncork();
     return socket.writableLength <= QUEUED_BYTES_MAX;

@@ -18,9 +18,9 @@ import { promisify } from 'node:util';
 
 const STEP_BYTES = 2 ** 23;
 const PAUSE_MS = 10;
-/** Further files are freed at once, because each one that waits uses a file descriptor. */
+/** The most files that wait to be freed gradually, each with a descriptor. Further ones are freed at once. */
 const WAITING_MAX = 64;
-/** For one removal. Further files are freed by the removal itself, which blocks. */
+/** The most files that one removal keeps open. The removal itself frees the others, which blocks. */
 const OPENED_MAX = 256;
 
 const truncateOffLoop = promisify(ftruncate);
@@ -39,7 +39,7 @@ export class SpaceFreer {
     this.#deps = deps;
   }
 
-  /** Runs `remove`, which removes the files by changing `directory`. */
+  /** Runs `remove`, which unlinks `paths` below `directory`, and then frees their space gradually. */
   around(paths: readonly string[], directory: string, remove: () => void): void {
     const open: number[] = [];
     // Windows cannot replace a file that is open.
@@ -59,7 +59,7 @@ export class SpaceFreer {
     this.#waiting++;
     this.#last = this.#last
       .then(() => this.#shorten(fd, directory))
-      // Closing frees the space too.
+      // An error is ignored, because closing the file frees its space too.
       .catch(() => undefined)
       .finally(() => {
         this.#waiting--;

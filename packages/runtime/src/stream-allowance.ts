@@ -13,7 +13,7 @@ const TURN_MS = 10;
 const GUARANTEED_MS = 1;
 
 let turn = 0;
-/** What all streams together have used of this turn. */
+/** The time that all streams together have used in this event-loop turn. */
 let usedMs = 0;
 let isTurning = false;
 let resting: (() => void)[] = [];
@@ -45,7 +45,7 @@ export class Allowance {
   }
 }
 
-/** Turns are counted only while somebody asks for them. */
+/** Returns the number of the current event-loop turn. Turns are counted only while this is being called. */
 function currentTurn(): number {
   if (!isTurning) {
     isTurning = true;

@@ -8,10 +8,7 @@ const RESOLVED = Promise.resolve();
 export const createThreadBudget = (timers: Timers = new NodeTimers()): ThreadBudget =>
   new ThreadBudget({ clock: new SystemClock(), timers, afterPromises });
 
-/**
- * A tick that a promise schedules runs when no promise is left. The second tick also waits for the ticks of those
- * promises, which write the answers.
- */
+/** Calls `run` after all pending promise callbacks, and after the ticks in which those write their answers. */
 function afterPromises(run: () => void): void {
   void RESOLVED.then(() => process.nextTick(() => process.nextTick(run)));
 }

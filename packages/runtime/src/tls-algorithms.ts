@@ -8,14 +8,14 @@ type TlsVersion = (typeof VERSIONS)[number];
 /** An empty list stands for the defaults of Node.js. */
 export interface TlsAlgorithms {
   readonly protocols: readonly TlsVersion[];
-  /** With the names of IANA, which Java uses, or of OpenSSL. */
+  /** The cipher suites, by their IANA names (as in Java) or their OpenSSL names. */
   readonly cipherSuites: readonly string[];
 }
 
 /** Java lists this signal among its suites. OpenSSL sends it by itself. */
 const RENEGOTIATION_SIGNAL = 'TLS_EMPTY_RENEGOTIATION_INFO_SCSV';
 
-/** As in Java, a version is off if none of the suites is for it. Throws if no handshake could succeed. */
+/** Builds TLS options; as in Java, a version without a suite is off. Throws if no handshake could succeed. */
 export function algorithmOptions(
   { protocols, cipherSuites }: TlsAlgorithms,
   keyType: string,
@@ -38,7 +38,7 @@ export function algorithmOptions(
   };
 }
 
-/** Only the suites of TLS 1.3 keep the prefix in OpenSSL, and they work with any key. */
+/** Whether a suite works with a TLS version and key. OpenSSL's `TLS_` suites are for 1.3 and fit any key. */
 const fits = (suite: string, version: TlsVersion, keyType: string): boolean =>
   suite.startsWith('TLS_')
     ? version === 'TLSv1.3'

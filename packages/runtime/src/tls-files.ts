@@ -10,15 +10,15 @@ import type { TlsAlgorithms } from './tls-algorithms.ts';
 export interface TlsFiles {
   /** The node's certificate, followed by those of intermediate CAs. */
   readonly certificate: string;
-  /** May be the same file. */
+  /** The file with the private key. It may be the same as the certificate's. */
   readonly key: string;
-  /** Empty: the CAs that Node.js trusts. */
+  /** The file with the trusted CAs. If empty, those of Node.js are used. */
   readonly ca: string;
 }
 
 export interface TlsSettings extends TlsAlgorithms {
   readonly files: TlsFiles;
-  /** Empty: the key is not encrypted. */
+  /** The password of the private key. It is empty if the key is not encrypted. */
   readonly keyPassword: string;
   /** The hosts that the node advertises for its listeners with TLS. */
   readonly hosts: readonly string[];
@@ -40,7 +40,7 @@ export interface TlsMaterial {
 export const pathsOf = ({ certificate, key, ca }: TlsFiles): string[] =>
   ca === '' ? [certificate, key] : [certificate, key, ca];
 
-/** `contents`: in the order of `pathsOf`. Throws an Error that names the file and says what to do. */
+/** Parses the TLS files, given in the order of `pathsOf`. Errors name the file and say what to do. */
 export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array[]): TlsMaterial {
   const { files, keyPassword: passphrase } = settings;
   const [cert = '', key = '', ca] = contents.map(pemText);
@@ -96,7 +96,7 @@ function keyIn(key: string, passphrase: string, file: string): ReturnType<typeof
 export const startOf = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
 export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
 
-/** As in RFC 2253, like Kafka. Node.js escapes the parts in that way, but lists them backwards, one per line. */
+/** Formats a subject by RFC 2253, like Kafka. Node.js escapes its parts alike, but lists them backwards. */
 export const subjectOf = ({ subject = '' }: Partial<X509Certificate>): string =>
   subject.split('\n').toReversed().join(',').replaceAll(' + ', '+');
 

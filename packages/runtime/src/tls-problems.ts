@@ -11,7 +11,7 @@ import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 
-/** The reasons by the name of the failed check, the most telling first. `working` is in use now. */
+/** Returns why peers would refuse `material`, by check, most useful first. `working` is what is in use now. */
 export async function problemsOf(
   material: TlsMaterial,
   working: TlsMaterial,
@@ -75,7 +75,7 @@ async function handshakeError({ context }: TlsMaterial): Promise<string | undefi
   }
 }
 
-/** This needs no root CA, which a node may not have. */
+/** Finds an intermediate CA of the `known` chain that `chain` needs but lacks. It needs no root CA. */
 const omittedIssuer = (
   chain: readonly X509Certificate[],
   known: readonly X509Certificate[],
@@ -97,7 +97,7 @@ const isFor = (leaf: X509Certificate, host: string): boolean =>
 const hostsOf = ({ subjectAltName = '' }: X509Certificate): string[] =>
   subjectAltName.match(/(?<=DNS:|IP Address:)[^,]+/g) ?? [];
 
-/** It compares in both directions, because either certificate may have wildcards. */
+/** Whether two certificates share a host. Both directions are compared, because either may have wildcards. */
 const keepsAHost = (leaf: X509Certificate, before: X509Certificate): boolean =>
   hostsOf(before).length === 0 ||
   hostsOf(before).some((host) => isFor(leaf, host)) ||

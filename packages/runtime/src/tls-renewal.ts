@@ -12,10 +12,10 @@ import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 import { problemsOf } from './tls-problems.ts';
 
 const POLL_MS = 250;
-/** OpenSSL reads a coarser clock, in whole seconds. */
+/** A margin after a certificate's start time, because OpenSSL reads the clock in whole seconds. */
 const CLOCK_LAG_MS = 1000;
 
-/** In the order of `pathsOf`. A text says why that file cannot be read. */
+/** The bytes of each TLS file, in the order of `pathsOf`. A string says why that file cannot be read. */
 type Contents = readonly (Uint8Array | string)[];
 
 export class TlsRenewal {
@@ -49,7 +49,7 @@ export class TlsRenewal {
     return this.#material;
   }
 
-  /** Why the files on disk are not the ones in use; undefined: they are. */
+  /** Why the TLS files on disk were rejected, or undefined if they are in use. */
   get refusal(): string | undefined {
     return this.#refusal;
   }

@@ -31,7 +31,7 @@ export const asksFor =
 const offers = (list: string | undefined, subprotocols: readonly string[]): boolean =>
   list?.split(',').some((one) => subprotocols.includes(one.trim())) === true;
 
-/** Loads the library, so call it for the first such connection. */
+/** Creates the WebSocket server. It loads the `ws` library, so call it only for the first such connection. */
 export async function webSocketServer(
   { subprotocols, messageBytesMax, refusal }: WebSocketOptions,
   accept: SocketHandler,

@@ -17,7 +17,7 @@ import { newBytes } from './memory.ts';
 const RENAME_ATTEMPTS_MAX = 20;
 const RENAME_PAUSE_MS = 25;
 
-/** The disk of this system. */
+/** Returns the `Disk` implementation for this operating system. */
 export const systemDisk = (): Disk =>
   process.platform === 'win32' ? new WindowsDisk() : new NodeDisk();
 
@@ -103,9 +103,9 @@ interface ReopenedFileDeps {
 
 class ReopenedFile implements DiskFile {
   readonly path: string;
-  /** Its path after all renames. */
+  /** The file's current path, after all renames. */
   at: string;
-  /** It has no name any more, so a rename of its directory closes it for good. */
+  /** Whether the file was deleted. It cannot be reopened, so a rename of its directory closes it for good. */
   isRemoved = false;
   readonly #deps: ReopenedFileDeps;
   #file: DiskFile;

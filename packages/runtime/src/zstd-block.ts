@@ -21,7 +21,7 @@ const MATCH_BASES = MATCH_BITS.map((_, code) =>
 );
 const TABLE_LOG_MAX = 9;
 
-/** Literal lengths, offsets and match lengths. */
+/** zstd's predefined FSE tables for literal lengths, offsets and match lengths. */
 const PREDEFINED = [
   tableOf(6, [
     4,
@@ -44,7 +44,7 @@ const PREDEFINED = [
 export class ZstdBlocks {
   #tables: readonly [Table, Table, Table] = PREDEFINED;
   #block: Uint8Array = new Uint8Array(0);
-  /** In bits. */
+  /** The read position in the block, in bits. */
   #at = 0;
 
   sizeOf(block: Uint8Array): number {
@@ -66,7 +66,7 @@ export class ZstdBlocks {
     return literals + this.#matchLengths(count);
   }
 
-  /** Returns their decompressed size. */
+  /** Skips the literals section of the block, and returns its decompressed size. */
   #skipLiterals(): number {
     const type = this.#next(2);
     const format = this.#next(2);

@@ -19,10 +19,10 @@ const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
 const REPEATED_BLOCK = 1;
 const COMPRESSED_BLOCK = 2;
-/** So much output is measured per event-loop turn. A block counts with at least its tables. */
+/** Measuring yields to the event loop after this much output. Each block adds a fixed cost for its tables. */
 const TURN_BYTES = 512 * 1024;
 const BLOCK_BYTES_MIN = 1024;
-/** Released SDKs count each compressed block with the maximum, and refuse a higher sum. */
+/** Released SDKs assume the maximum size for each compressed block, and refuse a sum above this. */
 const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 
 /** Rejects with a BatchError if the data is malformed. */
@@ -47,7 +47,7 @@ export async function zstdForWasm(
 ): Promise<{ frames: Buffer; roomBytes: number }> {
   // The library makes room only for the size that the first frame states, although more may follow.
   const frames = Buffer.concat([EMPTY_FRAME_WITHOUT_SIZE, bytes]);
-  // It also refuses a window of 2 GiB, which 64-bit decoders accept and no batch can fill.
+  // The library refuses a 2 GiB window, which 64-bit decoders accept and no batch can fill.
   const onWindow = (at: number): void => {
     if (frames.readUInt8(at) >> 3 === WINDOW_EXPONENT_2_GIB) frames[at] = WINDOW_CODE_MAX;
   };

@@ -47,7 +47,7 @@ const LONG_TIMEOUTS: BrokerSettings = {
 /** Where the broker with this port listens. */
 export const addressOf = (port: number): string => `127.0.0.1:${port}`;
 
-/** Throws a TypeError or ConfigError that lists the mistakes in `settings`. */
+/** Builds each broker's configuration. Throws a TypeError or ConfigError that lists the mistakes in `settings`. */
 export function brokerConfigs(
   {
     clusterId,
@@ -86,7 +86,7 @@ export function brokerConfigs(
         'default.replication.factor': Math.min(count, 3),
         'min.insync.replicas': count >= 3 ? 2 : 1,
         'log.disk.reserve.bytes': 0,
-        // Suites create and delete many topics.
+        // Deleted topics are not kept, because test suites create and delete many.
         'deleted.topic.retention.ms': 0,
         'group.initial.rebalance.delay.ms': 0,
         'http.api': true,
@@ -102,7 +102,7 @@ export function brokerConfigs(
         'listener.http': httpAddresses[index],
         'listener.kafka': kafkaAddresses[index],
         'listener.mqtt': mqtt ? mqttPorts.map(addressOf)[index] : 'none',
-        // The first voters may have been decommissioned.
+        // An added broker asks all earlier ones, as the first voters may be decommissioned.
         ...(index < count
           ? {
               'controller.quorum.voters': voters.map((voter, at) => `${at + 1}@${voter}`).join(','),

@@ -1,4 +1,4 @@
-/** A broker of the cluster: the node that production runs too, on ports that can die. */
+/** A broker of the test cluster: the production node, with I/O that can be cut off to simulate a kill. */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
@@ -12,7 +12,7 @@ import type { MortalPorts } from './mortal-ports.ts';
 
 /** How often a starting broker is asked whether it is ready. */
 const POLL_MS = 3;
-/** A shutdown that takes longer ends as `kill` does. */
+/** A broker whose graceful shutdown takes longer than this is killed. */
 const SHUTDOWN_MS_MAX = 10_000;
 
 export interface BrokerOptions {
@@ -26,7 +26,7 @@ export interface BrokerOptions {
 
 type ClusterImage = ReturnType<BrokerParts['image']>;
 
-/** From a start to the end of that run. */
+/** One run of a broker, from its start until it is killed or shut down. */
 interface Run {
   readonly life: Life;
   readonly ports: MortalPorts;
@@ -38,9 +38,9 @@ export class Broker {
   readonly id: number;
   readonly #options: BrokerOptions;
   #run: Run | undefined;
-  /** Why it does not run. */
+  /** Why the broker is not running. */
   #ended = 'it has not been started';
-  /** The end of the last run. */
+  /** Resolves when the last run has released all its resources. */
   #ending: Promise<void> = Promise.resolve();
   #isRetired = false;
 
@@ -68,7 +68,7 @@ export class Broker {
     return this.#run?.node.quorum()?.voters.map(({ id }) => id);
   }
 
-  /** Why it does not run, or is not ready; undefined: it is ready. */
+  /** Why the broker is not running or not ready, or undefined if it is ready. */
   get unready(): string | undefined {
     return this.#run === undefined ? this.#ended : this.#run.node.unready();
   }
@@ -78,7 +78,7 @@ export class Broker {
     return this.#run?.image();
   }
 
-  /** Rejects, and ends the broker, if it cannot listen, fails, or is killed in the meantime. */
+  /** Starts the broker. Rejects, and ends it, if it cannot listen, fails, or is killed in the meantime. */
   async listen(): Promise<void> {
     await this.#ending;
     if (this.#isRetired) throw new Error('the cluster was stopped while a broker started');
@@ -97,8 +97,8 @@ export class Broker {
   }
 
   /**
-   * Resolves when it serves clients, or when `isPossible` says that it cannot do so now because of
-   * other brokers. Rejects like `listen`, or if it takes too long.
+   * Resolves when the broker serves clients, or when `isPossible` says that other brokers prevent
+   * that for now. Rejects like `listen`, or after the start timeout.
    */
   async ready(isPossible: () => boolean): Promise<void> {
     const { startTimeoutMs } = this.#options;
@@ -118,12 +118,12 @@ export class Broker {
     }
   }
 
-  /** As SIGKILL does it: no hand-over, and nothing is written any more. */
+  /** Ends the broker as SIGKILL does: it hands nothing over, and writes nothing more. */
   kill(): Promise<void> {
     return this.#run === undefined ? this.#ending : this.#end(this.#run, 'it was killed');
   }
 
-  /** As SIGTERM does it: other brokers take over its partitions first. */
+  /** Ends the broker as SIGTERM does: other brokers take over its partitions first. */
   async shutDown(): Promise<void> {
     const run = this.#run;
     if (run === undefined) return this.#ending;
@@ -140,7 +140,7 @@ export class Broker {
     await this.#end(run, 'it was shut down');
   }
 
-  /** Ends it for good: all others end too, so there is nothing to hand over. */
+  /** Kills the broker and forbids a restart. The whole cluster is stopping, so there is nothing to hand over. */
   retire(): Promise<void> {
     this.#isRetired = true;
     return this.kill();
@@ -150,7 +150,7 @@ export class Broker {
     await node.start();
     if (!life.alive) return;
     const serving = serveHttp(this.#options.config, ports, node);
-    // It may die while the port opens.
+    // Register the cleanup first, because the broker may be killed while the port opens.
     life.atEnd(() =>
       serving?.then(
         (http) => http.close(),
@@ -188,7 +188,7 @@ export class Broker {
     return run;
   }
 
-  /** Does nothing if the run has ended before. */
+  /** Ends a run and notes why. Does nothing if the run has already ended. */
   #end(run: Run, why: string): Promise<void> {
     const ending = run.life.end();
     if (this.#run === run) {

@@ -19,7 +19,7 @@ const FILES = {
   'cluster.secret.file': 'cluster-secret',
 } as const;
 
-/** `path`: the cluster's directory. */
+/** The broker settings for TLS and authentication, with their files under the cluster's directory `path`. */
 export const secureSettings = (path: string): BrokerSettings => ({
   'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
   ...Object.fromEntries(

@@ -24,10 +24,10 @@ export interface DataDirectory {
   readonly clusterId: string;
   /** The gRPC ports of the brokers, one each. */
   readonly ports: readonly number[];
-  /** The same for clients of the Kafka protocol. */
+  /** The Kafka protocol ports of the brokers, one each. */
   readonly kafkaPorts: readonly number[];
   readonly httpPorts: readonly number[];
-  /** Unused without the option `mqtt`. */
+  /** The MQTT ports of the brokers, which are unused without the option `mqtt`. */
   readonly mqttPorts: readonly number[];
   /** How many of the brokers the cluster began with. */
   readonly founders: number;
@@ -102,14 +102,14 @@ function described(
   };
 }
 
-/** Its own for each cluster, so that one that finds the port of another is refused. */
+/** Each cluster gets a random id, so that a broker that reaches another cluster's port is refused. */
 const newClusterId = (): string => `testing-${randomBytes(9).toString('base64url')}`;
 
 interface Description {
   readonly clusterId: string;
   /**
-   * Kept, because the cluster believes at once that a broker is back if it has the same address.
-   * With another one, its last session must end first.
+   * The gRPC ports. They are reused because a broker with the same address rejoins at once, whereas
+   * one with a new address must wait for its last session to expire.
    */
   readonly ports: readonly number[];
   /** Missing in directories from before Relevo served Kafka clients. */
@@ -118,7 +118,7 @@ interface Description {
   readonly httpPorts?: readonly number[];
   /** Missing in directories from before Relevo served MQTT. */
   readonly mqttPorts?: readonly number[];
-  /** These two are missing in directories from before clusters could grow. */
+  /** The initial number of brokers. It and `removed` are missing in directories from before clusters could grow. */
   readonly founders?: number;
   readonly removed?: readonly number[];
 }

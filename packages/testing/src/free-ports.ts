@@ -1,9 +1,6 @@
 import { createServer } from 'node:net';
 
-/**
- * Systems take the ports of outgoing connections from 32768 on. Below, nobody takes the port of a
- * broker while it is down.
- */
+/** The range lies below the ephemeral ports (32768 and up), so no connection takes a stopped broker's port. */
 const FIRST = 20_000;
 const LAST = 32_767;
 const ATTEMPTS_MAX = 1000;

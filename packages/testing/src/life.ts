@@ -17,7 +17,7 @@ export class Life {
     this.#ends.push(release);
   }
 
-  /** Settles like `work`, but never after the death. */
+  /** Settles like `work`, but never once the broker has been killed. */
   outcome<Value>(work: Promise<Value>): Promise<Value> {
     return new Promise((resolve, reject) => {
       work.then(
@@ -27,7 +27,7 @@ export class Life {
     });
   }
 
-  /** Like `outcome`, for work of the system that goes on after the death: `end` waits for it. */
+  /** Like `outcome`, for I/O that the operating system continues after the kill. `end` waits for it. */
   outcomeOfSystem<Value>(work: Promise<Value>): Promise<Value> {
     this.#running.add(work);
     const over = (): unknown => this.#running.delete(work);
@@ -42,15 +42,15 @@ export class Life {
   }
 
   async #end(): Promise<void> {
-    // As its own event, so that no code of the broker is interrupted halfway.
+    // Wait for a new turn of the event loop, so that no broker code is interrupted halfway.
     await new Promise((resolve) => setImmediate(resolve));
     this.#alive = false;
     await Promise.all(this.#ends.splice(0).map(async (release) => release()));
     await Promise.allSettled(this.#running);
-    // The connections that it had opened close in this turn of the event loop.
+    // Wait one more turn of the event loop, in which the broker's outgoing connections close.
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
 
-/** The outcome of a call to a dead broker. */
+/** A promise that never settles, as the result of a call to a killed broker. */
 export const never = <Value>(): Promise<Value> => new Promise(() => undefined);

@@ -65,7 +65,7 @@ export class MortalSockets implements Sockets {
       this.#open.add(socket);
       const events = handler({
         origin: socket.origin,
-        // They may become known later.
+        // These are getters because the socket's addresses may become known later.
         get peer() {
           return socket.peer;
         },

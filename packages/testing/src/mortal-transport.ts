@@ -104,7 +104,7 @@ class MortalChannel implements Channel {
   }
 }
 
-/** The same events, without those after the death. */
+/** Wraps a stream's event handlers so that none is called after the broker is killed. */
 function heardUntilDeath<In>(events: StreamEvents<In>, life: Life): StreamEvents<In> {
   return {
     onMessage: (message) => {
@@ -116,7 +116,7 @@ function heardUntilDeath<In>(events: StreamEvents<In>, life: Life): StreamEvents
     onEnd: (error) => {
       if (life.alive) events.onEnd(error);
     },
-    // Its presence means something, see `StreamEvents`.
+    // Keep `onHalfClose` absent if it was, because its presence changes behaviour (`StreamEvents`).
     ...(events.onHalfClose !== undefined && {
       onHalfClose: () => {
         if (life.alive) events.onHalfClose?.();

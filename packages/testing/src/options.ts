@@ -9,7 +9,7 @@ export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type BrokerSettings = Readonly<Record<string, string | number | boolean>>;
 
 export interface ClusterOptions {
-  /** 1 to 9. With fewer than three, broker 1 is the only controller. Default: 3, or `zones` if that is more. */
+  /** The broker count, 1 to 9. Below three, only broker 1 is a controller. Default: 3, or `zones` if that is more. */
   readonly brokers?: number;
   /**
    * The brokers take this many zones in turn, named a, b, c and so on. Consumers with a `rack` read
@@ -23,7 +23,7 @@ export interface ClusterOptions {
   readonly secure?: boolean;
   /** Whether the brokers serve MQTT, at `cluster.mqttUrls`. Default: false. */
   readonly mqtt?: boolean;
-  /** For all brokers. Default: those in the README of this package. */
+  /** Settings for all brokers. Default: those in the README of this package. */
   readonly settings?: BrokerSettings;
   /**
    * Where the data is kept after `stop`. Another cluster can start with it later. Default: a
@@ -73,7 +73,7 @@ const NAMES: Readonly<Record<keyof ClusterOptions, true>> = {
   startTimeoutMs: true,
 };
 
-/** Throws a TypeError that says what is allowed. */
+/** Validates the options and fills in the defaults. Throws a TypeError that says what is allowed. */
 export function checkedOptions(options: ClusterOptions): CheckedOptions {
   if (!isPlainObject(options)) throw wrong('the argument of startCluster', 'an object', options);
   for (const name of Object.keys(options)) {
@@ -147,7 +147,7 @@ function unknownName(name: string): TypeError {
   const known = Object.keys(NAMES);
   const near = nearest(name, known);
   const meant = near === undefined ? '' : `: did you mean "${near}"?`;
-  // A setting of the brokers in the wrong place.
+  // A name with a dot is probably a broker setting, which belongs in `settings`.
   const place = name.includes('.') ? `: put it into settings: { '${name}': … }` : meant;
   return new TypeError(
     `startCluster has no option "${name}"${place} (valid names: ${known.join(', ')})`,

@@ -13,7 +13,7 @@ export function removeAfterExit(directory: string): () => Promise<void> {
   const script = 'read -r line; exec rm -rf -- "$1"';
   const shell = spawn('/bin/sh', ['-c', script, 'sh', resolve(directory)], {
     cwd: '/',
-    // In a process group of its own, because Ctrl-C ends the whole group of this process.
+    // The shell gets its own process group, because Ctrl-C ends the whole group of this process.
     detached: true,
     stdio: ['pipe', 'ignore', 'ignore'],
   });

@@ -25,7 +25,7 @@ export type BrokerMaker = (
 ) => readonly Broker[];
 
 export class RunningCluster implements TestCluster {
-  /** By id, with those that were decommissioned. */
+  /** All brokers in the order of their ids, including decommissioned ones. */
   readonly #brokers: Broker[] = [];
   readonly #make: BrokerMaker;
   readonly #hasMqtt: boolean;
@@ -90,7 +90,7 @@ export class RunningCluster implements TestCluster {
     const made = this.#make(this.#data, this.#brokers.length, (id) => this.#noteRemoved(id));
     this.#brokers.push(...made);
     const brokers = made.filter(({ id }) => !this.#isRemoved(id));
-    // One that was decommissioned while it was down learns that only now.
+    // A broker that was decommissioned while it was down finds out now. That is no failure.
     const unlessRemoved = (id: number) => (error: unknown) => {
       if (!this.#isRemoved(id)) throw error;
     };
@@ -101,7 +101,7 @@ export class RunningCluster implements TestCluster {
   }
 
   async addBroker(): Promise<number> {
-    // The ports of a broker that is down look free.
+    // Exclude the cluster's own ports, because those of a stopped broker look free.
     const free = await freePorts(4, [
       ...this.#data.ports,
       ...this.#data.kafkaPorts,

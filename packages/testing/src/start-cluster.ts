@@ -13,7 +13,7 @@ import { RunningCluster } from './running-cluster.ts';
 import type { BrokerMaker } from './running-cluster.ts';
 import type { TestCluster } from './test-cluster.ts';
 
-/** Another program may take a port between the search and the start. */
+/** How often the start is tried. Another program may take a free port before the broker listens on it. */
 const PORT_ATTEMPTS_MAX = 5;
 const PROBE_TIMEOUT_MS = 5000;
 
@@ -34,7 +34,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
       httpPorts: free.slice(2 * brokers, 3 * brokers),
       mqttPorts: free.slice(3 * brokers),
     };
-    // Before anything is written, so that a wrong setting leaves no trace.
+    // Validate the settings before anything is written, so that a wrong one leaves no files.
     brokerConfigs({ clusterId: 'unknown', path: '.', ...ports, founders: brokers }, checked);
     const data = openDataDirectory({ path: directory, ...ports, mustMove: attempt > 1 });
     const cluster = new RunningCluster(data, brokerMaker(checked), checked.mqtt);
@@ -50,7 +50,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   }
 }
 
-/** The brokers' log is silent by default, so a refused store ends the start. A test may well begin with one that is down. */
+/** Fails the start if the object store refuses access, since logs are silent by default. It may be down, though. */
 async function checkStore([config]: readonly NodeConfig[]): Promise<void> {
   if (!config?.['archive.store']) return;
   const store = openStore(config, AbortSignal.timeout(PROBE_TIMEOUT_MS));

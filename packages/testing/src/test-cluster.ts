@@ -7,8 +7,8 @@ export interface TestCluster {
   readonly bootstrap: readonly string[];
 
   /**
-   * The same for clients of the Kafka protocol: `brokers` of KafkaJS; `bootstrap.servers` of others with
-   * commas between them.
+   * The Kafka protocol addresses of all brokers, ordered by id. Use them as `brokers` of KafkaJS,
+   * or joined with commas as `bootstrap.servers` of other clients.
    */
   readonly kafkaBootstrap: readonly string[];
 
@@ -18,7 +18,7 @@ export interface TestCluster {
    */
   readonly httpUrl: string;
 
-  /** The same for all brokers, also those that do not run now, ordered by id. */
+  /** The HTTP URLs of all brokers, including stopped ones, ordered by id. */
   readonly httpUrls: readonly string[];
 
   /**

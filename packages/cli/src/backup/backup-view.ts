@@ -62,7 +62,7 @@ export function sizesText(topics: readonly TopicArchive[]): string {
   return `${sum('localBytes')} local, ${sum('remoteBytes')} remote, ${sum('uploadLagBytes')} upload lag`;
 }
 
-/** The last paragraph of `topic describe`; empty without a store. */
+/** Returns the archive paragraph of `topic describe`. It is empty if the cluster has no object store. */
 export const archiveText = (topic: TopicArchive | undefined): string =>
   topic ? `\n\narchive: ${[sizesText([topic]), ...topicNotes(topic, Date.now())].join('; ')}` : '';
 

@@ -10,7 +10,7 @@ import type { ScratchBroker } from './scratch-broker.ts';
 
 export interface DrillReport {
   readonly point: RestorePoint;
-  /** Until all partitions could serve clients. */
+  /** How long the restore took, until all partitions could serve clients. */
   readonly restoreMs: number;
   readonly readMs: number;
   readonly topics: readonly DrilledTopic[];
@@ -30,7 +30,7 @@ const RETRY_MS = 100;
 /** Matches the warnings that a restore gives only because the drill has a single broker. */
 const OF_ONE_BROKER = /fewer replicas|rack\(s\)/;
 
-/** Rejects at the first partition that cannot be loaded or read. */
+/** Restores a point and reads all of it. Rejects at the first partition that cannot be loaded or read. */
 export async function runDrill(
   broker: ScratchBroker,
   id: string,
@@ -45,7 +45,7 @@ export async function runDrill(
   } = await admin.backups.restoreCluster(id, {
     signal,
     onProgress: ({ partitions, restoringPartitions, problems }) => {
-      // The broker would keep trying for ever.
+      // The drill fails on a full disk or any problem, because the broker would retry forever.
       if (node.unready('disk') === undefined && node.unready() !== undefined)
         throw new CommandError(`${node.unready()}; set TMPDIR to a larger disk`, EXIT.unavailable);
       const [problem] = [...problems, ...node.warnings()];

@@ -1,8 +1,8 @@
 import { StoreError, type ObjectStore } from '@relevo/base/object-store';
 
 /**
- * A store with the objects of both, which only ever changes `scratch`. Deleting an object of `real`
- * has no effect. `onOutage` is called when `real` does not answer, or refuses.
+ * Returns a store that reads from both `real` and `scratch`, but writes and deletes only in
+ * `scratch`. `onOutage` is called when `real` does not answer, or refuses.
  */
 export function overlayStore(
   { real, scratch }: Readonly<Record<'real' | 'scratch', ObjectStore>>,

@@ -20,7 +20,7 @@ export function parsePoint(out: Output, text: string): string | number {
   return timestamp;
 }
 
-/** A time stands for the last whole point at or before it, among those of this cluster or of one other. */
+/** Returns the id of a restore point. A time selects the last complete point at or before it. */
 export async function choosePoint(
   admin: Admin,
   wanted: string | number,

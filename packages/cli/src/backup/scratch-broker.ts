@@ -67,7 +67,7 @@ export async function withScratchBroker<Result>(
 ): Promise<Result> {
   const end = new AbortController();
   const signal = AbortSignal.any([stop, end.signal]);
-  // Each call to a store listens to it.
+  // Each running call to a store adds a listener to this signal.
   setMaxListeners(Infinity, signal);
   const directory = mkdtempSync(resolve(tmpdir(), 'relevo-drill-'));
   const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
@@ -86,7 +86,7 @@ export async function withScratchBroker<Result>(
       config,
       { ...deps, adminPassword: password },
       {
-        // Restored users and ACLs must open nothing.
+        // Only the drill's admin has access, whatever users and ACLs the restore brings back.
         authorizer: {
           allows: ({ principal }) => principal.kind === 'user' && principal.isAdmin === true,
         },
@@ -161,7 +161,7 @@ function setUp(
         ...createPorts({ logger: { level: 'silent' } }),
         ...readSecrets(config, () => undefined),
         objectStore: overlayStore({ real, scratch }, onOutage),
-        // Restored mirrors have the addresses and logins of their sources.
+        // The broker gets no sockets, or restored mirrors would log in to their real sources.
         sockets: { connect: refuse, listen: refuse },
         codecs,
       },

@@ -59,7 +59,7 @@ export async function benchProduce(
   /** Sends record `index` with a promise, to measure its latency. */
   const timed = (index: number, sentMs: number): void => {
     producer.send(record(index)).then(
-      // onDelivery counts it with its batch.
+      // `onDelivery` counts the record, so only its latency is noted here.
       () => latencies.add(performance.now() - sentMs),
       (error: Error) => {
         failure ??= error;

@@ -39,7 +39,7 @@ export class Meter {
   }
 }
 
-/** Names include the unit; MB are 10^6 bytes of keys and values. */
+/** The results of a benchmark. An MB is 10^6 bytes of keys and values. */
 export interface Figures extends Partial<LatencySummary> {
   readonly benchmark: string;
   readonly topic: string;
@@ -81,7 +81,7 @@ export function figuresOf(
 export const printFigures = (context: CommandContext, figures: Figures): void =>
   context.out.result(figures, () => figuresTable(figures));
 
-/** One row for arrivals, one for acknowledgements. */
+/** Prints the end-to-end latencies: one row for arrivals, and one for acknowledgements. */
 export function printEndToEnd(context: CommandContext, figures: EndToEndFigures): void {
   const ms = (value = 0): string => value.toFixed(2);
   const { p50Ms, p99Ms, p999Ms, maxMs, ackP50Ms, ackP99Ms, ackP999Ms, ackMaxMs } = figures;

@@ -105,7 +105,7 @@ async function revoke(
     withQueues(`removed:\n${rulesTable(removed, context.out.style)}`, shown.queues),
   );
   if (grant.denial || !('user' in grant) || context.out.json) return;
-  // A caller that has revoked its own right to ask has nothing left to be told of.
+  // A failure is ignored, because the caller may just have revoked its own right to ask.
   const [asked] = await Promise.allSettled([
     security.why({ user: grant.user, ...tasksOf(options) }),
   ]);
@@ -147,7 +147,7 @@ async function why(
   const { user, mode, rights } = await security.why(question);
   const missing = rights.filter(({ allowed }) => !allowed);
   const allowed = missing.length === 0;
-  // A denial hides whether another rule allows, so its right is granted too.
+  // A deny rule hides whether an allow rule exists, so the commands also grant denied rights.
   const commands = [
     ...new Set(
       missing.flatMap(({ rule }) =>
@@ -195,13 +195,13 @@ const SKIPPED: Readonly<Record<Suggestions['skipped'][number]['reason'], string>
   name: 'no command can name exactly this',
 };
 
-/** How generated transactional ids begin without these options of the SDK. */
+/** The SDK's default prefixes of generated transactional ids, each with the option that changes it. */
 const SHARED_PREFIXES = [
   ['processor:', 'transactionalIdPrefix'],
   ['relevo-', 'clientId'],
 ] as const;
 
-/** Only commands go to stdout, so that it can be run. */
+/** Prints commands that grant the missing rights. Nothing else goes to stdout, so a shell can run it. */
 async function suggest(
   context: CommandContext,
   name: string | undefined,

@@ -83,7 +83,7 @@ const names = (details: unknown, name: string): boolean =>
     ? Object.values(details).some((part) => names(part, name))
     : [name, `User:${name}`, `Role:${name}`].some((form) => form === details);
 
-/** A name with spaces must not look like further fields. */
+/** Quotes a name that has spaces or quotes, so that it does not look like several fields. */
 const word = (text: string): string => (/^[^\s"]+$/.test(text) ? text : JSON.stringify(text));
 
 const eventText = ({

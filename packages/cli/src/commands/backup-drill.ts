@@ -60,7 +60,7 @@ async function drill(
     const store = broker.node.settings.current['archive.store'];
     const id = choose(await list(), wanted, { store, cluster });
     return runDrill(broker, id, progressOn(out)).catch(async (error: unknown) => {
-      // The point's cluster cannot see the drill's pin, so it may have deleted the objects.
+      // The real cluster does not know of the drill, and may have deleted the point meanwhile.
       const { points, problems } = await list();
       if (points.some((one) => one.id === id) || problems.some((one) => one.includes(id)))
         throw error;

@@ -118,7 +118,7 @@ async function verify({ connect, out }: CommandContext, given: string): Promise<
   return intact ? EXIT.ok : EXIT.failed;
 }
 
-/** A script must be able to tell a damaged point from a store or cluster that did not answer. */
+/** Gives an unreachable store or cluster its own exit code, so that scripts can tell it from damage. */
 function reportUnchecked(out: Output, error: unknown): ExitCode {
   if (!UNANSWERED.has(explain(error).code)) throw error;
   printError(out, error);
@@ -162,7 +162,8 @@ async function restoreCluster(
   point: string,
   { execute = false, wait }: RestoreOptions,
 ): Promise<void> {
-  // Only the plan is refused if the cluster was restored before: the restore itself can be repeated, without effect.
+  // The dry run always comes first, because only it fails on a cluster that was restored before. A
+  // repeated restore would succeed without effect.
   const plan = await backups.restoreCluster(point, { validateOnly: true });
   const { id } = plan.point;
   if (!out.json) out.result(plan, (shown) => `${restoreText(shown, out.style)}\n`);

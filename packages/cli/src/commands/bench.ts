@@ -121,7 +121,7 @@ interface ProduceOptions extends TargetOptions {
   readonly batchBytes: number;
 }
 
-/** Otherwise the first figures that a user sees look like a slow cluster. */
+/** The note after a run without --rate. Without it, the latencies would look like those of a slow cluster. */
 const QUEUEING =
   'latency at full load is mostly queueing: records wait in the client until the cluster takes them; ' +
   'for the latency of your load, set --rate, or use "relevo bench end-to-end"';

@@ -49,7 +49,7 @@ export function brokerCommand(host: Host): Command {
     });
 }
 
-/** In all other commands, `--bootstrap` is the list of addresses. */
+/** The error for `relevo broker --bootstrap`. In all other commands, that option is the list of addresses. */
 const NO_BOOTSTRAP =
   'relevo broker has no option --bootstrap. To continue without the other voters, because they are lost for ' +
   'good, use --force-new-cluster. Brokers find each other through the setting controller.quorum.voters';

@@ -112,7 +112,7 @@ async function decommission(
   );
 }
 
-/** Before its upgrade, a cluster gives its notes only when it begins. */
+/** Returns no warnings if the cluster is too old to plan a decommission. It reports them when it begins. */
 function noneIfOld(error: unknown): readonly string[] {
   if (error instanceof RelevoError && error.code === 'UNSUPPORTED_VERSION') return [];
   throw error;

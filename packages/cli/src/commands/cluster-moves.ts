@@ -167,7 +167,7 @@ async function move(
   await follow(context, admin, options, [topic]);
 }
 
-/** The cluster judges each partition by itself: it would start the other moves of a command with a mistake. */
+/** Validates all partitions first. The cluster checks each alone, and would start part of a wrong command. */
 async function checkPartitions(
   admin: Admin,
   topic: string,
@@ -203,7 +203,7 @@ async function cancel(
 ): Promise<void> {
   const { admin } = await context.connect();
   await checkPartitions(admin, topic, numbers);
-  // It names those that do not move too: the request for their move may still be on its way.
+  // Partitions that are not moving are included, because their move request may still be in flight.
   const wanted =
     numbers.length > 0 ? new Set(numbers) : (await admin.describeTopic(topic)).partitions.keys();
   const partitions = [...wanted].sort((a, b) => a - b).map((partition) => ({ topic, partition }));

@@ -18,7 +18,7 @@ import { addBrokerCommands, idArgument } from './cluster-brokers.ts';
 import { addMoveCommands } from './cluster-moves.ts';
 
 const WATCH_EVERY_MS = 500;
-/** The status does not wait long for the moves. */
+/** How long `cluster status` waits for the list of reassignments and the balancer's plan. */
 const ACTIVITY_MS = 2000;
 
 export function clusterCommand(host: Host): Command {

@@ -8,7 +8,7 @@ import { bootstrapFrom, type Host } from '../context.ts';
 import { readProfiles } from '../profiles.ts';
 import { securityFrom } from '../security/credentials.ts';
 
-/** A person waits for the answer, and it is only a convenience. */
+/** Lookups for tab completion time out quickly, because the user is waiting at the prompt. */
 const WITHIN = { timeoutMs: 1000 };
 
 export const completionCommand = (host: Host): Command =>
@@ -23,7 +23,7 @@ export const completionCommand = (host: Host): Command =>
       host.stdout.write(SCRIPTS[shell] ?? '');
     });
 
-/** Answers the scripts. `program` loads the module of one command. */
+/** Prints the suggestions that a shell's completion script asks for. `program` loads one command's module. */
 export async function printSuggestions(
   host: Host,
   typed: readonly string[],
@@ -64,12 +64,12 @@ const linesOf = (found: Suggestions): string =>
   found === 'files'
     ? ':files\n'
     : found
-        // Escaped, it would be another name.
+        // Names with control characters are skipped, because escaping would change them.
         .filter(({ value }) => printable(value) === value)
         .map(({ value, description }) => `${value}\t${description}\n`)
         .join('');
 
-/** None if the cluster does not answer. */
+/** Fetches names to suggest from the cluster. Returns none if anything fails. */
 async function fromCluster(
   host: Host,
   given: ReadonlyMap<string, string>,

@@ -20,7 +20,7 @@ import { noteMoment } from '../time.ts';
 import { durationText, plural } from '../units.ts';
 
 const DEFAULT_FORMAT = '%v\\n';
-/** With several partitions, they are kept in memory until the last one has been read. */
+/** The limit of --last. With several partitions, that many records stay in memory until all are read. */
 const LAST_MAX = 100_000;
 const FENCED = new Set<unknown>(['FENCED_MEMBER_EPOCH', 'UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND']);
 
@@ -171,7 +171,7 @@ async function writeNewest(
   if (ranges.length === 1) return writeAll(last, writer);
   const newest = new NewestRecords(count);
   for await (const records of last) newest.add(records, await writer.formatFor(records));
-  // Stopped early, these are not the newest records.
+  // After an early stop, the collected records may not be the newest, so none are printed.
   if (context.signal.aborted) return;
   await writer.writeAll(newest.texts(), (text) => text);
 }
@@ -254,7 +254,7 @@ async function share(
     await writer.write(records);
     await writer.flush();
     if (!(await context.out.written())) return;
-    // With --max, the rest of the batch is for the next one who asks.
+    // Only printed records are committed, so --max leaves the rest of the batch to the group.
     const last = records[writer.records - before - 1];
     if (last !== undefined) {
       const { partition: one, offset, leaderEpoch } = last;
@@ -273,7 +273,7 @@ async function share(
   }
 }
 
-/** The consumer joins the group again by itself. */
+/** Whether the error says that the member was removed from its group. The consumer then rejoins by itself. */
 const isFenced = (thrown: unknown): boolean =>
   thrown instanceof Error && 'code' in thrown && FENCED.has(thrown.code);
 

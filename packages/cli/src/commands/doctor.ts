@@ -7,7 +7,7 @@ import { judge } from '../doctor/judge.ts';
 import { hostAndPort } from '../doctor/reach.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 
-/** More addresses would add nothing, and each takes time. */
+/** The most bootstrap addresses that the doctor accepts. More would add nothing, and each takes time. */
 const GIVEN_MAX = 32;
 
 interface DoctorOptions {

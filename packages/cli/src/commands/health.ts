@@ -13,7 +13,7 @@ import { credentialVariables, tlsFrom } from '../security/credentials.ts';
 
 const DEFAULT_HTTP = '127.0.0.1:9094';
 const TIMEOUT_MS = 2000;
-/** TLS and the request take up to four round trips. */
+/** The timeout with TLS or a remote host. The handshake and the request take up to four round trips. */
 const SLOW_LINK_TIMEOUT_MS = 10_000;
 const TLS_ALERT = 21;
 
@@ -142,7 +142,7 @@ function reasonOf(text: string): string {
     const { reason } = JSON.parse(text) as { readonly reason?: unknown };
     if (typeof reason === 'string') return reason;
   } catch {
-    // Not a broker.
+    // The answer is not JSON, so it is not from a broker.
   }
   return `an unexpected answer: ${text.slice(0, 200)}`;
 }

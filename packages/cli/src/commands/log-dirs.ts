@@ -8,7 +8,7 @@ import { table } from '../output.ts';
 import type { Style } from '../style.ts';
 import { bytesText, plural } from '../units.ts';
 
-/** Partitions in the text output; JSON has all. */
+/** The most partitions that the text output lists. JSON has all of them. */
 const PARTITIONS_SHOWN = 50;
 
 interface Replica {
@@ -27,7 +27,7 @@ interface PartitionSizes {
 
 type Answer = BrokerAnswer<DescribeLogDirsResponse>;
 
-/** `topics` empty: all. */
+/** Prints the log sizes of these topics on each broker. An empty list means all topics. */
 export async function logDirs(
   context: CommandContext,
   topics: readonly string[],
@@ -53,7 +53,7 @@ export async function logDirs(
   return EXIT.failed;
 }
 
-/** Largest first. */
+/** Sums the replicas' sizes for each partition, and returns the largest partition first. */
 function partitionsOf(answers: readonly Answer[]): readonly PartitionSizes[] {
   const byName = new Map<string, { topic: string; partition: number; replicas: Replica[] }>();
   for (const { id, answer } of answers) {

@@ -112,7 +112,7 @@ export function logCommand(host: Host): Command {
 
 // ------------------------------------------------------------------------------------ accept-loss
 
-/** `logs`: names such as orders-0. If one of them is not offline, none is changed. */
+/** Runs `log accept-loss` for logs named like orders-0. If one of them is not offline, none is changed. */
 async function accept(
   context: CommandContext,
   directory: string,
@@ -158,7 +158,7 @@ function nextStartText({ brokenAt, records }: Pick<LogReport, 'brokenAt' | 'reco
 // ---------------------------------------------------------------------------------------- finding
 
 interface FoundLog {
-  /** A journal-backed log has a directory only as seen through `disk`. */
+  /** The log's directory. For a log that is only in the journal, it exists only in the view of `disk`. */
   readonly path: string;
   readonly disk: Disk;
   readonly lacksEntries: boolean;
@@ -181,7 +181,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     const entries = around.disk.list(path);
     const name = basename(path);
     const isNamedSo = name === QUORUM_DIRECTORY || isPartitionDirectory(name);
-    // `broker-1`, which `relevo start` creates, could also be the name of a partition.
+    // The name is not enough: `broker-1`, which `relevo start` creates, looks like a partition.
     if (isNamedSo && (segmentBases(around.disk, path).length > 0 || entries.some(isMetadata))) {
       found.push({ path, disk: around.disk, lacksEntries: around.damaged.has(path) });
       return;
@@ -219,7 +219,7 @@ function directoryMeant(disk: Disk, path: string): string {
   return join(root, new DirectoryNames(journalBacked, root).of(log));
 }
 
-/** `path` may be a log, with records that only the journal of its data directory has. */
+/** If `path` is a log, returns a view of the disk that adds the records in its data directory's journal. */
 function viewAround(disk: Disk, path: string): JournalView {
   const isLog = isPartitionDirectory(basename(path)) && disk.exists(dirname(path));
   return isLog ? withJournal(disk, dirname(path)) : { disk, damaged: new Set() };
@@ -251,7 +251,7 @@ async function verify(context: CommandContext, directory: string): Promise<ExitC
   return damages === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** Adds what a start would find in logs that look intact. `findings`: those that concern none of the logs. */
+/** Adds the problems that a broker's start would find. The returned `findings` concern no single log. */
 async function withStartFindings(
   checked: readonly LogReport[],
   roots: readonly string[],
@@ -474,7 +474,7 @@ function* batchesOf(disk: Disk, path: string, from: number): Generator<StoredBat
 
 type JsonRecord = Readonly<Record<string, unknown>>;
 
-/** `records`: undefined if they are not wanted. */
+/** Prints one batch for `log dump`, with its `records` if they were asked for. */
 function showBatch(
   { out }: CommandContext,
   log: string,
@@ -552,7 +552,7 @@ async function recordsOf(
   );
 }
 
-/** Overwrites their definitions, which have credentials. Decoded bytes are views of the entry. */
+/** Zeroes the mirror definitions in a metadata entry, which have credentials. They are views of its bytes. */
 function maskMirrors(entry: Uint8Array): void {
   for (const { record } of MetadataBatchCodec.decode(entry).records)
     if (record.case === 'mirrorEntry') record.value.definition.fill(0);

@@ -104,7 +104,7 @@ export function mirrorCommand(host: Host): Command {
   return mirror;
 }
 
-/** An empty variable in a script must not select all topics. */
+/** Parses --topics. An empty value is refused, so that an unset shell variable cannot select all topics. */
 function someTopics(text: string, before?: readonly string[]): readonly string[] {
   if (patternList(text).length === 0) throw usageError('--topics needs a name or a pattern');
   return patternList(text, before);
@@ -167,7 +167,7 @@ async function status(context: CommandContext, name: string, options: Options): 
     out.result(found, (shown) => view.statusText(shown, out.style));
     return view.problemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
   }
-  // A wrong name or a missing right also ends --watch.
+  // This first call lets a wrong name or a missing right end the command. `watch` ignores errors.
   await mirrors.status(name);
   await watch(context, out.terminal || out.json ? 1000 : LINE_EVERY_MS, async () => {
     const now = await mirrors.status(name, { signal: context.signal });

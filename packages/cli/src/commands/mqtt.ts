@@ -138,5 +138,5 @@ function clientText(client: MqttClientDetails, style: Style): string {
 const lastLeftText = ({ lastLeft }: MqttClient): string =>
   lastLeft ? `${ago(lastLeft.atMs)}: ${lastLeft.reason}` : '-';
 
-/** The clocks of the brokers may be ahead. */
+/** Formats how long ago a time was. It is at least 0, because a broker's clock may be ahead. */
 const ago = (atMs: number): string => `${durationText(Math.max(0, Date.now() - atMs))} ago`;

@@ -157,7 +157,7 @@ async function produce(
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
   if (!isStdin(options.file)) await checkFile(options.file, options, parse);
-  // The question for a password comes before the one for records.
+  // The password prompt must come before the prompt for records.
   await context.security();
   const input = await openInput(context, options.file);
   let halted = false;
@@ -177,7 +177,7 @@ async function produce(
     acks: options.acks,
     compression: options.compression,
     ...(options.linger !== undefined && { lingerMs: options.linger }),
-    // The topic's limit decides.
+    // The client's size limit is raised to the maximum, so that only the topic's limit applies.
     maxRecordBytes: BATCH_BYTES_MAX,
     receiptTokens: receipts !== undefined,
     onDelivery: (delivery) => {
@@ -292,7 +292,7 @@ const isBlank = (line: Uint8Array): boolean =>
 const expectedOf = ({ input, format, keySeparator }: ProduceOptions): Expected =>
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
-/** Finds a wrong line while nothing is written yet. Why a file cannot be read is reported when it is sent. */
+/** Parses a file before sending, so that a bad line stops it with nothing written. Read errors come later. */
 async function checkFile(
   file: string,
   options: ProduceOptions,
@@ -315,7 +315,7 @@ async function checkFile(
 const endsWithCr = (value: unknown): boolean =>
   value instanceof Uint8Array && value.at(-1) === 0x0d;
 
-/** Says once what is stored as it is given, but is probably not meant. */
+/** Returns a function that warns once of likely mistakes: a CR at a line's end, or a timestamp in seconds. */
 function inputWarner(
   out: Output,
   input: InputLines,
@@ -356,11 +356,11 @@ function separatorOf(text: string | undefined): Uint8Array | undefined {
 }
 
 interface Sink {
-  /** False: wait for `drained` before sending more. */
+  /** Sends one line. If it returns false, wait for `drained` before sending more. */
   readonly send: (line: Uint8Array) => boolean;
   readonly drained: () => Promise<void>;
   readonly receipts: ReceiptPrinter | undefined;
-  /** True: stop reading. */
+  /** Whether reading should stop, because the user has interrupted or a record has failed. */
   readonly isHalted: () => boolean;
 }
 
@@ -413,7 +413,7 @@ const unopened = (file: string, why: string, cause?: unknown): CommandError =>
     cause,
   });
 
-/** A file that could not be read to its end, with how far it was sent. */
+/** Returns the error for input that could not be read to its end. It says how much was sent. */
 function readFailure(
   file: string | undefined,
   cause: Error,
@@ -448,7 +448,7 @@ function report(
   const summary =
     `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
     `${count(rate)} records/s`;
-  // With --receipts, stdout has nothing else.
+  // With --receipts, the summary goes to stderr, so that stdout has only receipts.
   if (receipts === true) context.out.note(context.out.json ? JSON.stringify(result) : summary);
   else context.out.result(result, () => summary);
   if (context.signal.aborted && error !== undefined && 'code' in error && error.code === 'CLOSED') {
@@ -466,7 +466,7 @@ function report(
 
 /** Counts acknowledged and failed records. */
 class Tally {
-  /** Acknowledged. */
+  /** The number of acknowledged records. */
   records = 0;
   failures = 0;
   /** The first failure. */

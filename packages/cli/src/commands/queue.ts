@@ -173,7 +173,7 @@ async function showJob(
   ]
 ): Promise<ExitCode> {
   const { queues } = (await connect()).admin;
-  // The jobs of a mistyped queue would be "unknown" for ever.
+  // This fails early for a mistyped queue, whose jobs would be "unknown" forever.
   await queues.describe(group, { signal });
   const receipt = { topic, partition, offset };
   const status = await (wait

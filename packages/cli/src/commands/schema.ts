@@ -1,4 +1,4 @@
-/** `relevo schema`: the schema registry. What needs the formats is loaded only when it runs. */
+/** `relevo schema`: manages the schema registry. The schema parsers are loaded only when needed. */
 import type { SchemaQuery } from '@relevo/client';
 import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
@@ -192,7 +192,7 @@ async function show(
   });
 }
 
-/** A text with numbers that a double would change stays on one line. */
+/** Indents JSON. Text with numbers that would lose precision as doubles is returned unchanged. */
 function indented(json: string): string {
   const value: unknown = JSON.parse(json);
   return JSON.stringify(value) === exactJsonText(parseExactJson(json, Infinity))

@@ -99,7 +99,7 @@ async function reset(
   }
   if (execute) {
     const gone = ignoring('UNKNOWN_TOPIC_OR_PARTITION');
-    // Also those that seem to be gone: the user may only lack the right to see them.
+    // Topics that seem to be gone are deleted too: the user may only lack the right to see them.
     const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
     // An application refuses to start while its topology names a deleted topic. So in this order, it never runs on half of its state.
     for (const topic of all) await admin.deleteTopic(topic).catch(gone);

@@ -27,7 +27,7 @@ export async function deleteTopics(
       (shown) => `deleted topic ${topic}${backupsText(topic, shown.backups)}`,
     );
   }
-  // The topics are deleted, so an old or slow broker costs only the hint.
+  // The deletion is done, so if this listing fails, only the hint about undoing it is missing.
   const kept = await admin
     .listDeletedTopics({ timeoutMs: HINT_TIMEOUT_MS })
     .catch((error: unknown) => {
@@ -88,7 +88,7 @@ export async function purgeTopic(
   const { admin } = await context.connect();
   const unknown = await admin.purgeTopic(topic, { topicId: id }).catch((error: unknown) => {
     const isUnknown = error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
-    // The points may hold a topic that the brokers have purged already.
+    // Restore points may still hold a topic that the brokers have already purged.
     if (isUnknown && id === undefined) return error;
     throw error;
   });

@@ -211,7 +211,7 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     described.push(isKept ? { ...found, keptForGroups: await keptForGroups(admin, topic) } : found);
   }
   const { style } = context.out;
-  // An old broker or a missing controller costs only the sizes.
+  // If the broker is too old or no controller is active, only the archive sizes are left out.
   const status = await admin.backups
     .status({ timeoutMs: ARCHIVE_TIMEOUT_MS })
     .catch((error: unknown) => {
@@ -232,7 +232,7 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
   );
 }
 
-/** What retention would have deleted if a group had read it, as the leaders say. */
+/** Asks the leaders which records retention keeps only because a group has not read them. */
 async function keptForGroups(admin: Admin, topic: string): Promise<readonly KeptRecords[]> {
   const dirs = await admin.describeLogDirs({ topics: [topic] });
   return dirs
@@ -258,7 +258,7 @@ async function topicOffsets(context: CommandContext, topics: readonly string[]):
 
 async function offsetsOf(admin: Admin, topic: string): Promise<TopicOffsets> {
   const query = { topic, timeoutMs: OFFSETS_TIMEOUT_MS };
-  // In this order: retention may move the start in the meantime, but never beyond the end.
+  // The starts are read first, so that retention cannot move them past the ends that were read.
   const starts = await admin.listOffsets({ ...query, at: 'earliest' });
   const ends = await admin.listOffsets({ ...query, at: 'latest' });
   const partitions = ends.map(({ partition, offset: latest }) => {

@@ -11,7 +11,7 @@ import { count, plural } from '../units.ts';
 
 /** Receipts from stdin that are verified at a time. */
 const RECEIPTS_PER_CALL = 10_000;
-/** Longer than any token. The rest of an invalid line is not kept. */
+/** How much of an input line is kept. Every token is shorter, so only invalid lines are cut. */
 const KEPT_BYTES = 400;
 
 /** The command ends with the highest code of its receipts. */

@@ -11,11 +11,11 @@ export interface Suggestion {
 /** `files`: the shell completes file names. */
 export type Suggestions = readonly Suggestion[] | 'files';
 
-/** What only the outside knows. The lookups must not throw. */
+/** The sources of the names that tab completion suggests. They must not throw. */
 export interface Lookups {
   /** The program, with the module of the command `name` loaded. */
   readonly program: (name: string | undefined) => Promise<Command>;
-  /** `given`: the options so far, by their long names. */
+  /** These list names in the cluster. `given` has the options typed so far, by their long names. */
   readonly subjects: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly topics: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly groups: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
@@ -103,7 +103,7 @@ const subcommandsOf = (command: Command): readonly Suggestion[] =>
 const named = (values: readonly string[], description = ''): readonly Suggestion[] =>
   values.map((value) => ({ value, description }));
 
-/** Options with values that are free text, of which some are names. */
+/** Common values to suggest for options that accept free text. */
 const USUAL_VALUES: Readonly<Record<string, readonly string[]>> = {
   '--from': ['earliest', 'latest'],
   '--until': ['latest'],
@@ -138,7 +138,7 @@ async function operandsOf(
   if (argument.argChoices !== undefined) return named(argument.argChoices);
   switch (argument.name()) {
     case 'topic':
-      // A new topic has a new name.
+      // `topic create` needs a new name, so existing topics are not suggested.
       return command.name() === 'create' ? [] : named(await topics(given), 'topic');
     case 'group':
       return named(await groups(given), 'group');

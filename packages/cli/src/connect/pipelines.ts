@@ -15,10 +15,10 @@ export interface FileOptions {
   readonly host?: string;
 }
 
-/** Only the bundle of `relevo connect` has it. Help and completion must work without it. */
+/** Loads `@relevo/connect` lazily. Help and completion run from a bundle that does not include it. */
 export const library = (): Promise<typeof Connect> => import('@relevo/connect');
 
-/** For `catch`: the library's messages are complete, and may quote records. */
+/** Returns a `catch` handler that rethrows as a CommandError. It escapes the message, which may quote records. */
 export const failing =
   (exitCode: ExitCode = EXIT.failed) =>
   (error: unknown): never => {

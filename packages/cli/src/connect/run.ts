@@ -44,7 +44,7 @@ export async function run(
   }
 }
 
-/** Shows changes of state, and first copies. With --json, it prints each status. */
+/** Shows changes of task state, and the progress of initial snapshots. With --json, it prints each status. */
 function statusDisplay(out: Output): (pipeline: Pipeline, status: TaskStatus) => void {
   const states = new Map<string, string>();
   const copies = new Map<string, NonNullable<TaskStatus['progress']>>();

@@ -1,4 +1,4 @@
-/** `relevo connect status`. */
+/** `relevo connect status`: shows the state, position, lag and last error of pipelines. */
 import { printable } from '@relevo/base/printable';
 import { pipelineIds } from '@relevo/domain/pipeline-status';
 import type { PipelineStatus, TaskStatus } from '@relevo/domain/pipeline-status';

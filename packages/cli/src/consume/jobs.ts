@@ -5,7 +5,7 @@ import type { Job, Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import type { RecordWriter } from './record-writer.ts';
 
-/** Jobs that are printed but not accepted yet. */
+/** The most jobs that may be printed but not yet accepted. */
 const OPEN_JOBS_MAX = 500;
 
 export async function printJobs(

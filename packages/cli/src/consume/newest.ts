@@ -12,7 +12,7 @@ interface Kept {
   readonly rank: number;
   readonly partition: number;
   readonly offset: number;
-  /** Formatted, because a record is a view that keeps its whole batch in memory. */
+  /** The formatted record. The record itself would keep its whole batch in memory. */
   readonly text: Uint8Array;
 }
 

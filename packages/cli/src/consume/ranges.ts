@@ -9,7 +9,7 @@ const BOUNDS_SHOWN = 5;
 
 export interface Wanted {
   readonly topic: string;
-  /** Undefined: all. */
+  /** The partitions to read, or undefined for all. */
   readonly partitions: readonly number[] | undefined;
   readonly from: StartPosition;
   /** The first record that is not read any more. */
@@ -76,7 +76,7 @@ export function blockedText(ranges: readonly Range[]): string | undefined {
   );
 }
 
-/** The same error that a broker gives with --follow. */
+/** Builds the error for a --from offset past the end of the log, as a broker reports it with --follow. */
 async function beyondEnd(
   admin: Admin,
   query: Query,

@@ -62,7 +62,7 @@ import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from '
 /** At most this many under-replicated topics are asked for their settings. */
 const TOPICS_MAX = 200;
 
-/** Problems with addresses become facts, not rejections. Takes RUN_MS at most, unless the link is slow. */
+/** Collects the doctor's facts; a bad address does not make it fail. Only slow links take over RUN_MS. */
 export async function examine(
   given: readonly string[],
   security: ConnectionSecurity,
@@ -142,7 +142,7 @@ class Examination {
   }
 
   async #askArchive(channel: Channel): Promise<GivenFacts['archive']> {
-    // The controller may wait for a broker that hangs.
+    // The timeout is doubled, because the controller may wait for a broker that hangs.
     const { answer, error } = await this.#ask(
       channel,
       BackupsService.describeArchive,
@@ -190,7 +190,7 @@ class Examination {
     return new Map(read.map((facts) => [facts.address, facts]));
   }
 
-  /** Adds the damage that the node finds when its only copies are read. */
+  /** Reads the partitions that only this node has in sync, and adds any damage that the node then reports. */
   async #withDamage(facts: AddressFacts, topics: readonly TopicMetadata[]): Promise<AddressFacts> {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
@@ -205,7 +205,7 @@ class Examination {
     });
   }
 
-  /** Trying the others would fill the audit log, and `acl suggest` would grant them. */
+  /** Returns the topics that the user may read. Trying others would fill the audit log and `acl suggest`. */
   async #readable(
     channel: Channel,
     { aclMode }: NodeDescription,
@@ -295,7 +295,7 @@ class Examination {
     return { service: (mayBeNode(service) && failedHandshake(error)) || service, samples: [] };
   }
 
-  /** Reuses the connection, so that the round trips do not include connecting. */
+  /** Samples a node's clock and round-trip time. It reuses the channel, so that connecting is not measured. */
   async #samples(channel: Channel): Promise<Sample[]> {
     const samples: Sample[] = [];
     const limit = new Deadline(Math.min(this.#deadline.left(SAMPLING_MS), 2 * SAMPLING_MS));
@@ -375,7 +375,7 @@ class Examination {
     }
   }
 
-  /** `servername`: what the certificate must name, if `address` is one of its IP addresses. */
+  /** Runs `use` on a new channel. If `address` is an IP, `servername` is what the certificate must name. */
   async #over<Result>(
     address: string,
     use: (channel: Channel) => Promise<Result>,
@@ -401,7 +401,7 @@ function guardedService({ code, message: said }: RpcError): Service | undefined 
   return code?.includes('SASL') === true ? { kind: 'login', said } : undefined;
 }
 
-/** gRPC passes on only the text of the error. */
+/** Recognizes a failed TLS handshake by its message, because gRPC passes on only the text of the error. */
 function failedHandshake(error: RpcError | undefined): Service | undefined {
   const [, said, advice = ''] = /(TLS failed \(.*?\)): (.*)/.exec(error?.message ?? '') ?? [];
   return said === undefined ? undefined : { kind: 'handshake', said, advice };

@@ -34,7 +34,7 @@ export type Stranger =
   /** A gRPC server without Relevo's services. */
   | { readonly kind: 'grpc'; readonly said: string }
   | { readonly kind: 'http2' }
-  /** `ofRelevo`: it answers /readyz as a broker's listener.http does. */
+  /** An HTTP/1 server. `ofRelevo` is true if it answers /readyz as a broker's listener.http does. */
   | { readonly kind: 'http'; readonly said: string; readonly ofRelevo: boolean }
   | { readonly kind: 'tls'; readonly protocol: string }
   /** TLS was asked for, and failed. */
@@ -42,7 +42,7 @@ export type Stranger =
   /** A Relevo node that refuses the login, or cannot check it now. */
   | { readonly kind: 'login' | 'unchecked'; readonly said: string }
   | { readonly kind: 'kafka' }
-  /** It speaks first, or uses another protocol. */
+  /** A service with an unknown protocol. `said` is the first line that it sent. */
   | { readonly kind: 'other'; readonly said: string }
   /** Accepts connections and closes them at once. */
   | { readonly kind: 'closes' }
@@ -78,35 +78,35 @@ export interface Endpoint {
 }
 
 export interface AddressFacts {
-  /** host:port */
+  /** The address, as host:port. */
   readonly address: string;
   readonly host: string;
   readonly port: number;
   readonly resolution: Resolution;
-  /** One for each IP address of the name. */
+  /** The result of connecting to each IP address of the host. */
   readonly endpoints: readonly Endpoint[];
-  /** Undefined: no connection could be made. */
+  /** What answers at the address, or undefined if no connection could be made. */
   readonly service: Service | undefined;
-  /** Made one after another on one connection; empty unless the service is `relevo`. */
+  /** Clock and round-trip samples from one connection. Empty unless the service is `relevo`. */
   readonly samples: readonly Sample[];
-  /** From further connections. */
+  /** The nodes that answered on further connections. They can differ behind a load balancer. */
   readonly answerers: readonly Answerer[];
 }
 
 /** Answers of one of the given brokers. */
 export interface GivenFacts {
   readonly address: string;
-  /** As returned on the listener behind the address. */
+  /** The cluster metadata, as the listener at this address returns it. */
   readonly metadata: ClusterMetadata | undefined;
   /** Why there is no metadata although a Relevo node answers. */
   readonly refusal: string | undefined;
   readonly cluster: DescribeClusterResponse | undefined;
   readonly clusterRefusal: string | undefined;
-  /** Missing without an active controller. */
+  /** The running and suggested reassignments. Missing without an active controller. */
   readonly activity?: MoveActivity | undefined;
-  /** Missing without an active controller, and from older brokers. */
+  /** The deleted topics that can be restored. Missing without an active controller, and from older brokers. */
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
-  /** Missing in the same cases. `atMs`: the wall time of the answer. */
+  /** The object store's status at the wall time `atMs`. Missing without a controller, and from older brokers. */
   readonly archive?:
     | {
         readonly status?: DescribeArchiveResponse;
@@ -116,9 +116,9 @@ export interface GivenFacts {
     | undefined;
   readonly mirrors?: readonly MirrorStatus[] | undefined;
   readonly mirrorsFailure?: string | undefined;
-  /** Missing where no rules apply, and from older brokers. */
+  /** Whether each queue may write its dead letters. Missing if ACLs are off, and from older brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
-  /** It is missing without an active controller, and from a cluster without zones whose partitions can all be written. */
+  /** Input for the zone checks. Missing without a controller, or if there are no zones and all is writable. */
   readonly zones?: ZoneFacts | undefined;
 }
 
@@ -163,6 +163,6 @@ export function knownNodes(facts: Facts): readonly KnownNode[] {
 export const hasZones = ({ brokers }: DescribeClusterResponse): boolean =>
   new Set(brokers.map(({ rack }) => rack)).size > 1;
 
-/** From the first given broker that returned metadata. */
+/** Returns the cluster metadata of the first bootstrap broker that gave any. */
 export const firstMetadata = (facts: Facts): ClusterMetadata | undefined =>
   facts.given.find(({ metadata }) => metadata !== undefined)?.metadata;

@@ -53,7 +53,7 @@ function judgeEntry(given: GivenFacts, facts: AddressFacts, severity: Severity):
   return [resolved, judgeEndpoints(facts), judgeService(given, facts, severity)];
 }
 
-/** At least one IP address of the name accepts connections. */
+/** Warns of the IP addresses of a name that time out, given that at least one accepts connections. */
 function judgeEndpoints({ address, endpoints, port }: AddressFacts): Finding {
   const found = endpointsText(endpoints);
   const slow = endpoints.filter(({ connection }) => connection.kind === 'silent');
@@ -224,7 +224,7 @@ function reachTrouble(
   return { found: `${strangerText(service)}${fenced}`, change };
 }
 
-/** `other`: another address to use; `own`: what to set on the broker. */
+/** Advises on an unreachable broker. `other` suggests another address, and `own` a setting of the broker. */
 function unconnectedAdvice(
   address: AddressFacts,
   { id, fenced }: BrokerMetadata,

@@ -1,4 +1,4 @@
-/** Checks the object store and the restore points. Writes go on without them, so nothing here fails. */
+/** Checks the object store and the restore points. Writes work without them, so problems are only warnings. */
 import { scheduleText, sizesText } from '../backup/backup-view.ts';
 import { bytesText, plural } from '../units.ts';
 import type { Facts } from './facts.ts';

@@ -8,7 +8,7 @@ import { durationText, plural } from '../units.ts';
 
 /** The leader hears from each voter several times a second, so this is a long silence. */
 const VOTER_SILENT_MS = 2000;
-/** In entries of the controller log. Being a few heartbeats behind is normal. */
+/** A node gets a warning if it is more metadata log entries behind than this. A small lag is normal. */
 const BEHIND_WARN = 1000;
 /** At most this many partitions are listed in one finding. */
 const NAMED_MAX = 5;
@@ -260,7 +260,7 @@ function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[]
     );
 }
 
-/** Leaders and in-sync replicas only change through the controllers. */
+/** Warns that partition metadata is stale without a controller majority, which alone can update it. */
 function judgeAge(facts: Facts, metadata: ClusterMetadata, all: string): Finding[] {
   if (!hasNoMajority(facts)) return [];
   const gone = goneBrokers(facts, metadata);
@@ -272,7 +272,7 @@ function judgeAge(facts: Facts, metadata: ClusterMetadata, all: string): Finding
   return [trouble('warn', 'partitions', 'cluster', { found, change })];
 }
 
-/** Clients are sent to the leader in the metadata even if it is down. */
+/** Reports partitions whose leader is unreachable. Clients are sent to it even if it is down. */
 function judgeLeaders(
   facts: Facts,
   metadata: ClusterMetadata,

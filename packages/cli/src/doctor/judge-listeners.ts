@@ -7,7 +7,7 @@ import { isLoopback } from './troubles.ts';
 
 // --------------------------------------------------------------------------------------- listeners
 
-/** Nodes that report their listeners and secret; older versions do not. */
+/** Returns the nodes that report their listeners and how they authenticate peers. Older versions do not. */
 const reportingNodes = (facts: Facts): readonly KnownNode[] =>
   knownNodes(facts).filter(({ node }) => node.membership !== '');
 
@@ -23,7 +23,7 @@ export function judgeListeners(facts: Facts): Finding[] {
   return [well('listeners', 'cluster', 'every node has a listener for the other nodes')];
 }
 
-/** Other nodes connect to a listener that does not accept their calls. */
+/** Reports a node whose inter-broker listener does not accept calls from other nodes. */
 function missingListener(node: NodeDescription): Finding[] {
   const { nodeId, interBrokerListener: dialled, clusterListeners } = node;
   if (clusterListeners.includes(dialled)) return [];
@@ -96,7 +96,7 @@ export function judgeSecret(facts: Facts): Finding[] {
   return [well('secret', 'cluster', `the nodes authenticate each other with ${proof}`)];
 }
 
-/** Judged by the addresses that it advertises. */
+/** Whether the node advertises only loopback addresses on its listeners for other nodes. */
 const isOnLoopback = ({ advertised, clusterListeners }: NodeDescription): boolean =>
   advertised
     .filter(({ listener }) => clusterListeners.includes(listener))

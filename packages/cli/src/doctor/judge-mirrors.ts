@@ -1,4 +1,4 @@
-/** Checks the mirrors. Clients can use the cluster without them, so nothing here fails. */
+/** Checks the mirrors. Clients can use the cluster without them, so problems are only warnings. */
 import { printable } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import { plural } from '../units.ts';

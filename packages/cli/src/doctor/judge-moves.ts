@@ -1,4 +1,4 @@
-/** Checks moves of replicas. Clients can work in any case, so nothing here fails. */
+/** Checks replica reassignments. They do not stop clients, so problems are only warnings. */
 import { activityLines } from '../moves/activity.ts';
 import { stallLines } from '../moves/moves-view.ts';
 import type { Facts } from './facts.ts';

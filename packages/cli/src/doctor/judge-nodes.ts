@@ -6,12 +6,12 @@ import { trouble, well, type Finding } from './findings.ts';
 import { plural } from '../units.ts';
 
 /**
- * Timestamps come from producers, or from the broker with LogAppendTime. Retention and lookups by time
- * depend on them. NTP keeps clocks well within half a second.
+ * The clock skew that causes a warning; NTP stays well below it. Retention and lookups by time
+ * depend on timestamps from both producers and, with LogAppendTime, brokers.
  */
 const SKEW_WARN_MS = 500;
 const SKEW_FAIL_MS = 10_000;
-/** acks=all takes at least two round trips, a failover several. */
+/** A longer round trip causes a warning, because acks=all takes at least two, and a failover several. */
 const ROUND_TRIP_WARN_MS = 100;
 
 // ----------------------------------------------------------------------------------------- serving
@@ -51,7 +51,7 @@ function judgeDegraded({ given }: Facts): Finding[] {
     );
 }
 
-/** `unready`: undefined if the broker does not answer. */
+/** Reports a broker that is fenced or not ready. `unready` is undefined if the broker does not answer. */
 function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined): Finding[] {
   const subject = `broker ${id}`;
   if (fenced) {
@@ -124,7 +124,7 @@ export function judgeClocks(facts: Facts): Finding[] {
   return skews.map(({ id, skew }) => judgeClock(id, skew, ours));
 }
 
-/** `ours`: the brokers agree, so this machine's clock is wrong. */
+/** Reports a broker's clock skew. `ours` means that the brokers agree, so this machine's clock is wrong. */
 function judgeClock(id: number, { offsetMs, uncertaintyMs }: Skew, ours: boolean): Finding {
   const subject = `broker ${id}`;
   const size = Math.abs(offsetMs);

@@ -28,7 +28,7 @@ interface Partition extends PartitionMetadata, RackRule {
   readonly minReplicas: number;
 }
 
-/** A node whose zone is unknown has the empty one. */
+/** Returns the zone of a node, or an empty string if it is unknown. */
 type ZoneOf = (node: number) => string;
 
 export function judgeZones(facts: Facts): Finding[] {
@@ -76,7 +76,7 @@ export function judgeZones(facts: Facts): Finding[] {
   return [...shortages, ...verdicts];
 }
 
-/** A new topic needs a live broker for each replica, and coordinators create theirs at their first use. */
+/** Describes a zone whose loss is survivable. New topics, also internal ones, need a live broker per replica. */
 function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): string {
   const isEnough =
     brokersLeft >= USUAL_REPLICAS && partitions.every(({ isr }) => isr.length <= brokersLeft);

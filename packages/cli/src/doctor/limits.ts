@@ -6,18 +6,18 @@ import { performance } from 'node:perf_hooks';
 
 export const RESOLVE_MS = 2000;
 export const CONNECT_MS = 1500;
-/** One call. */
+/** The timeout of one gRPC call. */
 export const CALL_MS = 2000;
-/** To find out what listens on a port that is not Relevo's. */
+/** The time limit for finding out what listens on a port that is not Relevo's. */
 export const RECOGNISE_MS = 3000;
-/** For all samples of one broker. */
+/** The time limit for all clock and round-trip samples of one broker. */
 export const SAMPLING_MS = 2000;
-/** For reading the records that only one broker has. */
+/** The time limit for reading the records that only one broker has. */
 export const READING_MS = 1000;
-/** For the first answer from a port that speaks TLS or HTTP/2. */
+/** The time limit for the first answer from a port that speaks TLS or HTTP/2. */
 export const FIRST_CALL_MS = 11_000;
 export const RUN_MS = 12_000;
-/** A run takes at most as long as this many new connections, one after the other. */
+/** On a slow link, the deadline of a run is extended by the time that this many new connections take. */
 const CONNECTIONS_IN_A_ROW = 8;
 
 /** Samples of each broker's clock and round trip. */
@@ -34,7 +34,7 @@ export class Deadline {
     this.#endMs = performance.now() + limitMs;
   }
 
-  /** A new connection took this long until its first answer. Each step may need that time too. */
+  /** Notes how long a new connection took to answer. If it was slow, each later step gets that much extra. */
   connectedIn(tookMs: number): void {
     if (tookMs > CALL_MS / 2) this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
   }

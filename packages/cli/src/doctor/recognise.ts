@@ -27,7 +27,7 @@ const SAID_LENGTH_MAX = 80;
 
 const TLS_ALERT = 21;
 
-/** `grpcSaid`: the error of a gRPC call, if the server itself sent it. */
+/** Identifies the service at a port. `grpcSaid` is the error of a gRPC call, if the server itself sent it. */
 export async function recognise(
   endpoint: Endpoint,
   grpcSaid: string | undefined,

@@ -17,12 +17,12 @@ import { table } from '../output.ts';
 import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';
 
-/** Enough to tell the members of a group apart. */
+/** How many characters of a member's UUID are shown. That is enough to tell the members of a group apart. */
 const ID_LENGTH = 8;
 const KEY_LENGTH_MAX = 64;
-/** Partitions with deleted records; `--json` has all offsets. */
+/** The most partitions that are listed as having lost unread records. `--json` has all offsets. */
 const GAPS_SHOWN = 10;
-/** Rebalances in `--why`; `--json` has all that the coordinator remembers. */
+/** The most rebalances that `--why` lists. `--json` has all that the coordinator remembers. */
 const REBALANCES_SHOWN = 10;
 
 export function groupText(group: DescribedGroup, nowMs: number, style: Style): string {
@@ -65,11 +65,11 @@ function membersTable({ members }: DescribedGroup, nowMs: number, style: Style):
   );
 }
 
-/** A static member has a name. The ids of others are long and random: their start is enough, in commands too. */
+/** Returns a member's instance id, or else the start of its long random id. Commands accept both. */
 export const nameOf = ({ memberId, instanceId }: DescribedMember): string =>
   instanceId ?? shortId(memberId);
 
-/** Most begin with the name of the client, and end with a random UUID, in one of two notations. */
+/** Shortens the UUID, in hex or base64, that most member ids have after the name of the client. */
 function shortId(memberId: string): string {
   const [, name = '', uuid] =
     /^(.*?)([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[\w-]{22})$/.exec(memberId) ?? [];
@@ -246,7 +246,7 @@ function clockText(ms: number, nowMs: number): string {
   return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())} ${time}`;
 }
 
-/** How far a group is behind, for a line of its own. */
+/** How far a group is behind: one row of `group lag`. */
 export interface GroupLag {
   readonly group: string;
   readonly state: string;
@@ -255,16 +255,16 @@ export interface GroupLag {
   readonly lag: number;
   /** Set if `lag` is not exact: the upper bound, with the partitions that have no commit. */
   readonly maxLag: number | undefined;
-  /** Age of the oldest of them, ms. */
+  /** The age of the oldest unread record, in ms. */
   readonly lagMs: number;
   readonly stalledPartitions: number;
   /** Partitions whose lag is not known. */
   readonly unknownPartitions: number;
-  /** Those among them that have records but no commit, and those whose leader did not answer. */
+  /** A lag is unknown if the partition has records but no commit, or if its leader did not answer. */
   readonly uncommittedPartitions: number;
   readonly unavailablePartitions: number;
   readonly blockedPartitions: number;
-  /** The names of the open transactions that it waits for. */
+  /** The names of the open transactions that the group waits for. */
   readonly blockedBy: readonly string[];
 }
 

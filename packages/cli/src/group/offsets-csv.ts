@@ -18,7 +18,7 @@ import type { ExactOffset } from '@relevo/client';
 import { CommandError } from '../exit-codes.ts';
 
 export interface GroupOffset extends ExactOffset {
-  /** Undefined: the file does not say it. */
+  /** The group, or undefined if the file does not name one. */
   readonly group: string | undefined;
 }
 
@@ -35,13 +35,13 @@ export function csvLine(fields: readonly (string | number)[]): string {
 }
 
 interface Row {
-  /** Without the empty ones at the end. */
+  /** The cells of the row, without empty ones at its end. */
   readonly cells: readonly string[];
   readonly line: number;
   readonly text: string;
 }
 
-/** Throws a CommandError that names the line. */
+/** Parses a CSV file of offsets. Throws a CommandError that names an invalid line. */
 export function parseOffsets(text: string): readonly GroupOffset[] {
   const rows = rowsOf(text);
   const headerAt = rows.findIndex(({ cells }) => cells.length >= 3);
@@ -117,7 +117,7 @@ function columnsOf(row: Row | undefined): readonly number[] | undefined {
   return group < 0 ? others : [group, ...others];
 }
 
-/** Undefined: the row is a comment. */
+/** Parses the offset in one CSV row. Returns undefined if the row is a comment. */
 function offsetIn(row: Row, fields: readonly string[]): GroupOffset | undefined {
   const [last = '', before = '', topic = '', group] = fields.toReversed();
   const [partition, offset] = [before, last].map((text) => wholeNumber(row, text));
@@ -133,7 +133,7 @@ function offsetIn(row: Row, fields: readonly string[]): GroupOffset | undefined 
   }
   const isEscaped =
     row.text.endsWith('"') && group?.startsWith("'") === true && FORMULA.test(group);
-  // No topic has an apostrophe in its name.
+  // A topic's leading apostrophe is always an escape, because topic names cannot contain one.
   return {
     group: isEscaped ? group.slice(1) : group,
     topic: topic.replace(/^'-/, '-'),

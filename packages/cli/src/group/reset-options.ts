@@ -10,7 +10,7 @@ export interface Target {
   readonly byDuration?: string;
 }
 
-/** Exactly one of the options must be given. */
+/** Returns where to reset offsets to. Exactly one of --to, --shift-by and --by-duration must be given. */
 export function resetPosition({ to, shiftBy, byDuration }: Target, nowMs: number): ResetPosition {
   const given = [to, shiftBy, byDuration].filter((option) => option !== undefined);
   if (given.length !== 1) {
@@ -25,7 +25,7 @@ export function resetPosition({ to, shiftBy, byDuration }: Target, nowMs: number
   return parsePosition(to ?? '', nowMs, '--to');
 }
 
-/** `orders` or `orders:0,3`. */
+/** Parses a value of --topic, such as `orders` or `orders:0,3`. */
 export function topicPartitions(text: string): TopicPartitions {
   const [, topic = '', numbers] = /^([^:]+)(?::(\d{1,9}(?:,\d{1,9})*))?$/.exec(text) ?? [];
   if (topic === '') throw usageError(`--topic ${text}: use TOPIC or TOPIC:PARTITION,…`);

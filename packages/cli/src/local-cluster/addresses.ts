@@ -5,7 +5,7 @@ import { CLIENT_PROTOCOLS, MQTT } from '@relevo/node/config/client-protocols';
 import { CommandError } from '../exit-codes.ts';
 import type { LocalBroker, LocalCluster } from './layout.ts';
 
-/** Enough on the same machine, where an answer takes a few milliseconds. */
+/** The timeout for asking a local broker for its cluster id. An answer takes a few milliseconds. */
 const ASK_TIMEOUT_MS = 500;
 
 interface Taken {

@@ -26,7 +26,7 @@ const KEYS = [
 
 export type StoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
 
-/** It is beside the data, so that it outlasts `--fresh`. */
+/** The default archive directory is beside the data directory, so that `--fresh` does not delete it. */
 const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-archive`;
 
 /**
@@ -111,7 +111,7 @@ function configWith(
   });
 }
 
-/** Adds the settings to the files that have no store. */
+/** Adds the `archive.*` settings to each broker's configuration file that has no store yet. */
 export function writeStore(cluster: PlannedCluster, settings: StoreSettings): void {
   for (const { configFile } of cluster.brokers) {
     if (configIn(configFile)?.['archive.store'] !== '') continue;
@@ -119,7 +119,7 @@ export function writeStore(cluster: PlannedCluster, settings: StoreSettings): vo
     for (const key of KEYS.filter((name) => settings[name] !== '')) {
       if (key === 'archive.s3.addressing.style' && settings[key] === 'auto') continue;
       if (key === 'archive.azure.credentials' && settings[key] === 'environment') continue;
-      // The default store moves with the project's folder.
+      // The default store gets a relative path, so that the project's folder can be moved.
       const value =
         settings[key] === defaultStore(cluster) ? `../${basename(settings[key])}` : settings[key];
       const others = text.split('\n').filter((line) => !line.startsWith(`${key}:`));

@@ -67,15 +67,15 @@ export interface LocalCluster {
   readonly directory: string;
   readonly clusterId: string;
   readonly port: number;
-  /** Undefined: it was created without --secure. */
+  /** The cluster's certificates and admin password, or undefined if it was created without --secure. */
   readonly secure: SecureFiles | undefined;
-  /** Without those that were decommissioned. */
+  /** The brokers, except those that were decommissioned. */
   readonly brokers: readonly LocalBroker[];
 }
 
 export interface LayoutOptions extends MqttOptions {
   readonly directory: string;
-  /** Undefined: as in the directory, else the default. More than it has: brokers are added. */
+  /** The number of brokers. Default: as many as exist, or `BROKERS_DEFAULT`. A higher number adds brokers. */
   readonly brokers?: number | undefined;
   readonly port?: number | undefined;
   /** A new cluster spreads its brokers over this many zones. */
@@ -88,10 +88,10 @@ export interface LayoutOptions extends MqttOptions {
 
 interface Description {
   readonly clusterId: string;
-  /** The highest id. */
+  /** The highest broker id so far, including decommissioned brokers. */
   readonly brokers: number;
   readonly port: number;
-  /** How many brokers it was created with; missing if it has never grown. */
+  /** How many brokers the cluster was created with. Missing if it has never grown. */
   readonly founders?: number;
   readonly zones?: number | undefined;
   readonly secure?: boolean;
@@ -103,10 +103,10 @@ export interface PlannedCluster extends LocalCluster {
   readonly isNew: boolean;
   /** Those of `brokers` that join an existing cluster. */
   readonly added: readonly LocalBroker[];
-  /** How many brokers it was created with. */
+  /** How many brokers the cluster was created with. */
   readonly founders: number;
   readonly zones: number | undefined;
-  /** The process of the `relevo start` that already runs it, and will start the added brokers. */
+  /** The pid of a `relevo start` that already runs the cluster, and will start the added brokers. */
   readonly runBy: number | undefined;
 }
 
@@ -136,7 +136,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
 
 const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
 
-/** The id of a decommissioned broker is not used again. */
+/** Returns the ids for added brokers. The id of a decommissioned broker is not used again. */
 function idsToAdd(
   directory: string,
   present: readonly number[],
@@ -179,7 +179,7 @@ export function brokersAfter({ directory, port }: LocalCluster, lastId: number):
   try {
     ids = idsUpTo(readDescription(descriptionFile(directory)).brokers).slice(lastId);
   } catch {
-    // No reason to stop running brokers. The next start reports it.
+    // An unreadable cluster.json must not stop running brokers. The next start reports it.
     return [];
   }
   return ids
@@ -216,7 +216,7 @@ export function isRetired(configFile: string): boolean {
   return config !== undefined && existsSync(retirementFile(config));
 }
 
-/** Undefined: it is invalid, which the start reports. */
+/** Reads a broker's configuration. Returns undefined if it is invalid, which the start reports. */
 export function configIn(
   configFile: string,
   environment: Environment = {},
@@ -269,7 +269,7 @@ function isWithin(directory: string, path: string): boolean {
   return steps !== '' && !steps.startsWith('..') && !isAbsolute(steps);
 }
 
-/** Also works for a path that does not exist yet. */
+/** Resolves symbolic links, also in a path that does not exist yet. */
 const realPath = (path: string): string =>
   existsSync(path) ? realpathSync(path) : join(realPath(dirname(path)), basename(path));
 
@@ -301,15 +301,15 @@ export function writeLayout(
     keepLogShort(broker.logFile);
   }
   amend?.();
-  // After their files: a running `relevo start` starts the brokers as soon as it sees this.
+  // This is written last: a running `relevo start` starts the brokers as soon as it sees it.
   const last = added.at(-1);
   if (last !== undefined) writeDescription(directory, { ...lasting, brokers: last.id, founders });
   if (runBy === undefined) writeFileSync(pidFile(directory), `${process.pid}\n`);
 }
 
 /**
- * Whether a new file turns the HTTP API on. It must not if a variable may move the port to a network, as in the image,
- * or if the other brokers have it off.
+ * Whether a new broker's configuration enables the HTTP API. It must not if a variable may expose
+ * the port, as in the container image, or if the other brokers have it off.
  */
 function getsApi({ isNew, brokers }: PlannedCluster, environment: Environment): boolean {
   if ((environment['RELEVO_LISTENER_HTTP'] ?? environment['RELEVO_LISTENER_ANY']) !== undefined)
@@ -435,7 +435,7 @@ function keepLogShort(path: string): void {
   if (existsSync(path) && statSync(path).size > LOG_BYTES_KEPT) renameSync(path, `${path}.1`);
 }
 
-/** Paths are relative to the file, so that it works from any directory and can be moved. */
+/** Returns a broker's configuration file. Its paths are relative to the file, so that it can be moved. */
 function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolean): string {
   // The defaults of topics stay the same on all brokers when the cluster grows.
   const size = cluster.founders;
@@ -447,7 +447,7 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'cluster.id': cluster.clusterId,
     'node.id': broker.id,
     'process.roles': 'broker,controller',
-    // The first voters may have been decommissioned.
+    // An added broker finds the quorum through others, as the first voters may be decommissioned.
     ...(broker.id <= size
       ? { 'controller.quorum.voters': voters.join(',') }
       : { 'controller.quorum.bootstrap.servers': others.join(',') }),
@@ -464,7 +464,7 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'default.replication.factor': Math.min(size, 3),
     'min.insync.replicas': size >= 3 ? 2 : 1,
     ...(cluster.zones !== undefined && localZoneSettings(broker.id, cluster.zones)),
-    // Kafka clients that try something alone need not wait for others.
+    // On a local cluster, a lone Kafka consumer should not wait for more members to join.
     'group.initial.rebalance.delay.ms': 0,
   };
   const lines = Object.entries(settings).map(([key, value]) => `${key}: ${JSON.stringify(value)}`);

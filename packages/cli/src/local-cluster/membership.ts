@@ -11,7 +11,7 @@ import { answersReady, endText, type BrokerProcess } from './processes.ts';
 
 const POLL_MS = 50;
 
-/** For commands that are shown to the user: empty if they find the cluster without an option. */
+/** Returns the --bootstrap option for printed commands. It is empty if the default address works. */
 export const bootstrapOption = ([first]: readonly LocalBroker[]): string =>
   first === undefined || first.grpc.endsWith(`:${PORT_DEFAULT}`)
     ? ''

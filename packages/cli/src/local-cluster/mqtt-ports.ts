@@ -10,7 +10,7 @@ export const MQTT_PORT_DEFAULT = 1883;
 
 export interface MqttOptions {
   readonly mqtt?: boolean | undefined;
-  /** That of broker 1. It replaces the ports that the brokers have. */
+  /** The MQTT port of broker 1; the others get the next ones. It replaces the ports that they have. */
   readonly mqttPort?: number | undefined;
 }
 
@@ -21,7 +21,7 @@ interface Addresses {
   readonly protocols: ReadonlyMap<ClientProtocol, string>;
 }
 
-/** Brokers after `lastId` are new: they also get a listener if another broker has one. */
+/** Gives brokers their MQTT listeners. New ones, after `lastId`, also get one if another broker has one. */
 export function withMqtt<Broker extends Addresses>(
   brokers: readonly Broker[],
   lastId: number,
@@ -51,7 +51,7 @@ export function withMqtt<Broker extends Addresses>(
   });
 }
 
-/** Keeps the rest of the file, also the listener's name and further listeners. */
+/** Sets the first MQTT address in a broker's file. The listener's name and all other content are kept. */
 export function writeMqttListener(configFile: string, address: string): void {
   const text = savedText(readFileSync(configFile));
   const first = /^(listener\.mqtt:[\s"'[-]*(?:[\w-]+:\/\/)?)(?:none|[^\s,]+:\d+)/m;

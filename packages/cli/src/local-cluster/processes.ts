@@ -59,7 +59,7 @@ export class BrokerProcess {
     return this.#end === undefined;
   }
 
-  /** Whether it has ended because it was decommissioned. */
+  /** Whether the process has ended because its broker was decommissioned. */
   get hasLeft(): boolean {
     return this.#end?.code === EXIT.ok && isRetired(this.broker.configFile);
   }

@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, linkSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 
-/** 256 bits. */
 const SECRET_BYTES = 32;
 
 /** Creates the file atomically and readable only by its owner. False: it already existed and is unchanged. */

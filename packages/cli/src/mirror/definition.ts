@@ -33,7 +33,7 @@ const commaList = (text: string, before: readonly string[] = []): readonly strin
     .map((item) => item.trim())
     .filter(Boolean);
 
-/** As a regular expression, `shop*` matches "shopp" but not "shop.orders", and the mistake would go unnoticed. */
+/** Parses patterns, and refuses globs: as a regular expression, `shop*` would silently miss "shop.orders". */
 export function patternList(text: string, before?: readonly string[]): readonly string[] {
   const glob = commaList(text).find((one) => /^[\w.*-]*[\w-]\*[\w.*-]*$/.test(one));
   if (glob === undefined) return commaList(text, before);
@@ -75,7 +75,7 @@ export const withDefinitionOptions = (command: Command): Command =>
       quantityBetween(0, 3_600_000, 'ms'),
     );
 
-/** Returns only the parts that the options name. `stored` fills them up, but brokers never hand out its credentials. */
+/** Returns the parts of a mirror that the options change, completed from `stored`, which has no credentials. */
 export async function definitionFrom(
   { env }: Host,
   given: DefinitionOptions,
@@ -121,7 +121,7 @@ export async function definitionFrom(
   return { parts: { source, registry: isRemoved ? {} : registry, options }, warnings };
 }
 
-/** Points the commands among a plan's warnings at the cluster of the running command. */
+/** Adds this command's connection options to the commands that a plan's warnings suggest. */
 export const withConnection = (
   warnings: readonly string[],
   options: CommandContext['connectionOptions'],

@@ -1,4 +1,4 @@
-/** What moves, or should, for `cluster status` and `doctor`. */
+/** The running and suggested replica reassignments, for `cluster status` and `doctor`. */
 import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { ListedMoves, MovePlan } from '@relevo/client';
@@ -8,14 +8,14 @@ export interface MoveActivity {
   readonly listed?: ListedMoves;
   /** What the balancer would move in mode `suggest`, while nothing moves. */
   readonly suggestion?: MovePlan;
-  /** Why one of the two is missing. */
+  /** Why `listed` or `suggestion` could not be fetched. */
   readonly failure?: string;
 }
 
 const isIdle = ({ moves, waiting, decommissions, rebalancing }: ListedMoves): boolean =>
   moves.length + waiting + decommissions.length === 0 && !rebalancing;
 
-/** Never rejects. The result is empty for a cluster that is too old to move replicas. */
+/** Fetches running and suggested moves, and never rejects. The result is empty if the cluster is too old. */
 export async function askActivity(ask: {
   readonly list: () => Promise<ListedMoves>;
   readonly plan: () => Promise<MovePlan>;
@@ -34,7 +34,7 @@ export async function askActivity(ask: {
   }
 }
 
-/** For errors of the SDK and of direct calls. */
+/** Whether an error of the SDK or of a direct gRPC call says that the cluster is too old for the request. */
 const isTooOld = (error: unknown): boolean =>
   (error instanceof RpcError && error.status === 'UNIMPLEMENTED') ||
   codeOf(error) === 'UNSUPPORTED_VERSION';
@@ -42,7 +42,7 @@ const isTooOld = (error: unknown): boolean =>
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
 
-/** Empty for a balanced cluster. */
+/** Describes the running or suggested moves. A balanced cluster gets no lines. */
 export function activityLines({ listed, suggestion, failure }: MoveActivity): string[] {
   if (failure !== undefined) return [failure];
   if (suggestion !== undefined && suggestion.moves.length > 0) {

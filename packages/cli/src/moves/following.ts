@@ -35,7 +35,7 @@ export const timeoutOption = (): Option =>
     quantityBetween(1, DAY_MS, 'ms'),
   );
 
-/** For the SDK. */
+/** Converts --throttle to the SDK's option. */
 export const throttleOf = ({ throttle = 0 }: MoveOptions): { bytesPerSecond: number } => ({
   bytesPerSecond: throttle,
 });
@@ -67,7 +67,7 @@ export async function withProgress(
   let most = 0;
   let wasStalled = false;
   const onProgress = (listed: ListedMoves): void => {
-    // Finished moves leave the list. Those of empty partitions count too.
+    // Finished moves leave the list, so progress is measured by the bytes and moves left.
     const left = bytesLeft(listed) + listed.moves.length + listed.waiting;
     most = Math.max(most, left);
     const line = `${progressBar(most === 0 ? 0 : 1 - left / most)}  ${movesSummary(listed)}`;
@@ -93,7 +93,7 @@ export async function withProgress(
   return performance.now() - startedMs;
 }
 
-/** A bar on a terminal, and otherwise a line now and then. With --json, stderr has only the error. */
+/** Returns a progress reporter: a bar on a terminal, else an occasional line, and nothing with --json. */
 export function progressOn(out: Output): (part: number, text: string, problem?: string) => void {
   let lineMs = performance.now();
   return (part, text, problem) => {

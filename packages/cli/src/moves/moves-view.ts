@@ -8,7 +8,7 @@ import { bytesText, count, durationText, plural } from '../units.ts';
 const ROWS_MAX = 20;
 const BAR_WIDTH = 16;
 
-/** The moves, then what the plan leaves as it is. */
+/** Formats a reassignment plan: its moves, its notes and a summary. */
 export function planText(plan: MovePlan, style: Style): string {
   const rows = plan.moves
     .slice(0, ROWS_MAX)
@@ -33,7 +33,7 @@ export function movesText(listed: ListedMoves, style: Style): string {
     .slice(0, ROWS_MAX)
     .map((move) => [
       ...describe(move),
-      // Without bytes, nobody has reported yet, or there are no records.
+      // The total is 0 if no broker has reported yet, or the partition is empty.
       progressBar(move.totalBytes === 0 ? 0 : move.copiedBytes / move.totalBytes),
       move.totalBytes === 0
         ? undefined
@@ -120,6 +120,6 @@ const moreLine = (rows: number): string[] =>
 const timeLeft = ({ remainingMs }: RunningMove): string | undefined =>
   remainingMs < 0 ? undefined : secondsText(remainingMs);
 
-/** Estimates have no fractions of a second. */
+/** Formats an estimated duration, rounded up to whole seconds. */
 export const secondsText = (ms: number): string =>
   durationText(Math.max(1, Math.ceil(ms / 1000)) * 1000).replace('.0 s', ' s');

@@ -5,14 +5,14 @@ import type { Admin, DescribedQueue } from '@relevo/client';
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
 
-/** Counting downloads the letters. */
+/** Counting stops at this many dead letters, because it has to download them. */
 const COUNT_MAX = 1_000;
 const COUNT_MS = 5_000;
 
 export interface DeadLetterCount {
   readonly count: number;
   readonly isComplete: boolean;
-  /** Says why they could not be counted. */
+  /** Why the dead letters could not be counted. */
   readonly reason?: string;
 }
 

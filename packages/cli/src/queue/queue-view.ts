@@ -15,7 +15,7 @@ export interface QueueLag {
   readonly group: string;
   readonly isPaused: boolean;
   readonly workers: number;
-  /** Null: a leader did not answer. */
+  /** The number of unfinished jobs, or null if a partition's leader did not answer. */
   readonly lag: number | null;
   readonly held: number;
   readonly delayed: number;

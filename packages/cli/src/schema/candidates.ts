@@ -33,14 +33,14 @@ export interface Candidate {
     readonly name: string;
     readonly to: Candidate | RegisteredSchema;
   }[];
-  /** Where its records are, as far as that is known. It is absent if other schemas only refer to this one. */
+  /** The topics that are known to use the schema. It is absent if other schemas only refer to this one. */
   uses?: readonly Use[];
 }
 
 export interface Use {
   readonly topic: string;
   readonly part: RecordPart;
-  /** Only a module tells these four. */
+  /** This field and the next three are known only for topics that a module defines. */
   readonly keyForm?: unknown;
   readonly schemaIdIn?: unknown;
   readonly hasMaps?: boolean | undefined;
@@ -53,7 +53,7 @@ export function useOf(subject: string): Use | undefined {
   return topic === undefined ? undefined : { topic, part: part === 'key' ? part : 'value' };
 }
 
-/** Each one comes after those that it refers to. */
+/** Loads the schemas in the files. Each comes after the schemas that it refers to. */
 export async function candidatesIn(
   files: readonly string[],
   options: FileOptions,
@@ -112,7 +112,8 @@ async function fromFile(
   const { name: stem, ext } = parse(file);
   const { type = TYPES[ext.toLowerCase()] } = options;
   if (type === undefined) throw usageError(`name the format of ${file} with --type`);
-  // A guess from any other name would be a new subject, in which every schema passes.
+  // Only a file named like orders-value implies a subject. Any other name would make a new subject,
+  // in which every schema passes.
   const { subject: named = options.topic ? `${options.topic}-value` : useOf(stem) && stem } =
     options;
   if (named === undefined)
@@ -146,7 +147,7 @@ interface TopicPart {
   readonly schema: TypedSchema<unknown>;
 }
 
-/** Topics may also be members of an exported object or array. */
+/** Runs a module and returns its typed topics, also those inside an exported object or array. */
 async function fromModule(file: string): Promise<(TopicPart & Use)[]> {
   const { createJiti } = await import('jiti');
   const exported = await createJiti(import.meta.url, { fsCache: false })
@@ -170,7 +171,7 @@ const isObject = (value: unknown): value is Record<string, unknown> =>
 
 const membersOf = (value: unknown): unknown[] => (isObject(value) ? Object.values(value) : []);
 
-/** The module has its own copy of the SDK, so only the shape tells. */
+/** Checks the shape and not the class, because the user's module has its own copy of the SDK. */
 const isTopicPart = (value: unknown): value is TopicPart =>
   isObject(value) && isObject(value['schema']) && 'schemaType' in value['schema'];
 

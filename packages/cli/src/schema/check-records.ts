@@ -82,8 +82,8 @@ export async function checkRecords(
 type JsonCheck = (payload: Payload, writer: SchemaSource | undefined) => Finding | undefined;
 
 /**
- * A module's definition drops the fields that it does not know, and can have rules that its JSON Schema lacks.
- * So it reads the records itself, and throws as it would in the application.
+ * Returns the check for JSON records. A module's schema reads them itself, as in the application,
+ * because it drops unknown fields and can have rules that its JSON Schema lacks.
  */
 function jsonCheckOf(schema: Schema, { reader }: Use): JsonCheck {
   if (reader === undefined) return (payload) => schema.check(payload);
@@ -118,6 +118,6 @@ function findingIn(
   }
 }
 
-/** A module has its own copy of the SDK, so only the shape tells. */
+/** Checks the shape and not the class, because the user's module has its own copy of the SDK. */
 const isPayloadError = (thrown: unknown): thrown is PayloadError =>
   thrown instanceof Error && 'finding' in thrown;

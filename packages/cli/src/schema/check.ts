@@ -148,7 +148,7 @@ async function verdictOn(
   return { subject, status, compatibility, errors: [...incompatibilities], warnings };
 }
 
-/** A broker cannot compare a schema whose references are not registered yet. */
+/** Checks compatibility locally, because a broker cannot while the schema's references are unregistered. */
 async function compareHere(
   schemas: SchemasAdmin,
   schema: Schema,

@@ -13,7 +13,7 @@ import type { SchemaSource, SchemaType } from '@relevo/schema/schema';
 const NUMBER_MAX = 2 ** 31 - 1;
 
 export interface ImportPlan {
-  /** Both lists are in the order in which they can be carried out. */
+  /** `additions` and `deletions` are each in an order in which they can be carried out. */
   readonly additions: readonly NewVersion[];
   readonly deletions: readonly RemoteVersion[];
   readonly problems: readonly string[];
@@ -74,7 +74,7 @@ export async function planImport(
     }
   }
   const changed = new Set([...additions, ...deletions].map(({ subject }) => subject));
-  // The broker also refuses an invalid name here.
+  // Reading a subject's settings makes the broker validate its name.
   for (const subject of changed) await schemas.settings(subject);
   for (const context of new Set([...changed].map(contextOf)))
     if ((await schemas.settings(context)).mode === 'READONLY_OVERRIDE')

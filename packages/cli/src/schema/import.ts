@@ -51,7 +51,7 @@ export async function importRegistry(
   const here = await schemas.list({ deleted: true });
   const { planImport } = await import('./import-plan.ts');
   const plan = await planImport(schemas, remote.versions, here);
-  // A context's defaults also apply to its subjects that are not the import's.
+  // A context keeps its local defaults if they may also apply to subjects outside the import.
   const others = here.map(({ subject }) => subject).filter((subject) => !subjects.has(subject));
   const kept = new Map<string, SubjectSettings>();
   for (const scope of remote.defaults.keys())

@@ -1,4 +1,4 @@
-/** Gives a new subject the form of keys that a definition would give it at its first send. */
+/** Chooses how a new subject's keys are serialized, as a typed producer would at its first send. */
 import { RelevoError } from '@relevo/client';
 import type { Admin } from '@relevo/client';
 import { firstKeyMetadata, hasKeyForms } from '@relevo/client/internal';

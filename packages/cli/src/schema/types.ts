@@ -114,7 +114,7 @@ async function moduleOf(
   return `${[[HEAD, ...imports].join('\n'), ...parts.map(({ code }) => code.trimEnd())].join('\n\n')}\n`;
 }
 
-/** The ending keeps a subject such as `date` from hiding a built-in type. */
+/** Returns a subject's type name. A suffix keeps a subject such as `date` from hiding a built-in type. */
 function typeName(subject: string): string {
   const words = `${subject}${useOf(subject) ? '' : '-type'}`.split(/[^a-z\d]+/i);
   return words

@@ -3,8 +3,8 @@ import { coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, DeadLetterRight, SecurityAdmin } from '@relevo/client';
 
 /**
- * Call it before a change, and its result afterwards. That returns the queues that have lost their right, and those
- * that still write to a topic of the `rules`, with other rights.
+ * Call this before an ACL change, and the returned function after it. That lists the queues that
+ * may no longer write dead letters, and those that still write to a topic of `rules`.
  */
 export async function watchQueues(
   security: SecurityAdmin,

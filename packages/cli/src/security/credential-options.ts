@@ -6,7 +6,7 @@ export const MECHANISMS = ['scram-sha-256', 'scram-sha-512', 'plain', 'oauthbear
 export const FILE_SETTINGS = ['ca', 'tls-cert', 'tls-key', 'password-file', 'token-file'] as const;
 type Name = (typeof FILE_SETTINGS)[number] | 'tls' | 'user' | 'mechanism' | 'password' | 'token';
 
-/** By the long names of the options. `password` and `token` are no options, because others can see arguments. */
+/** TLS and login settings by option name. `password` and `token` have no option, as arguments are visible. */
 export type CredentialSettings = { readonly [Key in Name | 'profile']?: string | undefined };
 
 const OPTIONS: Readonly<Record<string, string>> = {

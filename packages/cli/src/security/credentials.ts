@@ -35,10 +35,10 @@ export async function securityFrom(
   return { tls, sasl };
 }
 
-/** TLS and a login take up to seven round trips. A refused connection fails at once. */
+/** The timeout allows for TLS and a login, which take up to seven round trips. A refusal fails at once. */
 export const CONNECT_TIMEOUT_MS = 15_000;
 
-/** For calls to one certain broker. Its problems are results of the commands, so nothing is logged. */
+/** Returns a transport for calls to specific brokers. It logs nothing, because commands report the failures. */
 export async function dialerWith(security: ConnectionSecurity): Promise<ClientPorts['transport']> {
   const { createClientPorts } = await import('@relevo/client/default-ports');
   return createClientPorts({
@@ -49,7 +49,7 @@ export async function dialerWith(security: ConnectionSecurity): Promise<ClientPo
   }).transport;
 }
 
-/** The first source is for whichever user logs in. An empty variable counts as not set. */
+/** Reads credentials from the environment; empty means unset. RELEVO_PASSWORD applies to any user. */
 export const credentialVariables = (env: Environment): Sources => [
   { password: env['RELEVO_PASSWORD'] },
   {
@@ -69,7 +69,7 @@ const firstWith = (
   ...names: readonly (keyof CredentialSettings)[]
 ): CredentialSettings | undefined => sources.find((source) => names.some((name) => source[name]));
 
-/** Undefined: no TLS. */
+/** Returns the TLS options that the sources give, or undefined for plaintext. */
 export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions | undefined {
   const deciding = firstWith(sources, 'tls', 'ca', 'tls-cert', 'tls-key');
   const wanted = deciding?.tls?.trim() || String(deciding !== undefined);
@@ -125,7 +125,7 @@ async function loginFrom(
   );
 }
 
-/** A command may run longer than its token lasts. */
+/** Returns a function that reads the token file anew each time, because a command may outlive its token. */
 function renewed(file: string): () => string {
   let token = secretIn(file, 'token');
   return () => {

@@ -7,11 +7,11 @@ const PEM_HEADER = /(?:Proc-Type|DEK-Info): \S+/g;
 
 export interface KeyStore {
   readonly certificates: readonly X509Certificate[];
-  /** They are not encrypted. */
+  /** The private keys, as unencrypted PEM. */
   readonly keys: readonly string[];
 }
 
-/** Without `keyPassword`, keys are skipped. */
+/** Reads a JKS, PKCS #12 or PEM store. Without `keyPassword`, its private keys are skipped. */
 export async function readKeyStore(
   bytes: Buffer,
   password: string,
@@ -73,7 +73,7 @@ async function pemOf(bytes: Buffer, password: string, keyPassword?: string): Pro
     .map((bag) => {
       if (bag.key) return pki.privateKeyToPem(bag.key);
       if (bag.cert) return pki.certificateToPem(bag.cert);
-      // The library decodes only RSA.
+      // node-forge decodes only RSA, so other keys and certificates are converted from raw ASN.1.
       const type = bag.type === pki.oids['certBag'] ? 'CERTIFICATE' : 'PRIVATE KEY';
       return pem.encode({ type, body: asn1.toDer(bag.asn1).getBytes() });
     });

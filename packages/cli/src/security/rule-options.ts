@@ -1,4 +1,4 @@
-/** Rules as the arguments of `relevo acl`, in both directions. */
+/** Parses the arguments of `relevo acl` into ACLs, and formats ACLs as such arguments. */
 import { isIP } from 'node:net';
 import { InvalidArgumentError, type Command } from 'commander';
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
@@ -18,7 +18,7 @@ export const repeated = (name: string, before: readonly string[] = []): string[]
   name,
 ];
 
-/** Only the name of a topic cannot have a comma. */
+/** Splits a list of topics at commas. Other resources are not split, because their names can have commas. */
 const topics = (names: string, before: readonly string[] = []): string[] => [
   ...before,
   ...names.split(',').map((name) => name.trim()),
@@ -84,7 +84,7 @@ const rights =
     return [...before, { action, type, name, prefixed }];
   };
 
-/** Also as Kafka's tools write it: `DescribeConfigs`, `DESCRIBE_CONFIGS`, `transactional-id`. */
+/** Finds a name while ignoring case and separators, so that Kafka's `DESCRIBE_CONFIGS` is accepted too. */
 export function choice<Name extends string>(given: string, names: readonly Name[]): Name {
   const found = names.find(
     (name) => name.toLowerCase() === given.toLowerCase().replaceAll(/[-_ ]/g, ''),
@@ -138,14 +138,14 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
 
 export type Who = { readonly user: string } | { readonly role: string };
 
-/** `NAME`, `user:NAME` or `role:NAME`. */
+/** Parses a principal that is written as `NAME`, `user:NAME` or `role:NAME`. */
 export function whoIs(text: string): Who {
   const name = text.replace(/^(user|role):/i, '');
   if (name === '') throw usageError('the name of a user or role must not be empty');
   return /^role:/i.test(text) ? { role: name } : { user: name };
 }
 
-/** The same where a role makes no sense. */
+/** Parses `NAME` or `user:NAME`, and refuses a role. */
 export function userNamed(text: string): string {
   const who = whoIs(text);
   if ('role' in who) throw usageError(`${text} is a role; name one of its members`);
@@ -155,7 +155,7 @@ export function userNamed(text: string): string {
 export const principalOf = (who: Who): string =>
   'role' in who ? `Role:${who.role}` : `User:${who.user}`;
 
-/** The tasks that are exactly one right. */
+/** The options of `relevo acl` that grant exactly one right, keyed by `action:type`. */
 const TASKS: Readonly<Record<string, string>> = {
   'write:topic': 'produce',
   'read:topic': 'consume',

@@ -16,7 +16,7 @@ export interface Terminal {
   readonly env: Environment;
 }
 
-/** Space around it does not count, as in a broker's `sasl.admin.password.file`. */
+/** Reads a one-line secret from a file. It is trimmed, as in a broker's `sasl.admin.password.file`. */
 export const secretIn = (file: string, what: 'password' | 'token'): string =>
   oneLine(textIn(file, what, false), file, what);
 
@@ -43,7 +43,7 @@ export async function passwordFromStdin(host: Terminal): Promise<string> {
   return askPassword(host, 'Password', 'Again');
 }
 
-/** Without an echo. All questions must get the same answer. */
+/** Prompts for a password without echoing it. All questions must get the same answer. */
 export async function askPassword(
   { stdin, stderr }: Terminal,
   ...questions: readonly string[]

@@ -23,14 +23,14 @@ export interface Summary extends Lag {
     readonly host: string;
     readonly address: string | null;
     readonly partitions: number;
-    /** Only the instances with the highest one get partitions. */
+    /** Only the instances with the highest topology epoch get partitions. */
     readonly topologyEpoch: number;
   }[];
 }
 
 export interface Description
   extends Summary, Pick<StoredTopology, 'steps' | 'stores' | 'internalTopics'> {
-  /** The topics that it reads, also repartition topics. */
+  /** The topics that the application reads, including repartition topics. */
   readonly sources: readonly (Lag & { readonly topic: string })[];
   readonly times: readonly PartitionTime[];
 }

@@ -18,7 +18,7 @@ export const ignoring =
 export const topicNames = async (admin: Admin): Promise<string[]> =>
   (await admin.listTopics()).map(({ topic }) => topic).toSorted();
 
-/** Undefined: no instance has joined yet, or the group was deleted. */
+/** Describes the application's group. Undefined if no instance has joined yet, or the group was deleted. */
 export const groupOf = (admin: Admin, id: string): Promise<DescribedGroup | undefined> =>
   admin.describeGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND'));
 

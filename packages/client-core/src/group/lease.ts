@@ -14,9 +14,7 @@ export interface Timeouts {
   readonly disconnectGraceMs: number;
 }
 
-/**
- * `unsure`: this process was blocked or frozen. News from the coordinator may be unread, so its next answer decides.
- */
+/** `unsure` means that this process was blocked and may have missed messages, so the next heartbeat decides. */
 export type LeaseState = 'held' | 'unsure' | 'over';
 
 /** The lease ends this long before the grace period. */
@@ -31,7 +29,7 @@ export class Lease {
   #isCut = false;
   /** When this process must run again at the latest, if nothing blocks it. */
   #nextMs = Infinity;
-  /** When it was found to have been blocked. Only an answer to a later heartbeat shows what happened meanwhile. */
+  /** When this process was found to have been blocked. Only a heartbeat sent after that confirms the lease. */
   #blockedMs = -Infinity;
 
   /** A heartbeat was answered: the member still has its partitions. */

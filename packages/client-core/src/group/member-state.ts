@@ -37,7 +37,7 @@ export interface MemberFacts {
   readonly assignor: string;
 }
 
-/** What is missing has not changed since the last heartbeat. */
+/** A member's heartbeat. Fields that are left out have not changed since the last one. */
 export interface Heartbeat
   extends
     Pick<MemberFacts, 'group' | 'memberId'>,
@@ -70,14 +70,14 @@ export class MemberState {
   #epoch = JOIN;
   readonly #owned = new Map<string, GroupPartition>();
   #target: ReadonlyMap<string, GroupPartition> = new Map();
-  /** The keys of the claims in the last heartbeat that had them. */
+  /** The keys of the partitions that this member last reported as owned. */
   #reported: ReadonlySet<string> | undefined;
 
   constructor(facts: MemberFacts) {
     this.facts = facts;
   }
 
-  /** 0: it is not a member. */
+  /** The member epoch, or 0 while this is not a member. */
   get epoch(): number {
     return this.#epoch;
   }
@@ -87,14 +87,14 @@ export class MemberState {
   }
 
   /**
-   * What it has, and what it may begin to read at any moment. If it only reported what it has, the
-   * coordinator could give a partition to another member while this one begins with it.
+   * The partitions to report as owned: the current ones and the assigned ones. Without the latter,
+   * the coordinator could give a partition to another member just as this one starts to read it.
    */
   get #claims(): ReadonlyMap<string, GroupPartition> {
     return new Map([...this.#target, ...this.#owned]);
   }
 
-  /** The coordinator may wait for a report. */
+  /** Whether the owned partitions have changed since they were last reported. The coordinator may wait for that. */
   get hasNews(): boolean {
     if (!this.isMember) return false;
     const claims = this.#claims;
@@ -102,7 +102,7 @@ export class MemberState {
     return reported?.size !== claims.size || ![...claims.keys()].every((key) => reported.has(key));
   }
 
-  /** `isFirst`: on a new stream. */
+  /** Builds the next heartbeat. The first one on a new stream (`isFirst`) carries the member's full state. */
   heartbeat(isFirst: boolean): Heartbeat {
     const { group, memberId, instanceId = '', ...facts } = this.facts;
     const claims = this.#claims;
@@ -136,7 +136,7 @@ export class MemberState {
     );
   }
 
-  /** Undefined: the member has what it should have. */
+  /** Returns the next step towards the target assignment, or undefined if it is reached. */
   nextStep(): Step | undefined {
     if (!this.isMember) return undefined;
     const surplus = [...this.#owned].filter(([key]) => !this.#target.has(key));

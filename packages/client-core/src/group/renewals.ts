@@ -4,9 +4,9 @@
  */
 import type { Timers } from '@relevo/base/ports';
 
-/** In one message. */
+/** The most members that one renewal message covers. */
 const MEMBERS_MAX = 200;
-/** The members' timers are set for the same time, but do not fire at exactly the same. */
+/** How long to collect renewals. The members' timers are set for the same time, but do not fire at once. */
 const GATHER_MS = 3;
 
 export interface RenewedMember {
@@ -19,7 +19,7 @@ export interface Renewal<Answer> {
   readonly member: RenewedMember;
   /** Sends a renewal on this member's stream. `onAnswers` gets one for each member, or none at all. */
   carry(members: readonly RenewedMember[], onAnswers: (answers: readonly Answer[]) => void): void;
-  /** Undefined: the member must send a heartbeat. */
+  /** Called with the answer, or with undefined if the member must send its own heartbeat. */
   done(answer: Answer | undefined): void;
 }
 
@@ -46,7 +46,7 @@ export class Renewals<Answer extends Pick<RenewedMember, 'memberEpoch'>> {
       }
     };
     const members = renewals.map(({ member }) => member);
-    // A single member would save nothing.
+    // A renewal for a single member saves nothing, so let it send a heartbeat.
     if (members.length === 1) onAnswers([]);
     else renewals[0]?.carry(members, onAnswers);
   }

@@ -11,16 +11,16 @@ interface RecordHeader {
 }
 
 export interface DeadLetter {
-  /** Empty: a consumer without a group. */
+  /** The group that failed on the record; empty for a consumer without a group. */
   readonly group: string;
-  /** These three say where the record was. */
+  /** The topic, partition and offset of the original record. */
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
   readonly error: string;
-  /** 0: unknown. */
+  /** How often the record was tried; 0 if that is unknown. */
   readonly attempts: number;
-  /** Those of the original record. */
+  /** The headers of the original record. */
   readonly headers: readonly RecordHeader[];
 }
 
@@ -45,6 +45,6 @@ export function deadLetterIn({ headers }: Pick<DeadLetter, 'headers'>): DeadLett
   };
 }
 
-/** Letters from one topic with exactly the same error have the same id. Positions store it, so it must not change. */
+/** Hashes a dead letter's source topic and error. Redrive positions store this id, so it must not change. */
 export const errorIdOf = ({ topic, error }: DeadLetter): string =>
   sha256Hex(utf8Encode(`${topic}\n${error}`)).slice(0, 20);

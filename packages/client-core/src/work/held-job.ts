@@ -16,7 +16,7 @@ export interface JobFailure {
   readonly message: string;
 }
 
-/** Undefined: the leader has confirmed the acknowledgement. */
+/** Called with the failure of an acknowledgement, or with undefined when the leader has confirmed it. */
 export type OnOutcome = (failure: JobFailure | undefined) => void;
 
 /** The link that a job has come from. */
@@ -38,7 +38,7 @@ export interface HeldJob {
   readonly rank: number;
   /** If the job is not started by then, it is given back. All times are monotonic. */
   readonly startByMs: number;
-  /** A little before the leader ends the lock. */
+  /** When the worker treats the job's lock as expired, a little before the leader does. */
   lockEndMs: number;
   /** Set when its partition has a new leader: the job is lost then, unless it is acknowledged before. */
   handOverMs?: number;

@@ -40,9 +40,9 @@ const LATE_MS = 500;
 const SLOW_ANSWER_MS = 500;
 /** A job that waits longer in the worker is given back, because other workers may be idle. */
 const START_WITHIN_MS = 200;
-/** How long an acknowledgement that can wait does so. */
+/** How long a non-urgent acknowledgement waits, so that it can be sent with others. */
 const LINGER_MS = 60;
-/** How long started jobs are kept after their leader was replaced. It takes acknowledgements for about twice as long. */
+/** How long started jobs are kept after a leader change. The old leader takes acknowledgements about twice as long. */
 const HAND_OVER_MS = 250;
 const HEARTBEAT = { open: undefined, credits: [], acknowledgements: [], stop: false, leave: false };
 
@@ -73,7 +73,7 @@ export interface LinkEvents {
 
 export class LeaderLink implements JobOrigin {
   readonly address: string;
-  /** By the index of the topic. */
+  /** The credit state of each topic at this leader, in the order of `open.topics`. */
   readonly sources: readonly Source[];
   readonly #open: LinkOptions['open'];
   readonly #deps: LinkDeps;
@@ -288,7 +288,7 @@ export class LeaderLink implements JobOrigin {
     const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
     const isNeeded = wasAnswered || this.#held.size > 0 || this.#pending.size > 0;
     if (this.#state !== 'retired' || isRefused || !isNeeded) this.abort(why);
-    // Otherwise the next tick connects again.
+    // If the link was not aborted, the next tick connects again.
   }
 
   #broken(error: RpcError): void {
@@ -315,7 +315,7 @@ export class LeaderLink implements JobOrigin {
 
   #tick(dueMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    // The silence was this process's own. The leader's next answer tells whether the jobs are still held.
+    // This process was blocked, so restart the lease. The next answer shows which jobs are held.
     if (nowMs - dueMs >= LATE_MS) this.#leaseStartMs = nowMs;
     const silentMs = nowMs - this.#leaseStartMs;
     if (silentMs >= this.#graceMs * LEASE_PART) {

@@ -26,7 +26,7 @@ export type JobAction =
 /** A client can leave the action out. */
 export type GivenAction = JobAction | { readonly case: undefined };
 
-/** Applies to all offsets from the first to the last, or to none. */
+/** Acknowledges the jobs from `firstOffset` to `lastOffset`: all of them, or none. */
 export interface RangeAcknowledgement {
   readonly id: number;
   readonly action: GivenAction;

@@ -16,7 +16,7 @@ type Range = [Entry, ...Entry[]];
 
 export class PendingAcknowledgements {
   #unsent: Range[] = [];
-  /** The leader was too busy for these. */
+  /** The acknowledgements that the leader has refused with THROTTLED, until they are retried. */
   #throttled: Range[] = [];
   readonly #sent = new Map<number, Range>();
   #nextId = 1;
@@ -62,7 +62,7 @@ export class PendingAcknowledgements {
     else this.#settle(range, failure);
   }
 
-  /** Call this from a timer. */
+  /** Queues the throttled acknowledgements again. Call it from a timer. */
   retryThrottled(): void {
     this.#unsent = [...this.#throttled, ...this.#unsent];
     this.#throttled = [];
@@ -96,7 +96,7 @@ export class PendingAcknowledgements {
   }
 }
 
-/** Actions are compared by identity: those without data are constants. */
+/** Whether an acknowledgement extends a range. Actions are compared by identity: those without data are constants. */
 function continues(range: Range, { job, action }: Entry): boolean {
   const [first] = range;
   return (

@@ -37,7 +37,7 @@ type Marks = readonly [runs: number[], filters: [ErrorFilter, number][]];
 export class RedrivePosition {
   readonly #topicId: string;
   #offset = 0;
-  /** The runs are sorted, and do not touch each other. */
+  /** The ranges of settled offsets. They are sorted, and do not touch each other. */
   #runs: { from: number; end: number }[] = [];
   #filters = new Map<ErrorFilter, number>();
   #hasStoredMarks = false;

@@ -17,7 +17,7 @@ export interface SessionOptions {
   readonly memberId: string;
   readonly topics: readonly string[];
   readonly isPrioritized: boolean;
-  /** From joining the group. */
+  /** The index of the metadata log that the broker reported when this worker joined the group. */
   readonly metadataIndex: number;
 }
 
@@ -29,12 +29,12 @@ export interface PartitionLeader {
 
 export interface SessionDeps extends LinkDeps {
   readonly random: Random;
-  /** By partition; empty for an unknown topic. Call `leadersChanged` after a change. */
+  /** Returns a topic's leaders by partition, or none for an unknown topic. Call `leadersChanged` after a change. */
   readonly leadersOf: (topic: string) => readonly PartitionLeader[];
 }
 
 export interface SessionOwner {
-  /** Call `demandChanged` after a change. */
+  /** Returns how many jobs the worker wants now. Call `demandChanged` after a change. */
   demand(): Demand;
   /** A leader has answered, so `take` may have jobs. */
   onHeard(): void;
@@ -58,9 +58,9 @@ export class WorkSession {
   /** Addresses whose last link has failed. While there is a timer, they are not tried. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
   #sources: readonly Source[] = [];
-  /** By priority, then by arrival. */
+  /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
-  /** Not if jobs have one attempt: after a kill, they would fail without ever having started. */
+  /** False if jobs have only one attempt: if the worker were killed, prefetched jobs would fail without starting. */
   #mayPrefetch = false;
   #linksOpened = 0;
   #isFlushDue = false;
@@ -163,7 +163,7 @@ export class WorkSession {
     for (const link of this.#links) link.flush(isIdle);
   }
 
-  /** Gives back the other buffered jobs. */
+  /** Gives back to their leaders the buffered jobs for which `isKept` is false. */
   #keepOnly(isKept: (job: HeldJob, index: number) => boolean): void {
     this.#buffer = this.#buffer.filter((job, index) => {
       if (isKept(job, index)) return true;

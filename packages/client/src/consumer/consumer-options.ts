@@ -104,7 +104,7 @@ export interface ReadingOptions<Key, Value> {
    * with LOG_TRUNCATED, or seek to the point of divergence and continue. Default: error.
    */
   readonly onTruncation?: 'error' | 'seek';
-  /** Called in both cases, before the error or the next record. */
+  /** Called when a truncation is detected, whatever `onTruncation` is, before the error or the next record. */
   readonly onTruncated?: (truncation: Truncation) => void;
   /**
    * Called when a partition could not be read for 5 s, and then every 30 s, because it has no leader or the

@@ -45,9 +45,9 @@ export interface OpenConsumer {
 }
 
 export interface ConsumerDeps extends PartitionSetDeps {
-  /** The consumer is in use, also again after a failure. Throws CLOSED if the client is closed. */
+  /** Called when the consumer opens, or recovers from a failure. Throws CLOSED if the client is closed. */
   readonly onOpened: (consumer: OpenConsumer, activity: () => Activity) => void;
-  /** The consumer is closed or has failed. Only a member of a group gives its error: other consumers may just be dropped. */
+  /** Called when the consumer closes or fails. Only group members pass an error: others may just be abandoned. */
   readonly onClosed: (consumer: OpenConsumer, error?: RelevoError) => void;
 }
 
@@ -148,9 +148,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#setPaused(partitions, false);
   }
 
-  /**
-   * Continues the partition at `offset`, or at the first record after it. Starts the consumer if necessary.
-   */
+  /** Continues the partition at `offset`, or at the first record after it. Starts the consumer if necessary. */
   async seek(to: PartitionOffset): Promise<void> {
     checkedOffset(to.offset);
     checkedEpoch(to.leaderEpoch);
@@ -178,10 +176,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     return reader === undefined ? undefined : this.#partitions.lag(reader);
   }
 
-  /**
-   * For each partition, the offset of the first record at or after the time; undefined if no record is that
-   * recent.
-   */
+  /** For each partition, the offset of the first record at or after the time; undefined if none is that recent. */
   async offsetsForTimestamp(
     timestampMs: number,
   ): Promise<readonly (TopicPartition & { readonly offset: number | undefined })[]> {

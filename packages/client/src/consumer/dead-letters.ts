@@ -10,7 +10,7 @@ import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 
-/** A record as it is in the log, and why it is buried. */
+/** A record for the dead-letter topic: its raw content, its origin, and the error. */
 export interface DeadLetter extends TopicPartition {
   readonly offset: number;
   /** Ms since 1970 UTC. */
@@ -61,14 +61,14 @@ export class DeadLetters {
     }
   }
 
-  /** Frees everything. It can be used again. */
+  /** Closes the internal producer. The next `write` creates a new one. */
   close(): void {
     void this.#accumulator?.close(0);
     this.#accumulator = undefined;
   }
 }
 
-/** Warns of a wrong name now, and not when the first record fails. It is no error, because the topic may still be created. */
+/** Warns at startup if the dead-letter topic is missing. That is no error, because it may still be created. */
 export function lookForDeadLetterTopic(
   deadLetterTopic: string,
   { metadata, ports }: AccumulatorDeps,
@@ -84,7 +84,7 @@ export function lookForDeadLetterTopic(
     });
 }
 
-/** The timestamp is new, so that the retention does not remove an old record at once. */
+/** Builds the dead letter. It gets a new timestamp, so that retention does not remove an old record at once. */
 export function deadLetterRecord(
   letter: DeadLetter,
   topic: string,

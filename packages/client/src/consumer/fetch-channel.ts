@@ -22,7 +22,7 @@ const REQUESTS_MAX = 15;
 /** With this many requests in flight, further ones only wait briefly. */
 const LONG_REQUESTS_MAX = 4;
 const BRIEF_WAIT_MS = 25;
-/** The only request on a narrow link must not hold up a partition that becomes ready meanwhile. */
+/** The longest fetch wait at low bandwidth, where the only request in flight holds up all other partitions. */
 const NARROW_WAIT_MS = 500;
 
 export interface SentFetch {
@@ -70,7 +70,7 @@ export class FetchChannel {
     this.#window = new FetchWindow(deps.ports.timers, options.answerBytesMax);
   }
 
-  /** Less than the option of this name on a link with little bandwidth. */
+  /** The current size limit of a fetch response. At low bandwidth, it is below the configured limit. */
   get answerBytesMax(): number {
     return this.#window.bytes;
   }
@@ -95,7 +95,6 @@ export class FetchChannel {
     this.#reopenTimer = undefined;
   }
 
-  /** In-flight requests. */
   get requestCount(): number {
     return this.#sent.size;
   }

@@ -7,14 +7,14 @@
  */
 import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
 
-/** The window is halved for each such interval that one answer takes. */
+/** The interval of the checks for a partly received answer. Each check after its first halves the window. */
 const CHECK_MS = 500;
 /** On a busy link, an answer that takes longer has waited behind too many others. */
 const QUEUED_MS = 1500;
 /** A link is fast if it brings a large answer in this time, so that a few times as much delays no heartbeat. */
 const FAST_MS = 100;
 const GROWTH = 1.25;
-/** Two batches of the producer's default size. */
+/** Below this window size, only one fetch is in flight. It equals two batches of the producer's default size. */
 const NARROW_BYTES = 128 * 1024;
 const BYTES_MIN = 4 * 1024;
 
@@ -40,7 +40,7 @@ export class FetchWindow {
     return this.#bytes;
   }
 
-  /** Each answer has at least one whole batch, so a small window also needs few requests. */
+  /** Whether only one fetch may be in flight. A small window is not enough, as each answer has a whole batch. */
   get isNarrow(): boolean {
     return this.#bytes < Math.min(NARROW_BYTES, this.#bytesMax);
   }

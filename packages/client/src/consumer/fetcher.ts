@@ -30,7 +30,7 @@ import type { PartitionReader } from './partition-reader.ts';
 const REFUSAL_GRACE_MS = 3_000;
 
 export interface FetcherEvents {
-  /** Whether only a pattern has named its topic. */
+  /** Whether the reader's topic is subscribed to only through a pattern, and not by name. */
   isOfPattern(reader: PartitionReader): boolean;
   onData(reader: PartitionReader): void;
   /** The next offset is not in the log. The error includes the log's range. */
@@ -247,7 +247,7 @@ export class Fetcher {
       current.add(reader);
     }
     for (const answer of response.partitions) {
-      // The records before may have made the consumer fail.
+      // Handling an earlier partition of this response may have made the consumer fail.
       if (!this.#isRunning) return;
       const reader = this.#readers.get(keyOf(answer.topicId, answer.partition));
       if (reader === undefined || !current.has(reader)) continue;
@@ -355,7 +355,7 @@ export class Fetcher {
     this.pump();
   }
 
-  /** A follower that is cut off cannot say that it has left the in-sync set. */
+  /** Stops reading from a follower that has left the ISR. If it is cut off, it cannot report that itself. */
   #onInSync({ topicId, partition, isr }: PartitionView): void {
     const reader = this.#readers.get(keyOf(topicId, partition));
     if (reader?.follower === undefined || isr.includes(reader.follower)) return;
@@ -386,7 +386,7 @@ export class Fetcher {
     if (nowMs < stall.tellMs) return;
     stall.tellMs = nowMs + STALL_REPEAT_MS;
     const forMs = Math.round(nowMs - stall.sinceMs);
-    // Without any broker, one line for the whole client is enough.
+    // While the client is disconnected, it logs that once, and not for each partition.
     if (this.#deps.metadata.contact.status.state === 'connected') {
       stall.isTold = true;
       logger.warn('partition cannot be read', { partition: reader.name, forMs, code, why });
@@ -433,7 +433,10 @@ function inParts(group: readonly LedReader[]): LedReader[][] {
   return [...parts, waiting].filter((part) => part.length > 0);
 }
 
-/** A broker counts the requests of all clients to choose the first partition, so consumers in step could always miss some. */
+/**
+ * Rotates the partitions of a request. The broker's own rotation counts the requests of all
+ * clients, so it could starve partitions of consumers that run in lockstep.
+ */
 function rotated(group: readonly LedReader[], fraction: number): LedReader[] {
   const first = Math.floor(fraction * group.length);
   return [...group.slice(first), ...group.slice(0, first)];

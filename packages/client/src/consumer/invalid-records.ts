@@ -42,8 +42,8 @@ export class InvalidRecords {
   }
 
   /**
-   * Returns if the record can be skipped now. A promise: it can be skipped when that resolves. Throws if it must not be
-   * skipped.
+   * Applies the policy to an invalid record. Returns undefined if it can be skipped now, or a
+   * promise if it can be skipped later. Throws if it must not be skipped.
    */
   take(record: InvalidRecord): Promise<void> | undefined {
     const policy = this.#policy;
@@ -60,7 +60,6 @@ export class InvalidRecords {
     }
   }
 
-  /** Frees everything. It can be used again. */
   close(): void {
     this.#letters.close();
   }

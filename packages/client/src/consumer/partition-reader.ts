@@ -57,7 +57,7 @@ interface OpenBatch {
   isOnRecord: boolean;
 }
 
-/** A promise: the batch is being decompressed, call `load` again when it has settled. */
+/** The result of `load`. A promise means that a batch is being decompressed: call `load` again after it. */
 export type LoadResult = 'loaded' | 'empty' | Promise<void>;
 
 export class PartitionReader {
@@ -93,11 +93,11 @@ export class PartitionReader {
   /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */
   endOffset = -1;
   highWatermark = -1;
-  /** Since when fetching stands at the open transaction that begins at `endOffset`, monotonic ms. */
+  /** Since when the open transaction that begins at `endOffset` has blocked the partition, in monotonic ms. */
   block: { readonly sinceMs: number; isTold: boolean } | undefined;
   /** Records from this offset on are not returned. */
   until: number = Infinity;
-  /** Set after a truncation, until the next seek. The logs may diverge even earlier (KIP-279). */
+  /** The offset at which a truncated log diverges, until the next seek. It may diverge even earlier (KIP-279). */
   divergence: number | undefined;
   bufferedBytes = 0;
   readonly #deps: ReaderDeps;
@@ -162,7 +162,7 @@ export class PartitionReader {
 
   /** The leader epoch of the offset before this one, also if that is a marker or was skipped; undefined: unknown. */
   epochBefore(offset: number): number | undefined {
-    // A group asks for each record, and `findLast` would allocate a closure.
+    // Group consumers call this for each record, and `findLast` would allocate a closure.
     for (let at = this.#epochs.length - 1; at >= 0; at--) {
       const start = this.#epochs[at];
       if (start !== undefined && start.offset < offset) return start.epoch;
@@ -182,10 +182,7 @@ export class PartitionReader {
     return isShared ? Math.min(leader.endOffset, ownEnd) : ownEnd;
   }
 
-  /**
-   * Fetches a corrupt batch again and reports it to the leader. Returns the number of the attempt, from 0;
-   * undefined: no attempts are left.
-   */
+  /** Fetches a corrupt batch again and tells the leader. Returns the attempt, from 0; undefined if none is left. */
   refetch(): number | undefined {
     const { position = 0 } = this;
     const attempt = this.#damage?.position === position ? this.#damage.times : 0;
@@ -295,10 +292,7 @@ export class PartitionReader {
     this.retryTimer = undefined;
   }
 
-  /**
-   * Adds fetched batches and moves the fetch offset past them, so that the next request can be sent before
-   * they are read.
-   */
+  /** Buffers fetched batches and advances the fetch offset, so the next request can be sent before they are read. */
   push(batches: Uint8Array, aborted: readonly AbortedTransaction[]): void {
     const filter = new BatchFilter(aborted);
     const bytes = asBuffer(batches);
@@ -313,7 +307,7 @@ export class PartitionReader {
         // A gap that compaction has left has the epoch of the batch after it.
         this.#noteEpoch(partitionLeaderEpoch, Math.min(baseOffset, next));
         next = Math.max(next, nextOffset);
-        // A corrupt batch may only look like a marker. `load` must get to it.
+        // A corrupt batch may look like a transaction marker, so let `load` reach and report it.
         if (filter.isVisible(header) || !this.#isIntact(bytes, slice)) this.#visibleEnd = next;
         end = at + sizeInBytes;
       }

@@ -47,18 +47,18 @@ export interface PartitionSetDeps {
   readonly deadline?: CloseDeadline;
   readonly figures: Figures;
   readonly tracing?: Tracing | undefined;
-  /** For defined topics. What it decodes replaces the record's fields. */
+  /** Finds the decoder for a record of a topic from `defineTopic`. The decoded fields replace the raw ones. */
   readonly decoderOf?: DecoderOf<object> | undefined;
 }
 
 export interface PartitionSetEvents {
-  /** Whether only a pattern has named the topic. Default: no. */
+  /** Whether the topic is subscribed to only through a pattern, and not by name. Default: no. */
   readonly isOfPattern?: (topic: string) => boolean;
   /** Asked before each read. False: nothing is returned now. Call `serve` when that has changed. */
   readonly mayRead?: () => boolean;
   /** A partition will start at this offset, the end of its log. Reading begins when the promise is fulfilled. */
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
-  /** Resolves when handlers have finished the records that were taken of this partition. Undefined: there are none. */
+  /** Resolves when handlers have finished all records taken from this partition. Undefined if none is unfinished. */
   readonly untilHandled?: (reader: PartitionReader) => Promise<void> | undefined;
   /** A read has found no record. Positions may have moved past skipped batches. */
   readonly onEmpty?: () => void;
@@ -66,7 +66,7 @@ export interface PartitionSetEvents {
   readonly onData?: () => void;
   /** Reading has stopped with this error. */
   onFailed(error: RelevoError): void;
-  /** These partitions cannot start. */
+  /** Called when the start offsets of these partitions cannot be looked up. */
   onNoStart(readers: readonly PartitionReader[], error: RelevoError): void;
 }
 
@@ -136,12 +136,12 @@ export class PartitionSet<Key, Value> {
     return this.#readers.find((reader) => reader.topic === topic && reader.partition === partition);
   }
 
-  /** Why nothing is read any more. A method, because a read can change it. */
+  /** The error that has stopped reading, if any. This is a method, because any read can change the result. */
   failure(): RelevoError | undefined {
     return this.#failure?.error;
   }
 
-  /** Throws why nothing is read any more, if that is so. */
+  /** Throws if the consumer has failed or is closed. */
   checkNotEnded(): void {
     if (this.#failure !== undefined) throw this.#failure.error;
     if (this.#hasEnded) throw closedError('the consumer');
@@ -285,7 +285,7 @@ export class PartitionSet<Key, Value> {
     }
   }
 
-  /** Records of one batch. */
+  /** Takes the next records of one batch, up to `limit`. Returns undefined if no record is ready. */
   takeBatch<Item>(
     make: MakeItem<Key, Value, Item>,
     limit: (reader: PartitionReader) => number = () => Infinity,
@@ -309,7 +309,7 @@ export class PartitionSet<Key, Value> {
     }
   }
 
-  /** The next record of this partition, whatever the others have. */
+  /** Returns the next record of this partition without consuming it, and loads the next batch if needed. */
   peekAt(reader: PartitionReader): RecordView | undefined {
     const view = this.#peek(reader);
     if (view !== undefined || !reader.hasData) return view;
@@ -362,7 +362,7 @@ export class PartitionSet<Key, Value> {
     return false;
   }
 
-  /** Undefined: the record waits for its schema, is or will be skipped as invalid, or has made the consumer fail. */
+  /** Returns undefined if the record waits for its schema, is skipped as invalid, or has made the consumer fail. */
   #deserialize(reader: PartitionReader, view: RecordView): ConsumedRecord<Key, Value> | undefined {
     const { topic, partition, leaderEpoch } = reader;
     try {
@@ -428,7 +428,7 @@ export class PartitionSet<Key, Value> {
     );
   }
 
-  /** The records before the current one are handled first. Otherwise a seek past it would skip them too. */
+  /** Fails the consumer once the earlier records are handled. Otherwise a seek past this one would skip them too. */
   #failAtRecord(reader: PartitionReader, failure: unknown): void {
     const error = callError(reader.name, failure);
     const failing = this.#events.untilHandled?.(reader)?.then(() => Promise.reject(error));
@@ -456,7 +456,7 @@ export class PartitionSet<Key, Value> {
       this.#begin(reader, offset);
       return;
     }
-    // A seek and the end of the consumer make the start void.
+    // The start offset no longer applies after a seek, or once the consumer is closed.
     const isOver = (): boolean => reader.start === undefined || this.#hasEnded;
     onStartAtEnd(reader, offset).then(
       () => {
@@ -495,7 +495,7 @@ export class PartitionSet<Key, Value> {
     this.resolveStarts([reader]);
   }
 
-  /** Records that were only prefetched are fetched again. If some were already returned, it is reported. */
+  /** Handles a truncated log: fetches prefetched records again, or reports it if lost ones were already returned. */
   #onDiverging(reader: PartitionReader, from: EpochEnd): void {
     const { topic, partition, name, position } = reader;
     const divergence = reader.commonEnd(from);

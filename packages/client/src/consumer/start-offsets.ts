@@ -14,7 +14,7 @@ export interface StartOffsetEvents {
   onFound(reader: PartitionReader, offset: number): void;
   /** The leader refused to answer. It is asked again. */
   onRefused(reader: PartitionReader, code: ErrorCode, message: string): void;
-  /** These partitions cannot start. */
+  /** Called when the start offsets of these partitions cannot be looked up. */
   onFailed(readers: readonly PartitionReader[], error: RelevoError): void;
 }
 
@@ -55,7 +55,7 @@ export class StartOffsets {
 
   #lookUp(open: ReadonlyMap<OffsetQuery, PartitionReader>): void {
     const { signal } = this.#abort;
-    /** The log has no record that is recent enough. */
+    /** Readers whose start time is after the last record. They start at the end of the log. */
     const late: PartitionReader[] = [];
     const options = {
       timeoutMs: Infinity,

@@ -54,12 +54,12 @@ export class WaitingReads {
     if (error !== undefined) this.end(error);
   }
 
-  /** The read that is being served may have got records before the failure. `serve` ends the others. */
+  /** Fails the waiting reads. During `serve`, this is left to it, because the current read may have got records. */
   fail(error: RelevoError): void {
     if (!this.#isServing) this.end(error);
   }
 
-  /** Without an error, the reads have reached the end. */
+  /** Rejects all waiting reads with the error. Without an error, it ends their iterations. */
   end(error: RelevoError | undefined): void {
     for (const waiter of this.#waiters.clear()) waiter.end(error);
   }

@@ -31,7 +31,7 @@ import { SlowRecords, busyText } from './slow-records.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 export interface AssignmentEvents {
-  /** Records can be handed out again, after `mayRead` was false. `slow`: the ids of `busy` that take long. */
+  /** Called when a heartbeat renews the lease, so reading can continue. `slow` has the ids of slow work in `busy`. */
   onRenewed(slow: ReadonlySet<object>): void;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
@@ -41,7 +41,7 @@ export interface AssignmentEvents {
 
 type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
 
-/** The part of the rebalance timeout after which unfinished records are given up, before the coordinator ends the member. */
+/** Unfinished records are given up after this fraction of the rebalance timeout, before the member is evicted. */
 const FINISH_PART = 0.9;
 const TOPIC_WAIT_MS = 1_000;
 const TOPIC_TIMEOUT_MS = 10_000;
@@ -67,13 +67,13 @@ export class Assignments<Key, Value> {
   /** Resolves when `end` has finished and committed the current records. */
   readonly #finished = deferred<void>();
   #givingUp: Promise<void> = Promise.resolve();
-  /** To be committed before these partitions are read. */
+  /** Start offsets that must be committed before their partitions are read. */
   readonly #starts: { readonly ownership: Ownership; readonly offset: number }[] = [];
   #keeping: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
   #dropped: string | undefined;
-  /** For partitions that come later. */
+  /** Whether partitions that are assigned later start paused. */
   isPaused = false;
   /** Resolves when all transactions that have taken offsets so far have ended. */
   transactionsEnded: Promise<void> = Promise.resolve();
@@ -133,7 +133,7 @@ export class Assignments<Key, Value> {
           return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
         })
         .filter((each) => {
-          // Other members do not commit a start that they have found by its time.
+          // Other members never commit a start found by timestamp, so do not wait for it.
           const start = this.#startOf(each);
           return start === 'latest' || (mayBeEnd(start) && this.find(each) !== undefined);
         });
@@ -141,7 +141,7 @@ export class Assignments<Key, Value> {
     return untilGroupStarted(this.#settings.group, deps);
   }
 
-  /** The group reads a topic as soon as it exists, so a wrong name is no error, but must not go unnoticed. */
+  /** Warns if a subscribed topic does not exist. That is no error, because the group reads it once it is created. */
   #lookFor(topic: string): void {
     const { metadata, ports } = this.#deps;
     metadata.waitForTopic(topic, { timeoutMs: TOPIC_TIMEOUT_MS }).catch((error: unknown) => {
@@ -163,7 +163,7 @@ export class Assignments<Key, Value> {
     };
   }
 
-  /** Also partitions that are being given up. */
+  /** All partitions of this consumer, including those that are being revoked. */
   get ownerships(): readonly Ownership[] {
     return [...this.#ownerships.values()];
   }
@@ -182,8 +182,8 @@ export class Assignments<Key, Value> {
   }
 
   /**
-   * The partition that an offset can be committed for. Undefined: this consumer does not have it, or got the record before the
-   * offset when it had the partition earlier. Others may have gone on from there.
+   * Finds the partition for a commit. Returns undefined if the consumer does not own it, or got the
+   * record during an earlier assignment, after which other members may have committed further.
    */
   findFor(at: TopicPartition & { readonly offset: number }): Ownership | undefined {
     const ownership = this.find(at);
@@ -231,7 +231,7 @@ export class Assignments<Key, Value> {
     );
   }
 
-  /** A partition that was lost, given up or rewound since the last call, while the application had new records of it. */
+  /** Names a partition that was lost, revoked or rewound with uncommitted records since the last call, if any. */
   takeDropped(): string | undefined {
     const dropped = this.#dropped;
     this.#dropped = undefined;
@@ -319,13 +319,13 @@ export class Assignments<Key, Value> {
   }
 
   async #keepStarts(): Promise<void> {
-    // Those that are found at the same time, or during a commit, are committed together.
+    // Wait for running commits, so that all start offsets found meanwhile share one commit.
     await this.offsets.settled();
     const starts = this.#starts.splice(0);
     this.#keeping = undefined;
     const ownerships = starts.map(({ ownership }) => ownership);
     const commit = (): Promise<void> => {
-      // The next owner decides where the others start.
+      // Skip revoked and lost partitions: their next owner decides where they start.
       const ours = starts.filter(({ ownership: { isOpen } }) => isOpen);
       return this.offsets.commit(
         ours.map(({ ownership: { topicId, topic, partition }, offset }) => ({
@@ -394,7 +394,7 @@ export class Assignments<Key, Value> {
     this.#partitions.resolveStarts(open.map(({ reader }) => reader));
   }
 
-  /** Otherwise the records before `from` would be skipped without a word. */
+  /** Logs where partitions without a committed offset start, so that no records are skipped silently. */
   #logStart(uncommitted: readonly Ownership[]): void {
     const { group, reading } = this.#settings;
     const { from } = reading;
@@ -410,7 +410,7 @@ export class Assignments<Key, Value> {
     this.#deps.ports.logger.info(event, { group, partitions });
   }
 
-  /** Without a committed offset. A partition that is newer than this consumer is read from its beginning. */
+  /** Where a partition without a committed offset starts. Those newer than this consumer start at their beginning. */
   #startOf({ topic, topicId, partition }: GroupPartition): StartPosition {
     const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
     const isNew = partition >= (this.#countsAtStart.get(topicId) ?? 0);
@@ -425,7 +425,7 @@ export class Assignments<Key, Value> {
       wanted.has(partitionName(topicId, partition)),
     );
     if (this.#isEnding) {
-      // `end` is finishing their records. Until then, no other consumer may get them.
+      // `end` is finishing these partitions' records. Until then, no other member may get them.
       const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
       await this.#isDone(this.#finished.promise, endMs);
       for (const ownership of ownerships) {
@@ -439,7 +439,7 @@ export class Assignments<Key, Value> {
     this.#givingUp = this.#finish(ownerships, reason, this.#revocationMs);
     await this.#givingUp;
     for (const ownership of ownerships) {
-      // The application may still work on a record, if that took too long.
+      // If the revocation has timed out, the application may still be working on a record.
       ownership.isLost = true;
       this.#ownerships.delete(ownership.reader);
       this.#earlier.add(ownership);
@@ -475,7 +475,7 @@ export class Assignments<Key, Value> {
     if (!(await this.#isDone(told, endMs))) {
       logger.warn('onRevoked takes too long: giving up the partitions', { timeoutMs });
     }
-    // A commit that is repeated later could undo those of the next owner.
+    // Wait for running commits: a late retry could overwrite the next owner's offsets.
     await this.#isDone(this.offsets.settled(), endMs);
     await isDoneBefore(this.#deps.deadline?.passed, this.autoCommit(ours));
   }
@@ -531,7 +531,7 @@ export class Assignments<Key, Value> {
     return { partitions, reason, memberEpoch: this.membership.lastEpoch };
   }
 
-  /** False: the time is over. */
+  /** Waits for `work`. Returns false if `endMs` passes or the signal is aborted first. */
   #isDone(
     work: Promise<unknown>,
     endMs: number,

@@ -25,7 +25,7 @@ export class Callbacks {
         throw callbackError(name, error);
       } finally {
         this.#calls++;
-        // While it is enabled, every promise of the process is slower.
+        // While an AsyncLocalStorage is enabled, every promise of the process is slower.
         this.#context.disable();
       }
     });

@@ -37,14 +37,14 @@ export interface LinkDeps {
   readonly deadline?: CloseDeadline;
 }
 
-/** `cut`: the coordinator may think that the member ended the stream. */
+/** How the stream to the coordinator ended. With `cut`, the coordinator may think that the member ended it. */
 export type LinkEnd = 'cut' | 'ended by the coordinator';
 
 export interface LinkEvents {
-  /** There is a new stream. Its first message must be a heartbeat with everything. */
+  /** Called for each new stream. Its first message must be a heartbeat with the member's full state. */
   onOpened(): void;
   onEnded(how: LinkEnd): void;
-  /** Another broker coordinates the group now, and has never had a stream of this member since its last answer. */
+  /** Called when the group moves to a broker that this member has not contacted since it last got an answer. */
   onNewCoordinator(): void;
   /** The coordinator asks for a heartbeat. */
   onNotice(): void;
@@ -52,7 +52,7 @@ export interface LinkEvents {
   onFailed(error: RelevoError): void;
 }
 
-/** Undefined: the stream has ended, so the outcome is unknown. */
+/** Receives the answer to a request, or undefined if the stream ended first and the outcome is unknown. */
 type AnswerHandler = (answer: MemberResponse | undefined) => void;
 
 const SEARCH_TIMEOUT_MS = 5_000;
@@ -61,7 +61,7 @@ const CALL_TIMEOUT_MS = 5_000;
 const REPORT_MS = 5_000;
 const REPORT_AGAIN_MS = 30_000;
 
-/** The members on one connection share them. */
+/** The lease renewals of each connection. All members on a connection send theirs in one request. */
 const RENEWALS = new WeakMap<Channel, Renewals<GroupHeartbeatResponse>>();
 
 export class CoordinatorLink {
@@ -103,7 +103,7 @@ export class CoordinatorLink {
     this.#retryTimer?.cancel();
     const stream = this.#stream;
     this.#stream = undefined;
-    // A member that has left ends its stream in order. To the coordinator, both look like the end of the member.
+    // End the stream cleanly. The coordinator takes both an end and a cancel as the member's exit.
     stream?.end();
     stream?.cancel(new RpcError('CANCELLED', 'the consumer was closed'));
     this.#forgetAnswers();
@@ -114,7 +114,6 @@ export class CoordinatorLink {
     return this.#stream !== undefined;
   }
 
-  /** There will never be a stream again. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -138,7 +137,7 @@ export class CoordinatorLink {
     stream.send({ correlationId, request });
   }
 
-  /** Like `send` on an open link, for a heartbeat without news. `onAnswer` also gets undefined if a real one is needed. */
+  /** Sends a lease renewal instead of an unchanged heartbeat. `onAnswer` gets undefined if a heartbeat is needed. */
   renew(member: RenewedMember, onAnswer: AnswerHandler): void {
     const correlationId = this.#nextId++;
     this.#answers.set(correlationId, onAnswer);
@@ -152,7 +151,7 @@ export class CoordinatorLink {
         );
       },
       done: (heartbeat) => {
-        // If the stream has ended meanwhile, the grace period may have begun after the renewal.
+        // Drop the answer if the stream has ended: the grace period may have begun since.
         if (this.#answers.delete(correlationId))
           onAnswer(heartbeat && memberResponse({ heartbeat }));
       },
@@ -259,7 +258,8 @@ export class CoordinatorLink {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
     const code = error?.code;
-    // The group takes this for a lost connection. If only a pattern has named the topic, the member goes on without it.
+    // The coordinator treats a revoked right as a lost connection. If the topic only matched a
+    // pattern, the member continues without it.
     const isRevocation = code === 'TOPIC_AUTHORIZATION_FAILED';
     // Only a broker sends codes, so it has ended the stream itself.
     const isByBroker = error === undefined || (code !== undefined && !isRevocation);
@@ -320,5 +320,5 @@ export class CoordinatorLink {
   }
 }
 
-/** The topic with the state of the groups was created a moment ago. */
+/** Whether the groups' state topic is still unknown, which happens just after it is created. */
 const isMissing = ({ code }: RelevoError): boolean => code === 'UNKNOWN_TOPIC_OR_PARTITION';

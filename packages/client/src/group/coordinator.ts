@@ -11,7 +11,7 @@ export interface Coordinator {
   readonly leaderEpoch: number;
 }
 
-/** Undefined: the metadata does not say. With the topic of transactions, `key` is a transactional id. */
+/** Finds the coordinator of a group or transactional id in the metadata. Returns undefined if it is unknown. */
 export function coordinatorIn(
   view: ClusterView,
   key: string,

@@ -20,10 +20,10 @@ interface OwnPartition {
 const PARTITIONS_MAX = 10_000;
 
 export class EarlierRecords {
-  /** By partition name: a new topic with the same name is no reason to commit the offsets of the old one. */
+  /** The returned offsets by partition name, not topic id, so old offsets are not committed to a re-created topic. */
   readonly #ranges = new Map<string, OffsetRange>();
 
-  /** The consumer does not have the partition any more. */
+  /** Remembers the records that were returned from a partition that is now revoked or lost. */
   add({ name, returned }: OwnPartition): void {
     if (returned === undefined) return;
     const known = this.#ranges.get(name) ?? returned;
@@ -38,9 +38,9 @@ export class EarlierRecords {
     }
   }
 
-  /** Whether the consumer got the record before this offset only when it had the partition earlier. */
+  /** Whether the record before this offset was returned only during an earlier assignment of the partition. */
   isBefore({ name, returned, reader }: OwnPartition, offset: number): boolean {
-    // To commit where the consumer is now, or has moved to, changes nothing.
+    // Committing the consumer's current position is always allowed, also after a seek.
     if (offset === reader.position || has(returned, offset - 1)) return false;
     return has(this.#ranges.get(name), offset - 1);
   }

@@ -38,7 +38,7 @@ export interface GroupMemberIdentity {
   readonly epoch: number;
 }
 
-/** How long the caller of `close` waits for a loop. It may be that loop, which would wait for itself. */
+/** How long `close` waits for a busy for-await loop. The caller may be that loop, which would wait for itself. */
 const LOOP_GRACE_MS = 1_000;
 const UNREAD_MS = 30_000;
 const CLOSED_BEFORE =
@@ -53,7 +53,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #signal: AbortSignal | undefined;
   readonly #partitions: PartitionSet<Key, Value>;
   readonly #assignments: Assignments<Key, Value>;
-  /** One for each iterator. */
+  /** The records that each iterator has returned last. */
   readonly #lastReturned = new Set<LastReturned>();
   readonly #stopFollowing: () => void;
   #starting: Promise<void> | undefined;
@@ -61,7 +61,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   #running: Deferred<void> | undefined;
   #closing: Promise<void> | undefined;
   readonly #closed = deferred<void>();
-  /** `close` has resolved while a loop was busy, so the end of the loop waits for the rest. */
+  /** Whether `close` resolved while a loop was busy. The end of that loop then waits until closing is complete. */
   #isClosingLate = false;
   /** When to warn if the consumer still has neither a loop nor a handler, monotonic ms. */
   #unreadAtMs: number | undefined;
@@ -335,7 +335,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#isClosingLate = true;
     const { group } = this;
     this.#deps.ports.logger.info('closing waits until a loop has finished its record', { group });
-    // The caller may end the process.
+    // Commit now, because the caller may end the process as soon as `close` resolves.
     return this.#assignments.autoCommit(this.#assignments.ownerships);
   }
 
@@ -436,7 +436,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     };
   }
 
-  /** A partition whose topic was deleted. The coordinator takes it away. */
+  /** Handles a failed lookup of start offsets. Deleted topics are no error: the coordinator revokes them. */
   #onNoStart(readers: readonly PartitionReader[], error: RelevoError): void {
     const { view } = this.#deps.metadata;
     const others = readers.filter(({ topicId }) => view.topicById(topicId) !== undefined);

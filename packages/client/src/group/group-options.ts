@@ -29,7 +29,7 @@ import type { GroupOffset } from './offsets.ts';
 /** Partitions that this consumer got or gave up. */
 export interface AssignmentChange {
   readonly partitions: readonly TopicPartition[];
-  /** For people: "member a left". */
+  /** A human-readable reason for the change, for example "member a left". */
   readonly reason: string;
   /** The epoch of this member. Of two members that have had a partition, the later one had the higher epoch. */
   readonly memberEpoch: number;
@@ -112,7 +112,7 @@ export interface GroupSettings {
   readonly assignor: 'uniform' | 'range';
   readonly rebalanceTimeoutMs: number;
   readonly reading: ConsumerSettings;
-  /** By topic, instead of `reading.from`. */
+  /** Start positions by topic name. They override `reading.from`. */
   readonly starts?: ReadonlyMap<string, StartPosition>;
   /** Whether the consumer reads a topic. */
   readonly reads: (topic: string) => boolean;

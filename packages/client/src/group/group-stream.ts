@@ -15,7 +15,7 @@ export class GroupStream<Item> extends Readable {
     this.#isOurs = isOurs;
   }
 
-  /** One item can wait here, if the stream was paused while it was fetched. */
+  /** Drops a buffered record whose partition was lost. One can be buffered if the stream paused during a fetch. */
   override read(size?: number): unknown {
     for (;;) {
       const item: unknown = super.read(size);

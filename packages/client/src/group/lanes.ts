@@ -12,7 +12,6 @@ interface Lane<Item> {
 }
 
 export interface Work<Item> {
-  /** Pass it to `done`. */
   readonly lane: Lane<Item>;
   readonly items: readonly Item[];
 }

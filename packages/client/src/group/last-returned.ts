@@ -13,7 +13,7 @@ interface Returned {
  * `break` or by an error, it does not count.
  */
 export class LastReturned {
-  /** Kept until the next one is returned: `commit` must know what it cannot commit any more. */
+  /** The records returned last. They are kept until the next read, so `commit` can see if their partition was lost. */
   #items: Returned[] = [];
   #isOver = false;
 
@@ -32,7 +32,7 @@ export class LastReturned {
     if (item !== undefined) item.lastOffset = lastOffset;
   }
 
-  /** Whether the application may still work on it, in a partition that this consumer has. */
+  /** Whether the application may still be working on returned records of a partition that is not lost. */
   get isBusy(): boolean {
     return !this.#isOver && this.#items.some(({ ownership }) => !ownership.isLost);
   }
@@ -47,7 +47,7 @@ export class LastReturned {
     return this.#items.some(({ ownership }) => ownership.isLost);
   }
 
-  /** A partition that was lost before this was committed; undefined: there is none. */
+  /** A partition that was lost before its last returned records were committed, if there is one. */
   get uncommittable(): Ownership | undefined {
     const isLate = ({ ownership: { isLost, committed }, lastOffset }: Returned): boolean =>
       isLost && (committed?.offset ?? 0) <= lastOffset;
@@ -60,7 +60,7 @@ export class LastReturned {
     this.abandon();
   }
 
-  /** It does not count as processed. */
+  /** Ends the work on the returned records without marking them as processed. */
   abandon(): void {
     if (this.#isOver) return;
     this.#isOver = true;

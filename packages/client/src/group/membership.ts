@@ -36,18 +36,18 @@ export interface MembershipEvents {
   onFailed(error: RelevoError): void;
 }
 
-/** Limits for what a coordinator may ask for. */
+/** The bounds for the heartbeat interval that the coordinator sets. */
 const INTERVAL_MIN_MS = 50;
 const INTERVAL_MAX_MS = 60_000;
-/** Until the first answer tells more. */
+/** The heartbeat interval until the coordinator's first answer sets one. */
 const FIRST_INTERVAL_MS = 1_000;
 /** A coordinator that does not answer a new member for this long is given up. */
 const JOIN_TIMEOUT_MS = 5_000;
-/** Also covers a change of the coordinator: a member that does not leave keeps its partitions for the session timeout. */
+/** How long a member tries to leave, even across a failover. Otherwise its partitions wait for the session timeout. */
 const LEAVE_TIMEOUT_MS = 3_000;
 /** How long to wait until a static member that crashed, and had the same instance id, is removed. */
 const INSTANCE_WAIT_MS = 60_000;
-/** A new coordinator usually serves soon after its election. One that takes longer must not be flooded. */
+/** Refused heartbeats are retried quickly for this long, as in a failover. Then the backoff grows, to limit load. */
 const FAILOVER_MS = 2_000;
 /** When lasting refusals are logged first, and how often after that. */
 const WARN_MS = 5_000;
@@ -104,17 +104,17 @@ export class Membership {
     });
   }
 
-  /** 0: it is not a member at the moment. */
+  /** The member epoch, or 0 while this consumer is not a member. */
   get epoch(): number {
     return this.#state.epoch;
   }
 
-  /** Its last epoch, also after it has lost its partitions. */
+  /** The last epoch that this member had, also after it has lost its partitions. */
   get lastEpoch(): number {
     return this.#lastEpoch;
   }
 
-  /** Increases when the partitions are lost. Whatever began before is void then. */
+  /** Counts how often the member has lost its partitions. Operations from an earlier round are stale. */
   get round(): number {
     return this.#round;
   }
@@ -167,7 +167,7 @@ export class Membership {
     this.#link.close();
   }
 
-  /** Without a stream, `onOpened` calls it again. */
+  /** Sends the heartbeat that leaves the group. If no stream is open, `onOpened` calls this again. */
   #sayGoodbye(): void {
     if (!this.#link.isOpen) return;
     const value = groupHeartbeat(this.#state.leave());
@@ -280,7 +280,7 @@ export class Membership {
     this.#nextMs = nowMs + waitMs;
   }
 
-  /** From what the member has to what it should have. */
+  /** Revokes and takes partitions, one step at a time, until the member has its target assignment. */
   async #takeSteps(): Promise<void> {
     if (this.#isStepping) return;
     this.#isStepping = true;
@@ -308,10 +308,7 @@ export class Membership {
 
   // --------------------------------------------------------------------------------------------- time
 
-  /**
-   * All members of a process send their heartbeats at the same time. Those that share a connection
-   * then share a renewal.
-   */
+  /** Aligns the heartbeats of all members of a process, so that those on one connection share a lease renewal. */
   #nextBeatMs(sentMs: number): number {
     return (Math.floor(sentMs / this.#intervalMs) + 1) * this.#intervalMs;
   }
@@ -320,7 +317,7 @@ export class Membership {
     this.#timer?.cancel();
     if (this.#isOver) return;
     const nowMs = this.#now();
-    // At least once per interval, to notice when the process was blocked.
+    // Wake up at least once per heartbeat interval, to notice when the process was blocked.
     let atMs = nowMs + this.#intervalMs;
     if (this.#link.isOpen && this.#askedMs === undefined) atMs = Math.min(atMs, this.#nextMs);
     if (this.#state.isMember) atMs = Math.min(atMs, this.#state.lease.endMs);

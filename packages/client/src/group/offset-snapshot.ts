@@ -27,7 +27,7 @@ export class OffsetSnapshot {
   readonly group: string;
   /** The partitions with something to commit. */
   readonly entries: readonly Entry[];
-  /** The offsets also cover the records of earlier snapshots. So wait for their transactions, and then call `check`. */
+  /** Resolves when earlier snapshots' transactions end. These offsets cover their records too: wait, then `check`. */
   readonly earlierEnded: Promise<void>;
   readonly #ended = deferred<void>();
   readonly #source: Source;
@@ -79,7 +79,7 @@ export class OffsetSnapshot {
     );
   }
 
-  /** They carry an epoch in which the member has the partitions. Throws like `check`. */
+  /** Builds the commit requests, with an epoch in which the member owns the partitions. Throws like `check`. */
   requests(): CommitOffsetsRequest[] {
     this.check();
     const offsets = this.entries.map(({ ownership: { topicId, topic, partition }, reached }) => ({
@@ -99,7 +99,7 @@ export class OffsetSnapshot {
     this.#ended.resolve();
   }
 
-  /** The transaction was aborted, or its outcome is unknown. The group's coordinator knows where to continue. */
+  /** Rewinds to the committed offsets, after the transaction was aborted or ended with an unknown outcome. */
   failed(): void {
     this.#source.rewind(this.entries.filter(isValid).map(({ ownership }) => ownership));
     for (const { ownership } of this.entries) ownership.leave();

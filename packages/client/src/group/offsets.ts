@@ -23,7 +23,7 @@ export interface GroupOffset extends TopicPartition {
 }
 
 export interface OwnOffset extends GroupOffset {
-  /** The topic that was read. Another one can have its name by now. */
+  /** The id of the topic that was read. By now, its name may belong to a re-created topic. */
   readonly topicId: string;
 }
 
@@ -93,7 +93,7 @@ export class GroupOffsets {
       const { error, message, commit } = await this.#ask(offsets, epoch, leftMs);
       if (error !== 0) throw brokerError(what, error, message);
       const refusals = commit?.errors ?? [];
-      // What can succeed is tried again first.
+      // Report a retriable error first, so that partitions that can still succeed are retried.
       const isHopeful = ({ error: each }: { readonly error: number }): boolean =>
         ERRORS[errorCodeOf(each)].retriable && !FINAL.has(errorCodeOf(each));
       const refused = refusals.find(isHopeful) ?? refusals[0];

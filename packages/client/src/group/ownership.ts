@@ -27,13 +27,13 @@ export class Ownership implements AssignedPartition {
   readonly reader: PartitionReader;
   /** What was committed last, as far as this consumer knows. */
   committed: Reached | undefined;
-  /** That of the committed offset at which reading began. */
+  /** The metadata of the committed offset at which reading began. */
   metadata: string | undefined;
   /** The application has committed this offset itself. Automatic commits do not go back behind it. */
   committedByHand = 0;
   /** The partition is given up as soon as nobody works on its records. */
   isClosing = false;
-  /** Other consumers may have it. */
+  /** Whether the partition is lost, so that another consumer may already own it. */
   isLost = false;
   /** How often a failed transaction has sent the reader back to the committed offset. */
   rewinds = 0;
@@ -87,7 +87,7 @@ export class Ownership implements AssignedPartition {
   open(offset: number): OpenRecords {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
     this.hasNewRecords = true;
-    // Not the epoch of the last record: markers of later epochs may lie between that one and this.
+    // Do not use the previous record's epoch: transaction markers of later epochs may follow it.
     return this.progress.open(offset, this.reader.epochBefore(offset) ?? -1);
   }
 
@@ -95,12 +95,12 @@ export class Ownership implements AssignedPartition {
     this.progress.finish(records);
   }
 
-  /** Reading continues elsewhere. Records that were returned before do not count any more. */
+  /** Forgets the unfinished records, because a seek or a rewind moves the reader. */
   restart(): void {
     this.#highest = Math.max(this.#highest, this.reader.position ?? 0);
     this.committedByHand = 0;
     this.progress.drop();
-    // Nothing is left that could release it.
+    // Release the reader, because no unfinished record is left whose end would do so.
     this.reader.isHeld = false;
   }
 

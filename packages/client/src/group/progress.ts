@@ -17,7 +17,7 @@ export interface OpenRecords {
   isStuck: boolean;
   /** The memory that is free when these records and all before them are finished. */
   bytes: number;
-  /** Reading continues elsewhere, so these records must not be processed any more. */
+  /** Set by a seek or a rewind, after which these records must not be processed. */
   isDropped: boolean;
 }
 
@@ -29,9 +29,9 @@ export interface Reached {
 }
 
 export class Progress {
-  /** In the order of their offsets. */
+  /** The records that were handed out and cannot be committed yet, in the order of their offsets. */
   readonly #open = new Fifo<OpenRecords>();
-  /** The memory of the open records, as far as `addBytes` was told. */
+  /** The memory of the open records, as reported through `addBytes`. */
   bytes = 0;
   stuckCount = 0;
   unfinishedCount = 0;
@@ -88,7 +88,7 @@ export class Progress {
     return this.#open.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
   }
 
-  /** What is open will not be processed. */
+  /** Discards all open records, so that they are not processed. */
   drop(): void {
     for (const records of this.#open.clear()) records.isDropped = true;
     this.bytes = 0;

@@ -17,10 +17,10 @@ interface ReadAheadDeps extends Pick<Ports, 'clock' | 'logger'> {
   readonly ownerships: () => readonly Ownership[];
 }
 
-/** Records that a partition always gets: this many, or more with a high concurrency. */
+/** The minimum read-ahead of a partition, in records. A high concurrency raises it. */
 const AHEAD_MIN = 256;
 const AHEAD_PER_HANDLER = 4;
-/** About what the objects of a record take. */
+/** The estimated memory of a record's JavaScript objects, without its payload. */
 const RECORD_OVERHEAD_BYTES = 512;
 
 export class ReadAhead {
@@ -29,7 +29,7 @@ export class ReadAhead {
   readonly #window: number;
   readonly #bytesMax: number;
   readonly #mayOvertake: boolean;
-  /** Since when each record holds its partition, monotonic. */
+  /** Since when each stuck record has blocked its partition, in monotonic ms. */
   readonly #holdingMs = new WeakMap<OpenRecords, number>();
   /** The memory of all partitions; undefined: it must be counted again. */
   #bytes: number | undefined;
@@ -61,7 +61,7 @@ export class ReadAhead {
     if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
   }
 
-  /** Call it when records are finished or stuck. True: the reader was held, and can go on because half of its window is free. */
+  /** Releases a held reader, and returns true, once half its window is free. Call it when records finish or hang. */
   review(ownership: Ownership): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;

@@ -35,7 +35,7 @@ export interface RunnerHost<Key, Value> {
   readonly closed: Promise<void>;
   readonly partitions: PartitionSet<Key, Value>;
   ownershipOf(reader: PartitionReader): Ownership;
-  /** False: call `pump` when that has changed. */
+  /** Whether handlers may start. After returning false, the host must call `pump` when they may again. */
   mayRead(): boolean;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
@@ -45,7 +45,7 @@ interface Task<Key, Value> {
   readonly ownership: Ownership;
   readonly open: OpenRecords;
   readonly record: ConsumedRecord<Key, Value>;
-  /** As in the log, for dead letters. */
+  /** The raw key, value and headers, which are kept for the dead-letter topic. */
   readonly key: Buffer | null;
   readonly value: Buffer | null;
   readonly headers: ConsumedRecord<Key, Value>['headers'];
@@ -124,7 +124,7 @@ export class Runner<Key, Value> {
     }
   }
 
-  /** Call it after each heartbeat. `slow`: the ids of `busy` that take long. */
+  /** Marks slow handlers as stuck, and releases held readers. Call it after each heartbeat. */
   review(slow: ReadonlySet<object>): void {
     for (const tasks of this.#slots) {
       if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
@@ -200,7 +200,7 @@ export class Runner<Key, Value> {
     if (this.#isPulling) return;
     this.#isPulling = true;
     this.#host.partitions
-      // A batch that has waited for a decompression must also start if that brings no records.
+      // A batch that waited for a decompression must start even if that yields no records.
       .next(() => this.#pullBatch() ?? (this.#fillBatch() ? 0 : undefined))
       .then(
         ({ done }) => {
@@ -208,7 +208,7 @@ export class Runner<Key, Value> {
           // A partition that is assigned again has the same lanes as before.
           if (done !== true) this.resume();
         },
-        // The consumer has failed, and knows it.
+        // The consumer has failed, and reports the error itself.
         () => this.stop(),
       );
   }
@@ -322,7 +322,7 @@ export class Runner<Key, Value> {
     }
   }
 
-  /** False: the job is tried again, or its partition is not ours any more. */
+  /** Handles a failed attempt. Returns true if the records were dead-lettered; false if retried or revoked. */
   async #isBuried(
     job: Job<Key, Value>,
     tasks: readonly Task<Key, Value>[],

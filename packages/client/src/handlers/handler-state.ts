@@ -7,7 +7,7 @@ export interface HandlerState {
   readonly troubles: readonly HandlerTrouble[];
 }
 
-/** A record with which the application does not get on. */
+/** A record on which the application makes no progress. */
 export interface HandlerTrouble extends TopicPartition {
   /** `holding`: the record hangs or fails, and the other keys of its partition cannot get further ahead of it. */
   readonly kind: 'hanging' | 'failing' | 'holding';

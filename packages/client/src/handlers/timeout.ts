@@ -6,16 +6,16 @@ import type { HandlerContext } from './handling-options.ts';
 interface TimeLimit {
   readonly timeoutMs: number | undefined;
   readonly timers: Timers;
-  /** The end of the reader. After it, the timer of a handler that hangs must not keep the process alive. */
+  /** Resolves when the reader is closed. From then on, a hanging handler's timer must not keep the process alive. */
   readonly closed: Promise<void>;
 }
 
-/** The time passes in steps, and a block of the event loop takes only one. Otherwise handlers that compute would fail each other. */
+/** The timeout runs in steps, and a blocked event loop costs only one, so CPU-bound handlers do not fail each other. */
 const STEPS = 10;
 
 /**
- * Gives each call of a handler a time limit. The call rejects then, so a handler that ignores its signal does not keep its place.
- * Without a limit the handler stays as it is, so records need no timer or signal of their own.
+ * Gives each call of a handler a timeout. The call then rejects, so a handler that ignores its
+ * signal frees its slot. Without a timeout, records need no timer or signal of their own.
  */
 export function withTimeout<Input, Context extends HandlerContext>(
   handler: (input: Input, context: Context) => unknown,

@@ -1,7 +1,7 @@
 /** Throw it in a handler if another attempt cannot help. The record then fails at once, as after its last attempt. */
 export class UnrecoverableError extends Error {
   override name: string = 'UnrecoverableError';
-  /** The SDK looks for this and not for the class, because a program can load both its ESM and its CommonJS build. */
+  /** The SDK tests this flag and not `instanceof`, because a program can load both its ESM and CommonJS builds. */
   readonly skipsRetries: true = true;
 }
 

@@ -6,7 +6,7 @@ import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
 import type { Activity, HealthProblem } from './health.ts';
 
-/** Since when something does not get on, in monotonic ms, and why. */
+/** Since when an operation has been stalled, in monotonic ms, and why. */
 export interface Wait {
   readonly sinceMs: number;
   readonly why: string;
@@ -17,7 +17,7 @@ const UNREAD_MS = 30_000;
 
 export class ReadingActivity {
   readonly #clock: Clock;
-  /** The sum of the positions, and since when records have waited at them without a handler. */
+  /** The sum of all read positions, and since when it has not changed although records wait and no handler runs. */
   #standstill: { readonly sum: number; readonly sinceMs: number } | undefined;
 
   constructor(clock: Clock) {

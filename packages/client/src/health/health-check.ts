@@ -20,10 +20,10 @@ interface HealthDeps {
   readonly shutdown: Shutdown;
 }
 
-/** Shorter problems are ordinary: a failover, a retry, a transaction. */
+/** A problem is reported only after this long. Shorter ones are ordinary: a failover, a retry, a transaction. */
 const LASTING_MS = 5_000;
 const HANGING_MS = 600_000;
-/** Readers do not report a handler earlier. */
+/** The minimum of `hangingMs`, because readers do not report a hanging handler any earlier. */
 const HANGING_MS_MIN = 30_000;
 
 export class HealthCheck {

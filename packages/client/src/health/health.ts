@@ -14,14 +14,14 @@ export interface Health {
   readonly reasons: readonly string[];
   /** Consumers, workers, processors and stream applications. */
   readonly readers: readonly PartHealth[];
-  /** One for each topic with unacknowledged records, because producers share their buffers. */
+  /** One entry for each topic with unacknowledged records, not for each producer: producers share their buffers. */
   readonly writers: readonly PartHealth[];
 }
 
 export interface PartHealth {
-  /** For people: `a worker of queue "mail"`. */
+  /** A human-readable name, for example `a worker of queue "mail"`. */
   readonly name: string;
-  /** `stalled`: at least some of its work does not get on, and `problems` says why. */
+  /** `stalled` means that at least some work makes no progress, and `problems` says why. */
   readonly state: 'starting' | 'idle' | 'working' | 'paused' | 'stalled' | 'failed';
   readonly problems: readonly HealthProblem[];
 }
@@ -36,7 +36,7 @@ export interface HealthProblem {
     | 'failing'
     | 'holding'
     | 'stopped';
-  /** For people. */
+  /** A human-readable description of the problem. */
   readonly message: string;
   /** How long it has lasted, if that is known. */
   readonly forMs?: number;
@@ -45,5 +45,5 @@ export interface HealthProblem {
   readonly offset?: number;
 }
 
-/** What a reader or writer says of itself. It also names the problems that have only just begun. */
+/** The state that a reader or writer reports. Unlike `PartHealth`, it includes problems that have just begun. */
 export type Activity = Omit<PartHealth, 'name'>;

@@ -22,7 +22,7 @@ export class BackgroundCommits {
   #running: Deferred<void> | undefined;
   #timer: TimerHandle | undefined;
   #checkDueMs = 0;
-  /** How late the checks of the current attempt were, together. */
+  /** How long the event loop was blocked during the current attempt: the sum of the check timer's delays. */
   #blockedMs = 0;
   #protectedLeft = 0;
 
@@ -43,7 +43,7 @@ export class BackgroundCommits {
     this.#running = running;
     this.#watch(0);
     const mayRepeat = (): boolean => {
-      // Only its offsets fence a member that has lost its partitions meanwhile.
+      // Repeat only a transaction with offsets: only they fence a member that lost its partitions.
       if (!this.#isStarved || request.offsets?.isEmpty !== false) return false;
       this.#protectedLeft = PROTECTED_COMMITS;
       this.#watch(0);

@@ -24,7 +24,7 @@ export class Outbox {
     this.#partition = partition;
   }
 
-  /** `rewinds`: of the partition, when the input was read. After another rewind it is read again, so these do not count. */
+  /** Adds the outputs of one input. They are ignored if the partition is rewound after that input was read. */
   add(waiting: Waiting): void {
     if (waiting.outputs.records.length > 0) this.#waiting.push(waiting);
   }
@@ -56,7 +56,7 @@ export class Outbox {
       .sort((a, b) => a.outputs.offset - b.outputs.offset);
   }
 
-  /** The inputs below the offset are not read again. */
+  /** Forgets the refused inputs below the committed offset, because they are not read again. */
   committed(offset: number): void {
     for (const each of this.refused.keys()) if (each < offset) this.refused.delete(each);
   }

@@ -6,7 +6,7 @@ import type { OwnOffset } from '../group/offsets.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 
 export interface OwnedPartition extends TopicPartition {
-  /** False: it is being given up, or lost. */
+  /** False while the partition is being revoked, and once it is lost. */
   readonly isOpen: boolean;
   /** The next offset to read. Undefined until the transactions of earlier owners that have an offset for it have ended. */
   readonly position: number | undefined;

@@ -1,6 +1,6 @@
 /** The transactional id of a processor. */
 
-/** Together with `transactionalIdPrefix`. Leaves room for the longest member id in a transactional id. */
+/** The longest group name plus `transactionalIdPrefix`. It leaves room for the member id in a transactional id. */
 export const PROCESSOR_GROUP_LENGTH_MAX = 800;
 
 export interface Owner {
@@ -8,10 +8,10 @@ export interface Owner {
   readonly group: string;
 }
 
-/** The ids of members contain no `@`. */
+/** Builds the transactional id of a processor. It can be split at `@`, because member ids contain none. */
 export const processorId = ({ prefix, group }: Owner, memberId: string): string =>
   `${prefix}processor:${memberId}@${group}`;
 
-/** The start of a processor's id, which is the same in every run. Undefined: it is another id. */
+/** Returns the prefix of a processor's transactional id that is the same in every run; undefined for other ids. */
 export const lastingPartOf = (id: string): string | undefined =>
   /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];

@@ -76,9 +76,9 @@ export interface ProcessorSetup<Key, Value, OutKey, OutValue>
   >;
   /** How often the handled records are committed, 1 to 60,000 ms. Default: 100. */
   readonly commitIntervalMs?: number;
-  /** They are committed earlier when there are this many, 1 to 100,000. Default: 1,000. */
+  /** Commit before the interval ends once this many records are handled, 1 to 100,000. Default: 1,000. */
   readonly commitRecords?: number;
-  /** They are also committed earlier when their outputs have this size, in bytes, up to 256 MiB. Default: 1 MiB. */
+  /** Commit before the interval ends once the outputs have this many bytes, up to 256 MiB. Default: 1 MiB. */
   readonly commitBytes?: number;
   /**
    * Time limit for writing one transaction, ms; handlers run before it begins. A frozen instance can block the readers of

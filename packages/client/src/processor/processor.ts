@@ -43,7 +43,7 @@ import type { GivenOptions, ProcessorRunOptions, ProcessorSettings } from './pro
 import { HandlerTransform } from './transform.ts';
 import type { Outputs, RawRecord, Transform } from './transform.ts';
 
-/** A handler that waits for the answer to a heartbeat looks for it this often. */
+/** How often a handler checks again while it waits for a heartbeat to confirm the lease. */
 const HEARTBEAT_WAIT_MS = 10;
 
 interface ProcessorDeps extends ConsumerDeps {
@@ -57,24 +57,24 @@ class Round {
   bytes = 0;
   /** Resolve it to commit without waiting for the interval. */
   readonly due = deferred<void>();
-  /** Its transaction has begun, and the next round takes records. */
+  /** Resolves when this round's transaction begins, and the next round takes records. */
   readonly taken = deferred<void>();
-  /** Its transaction has ended, either way. */
+  /** Resolves when this round's transaction has committed or failed. */
   readonly ended = deferred<void>();
 }
 
-/** A record that was stuck frees the outputs of many rounds. A transaction takes this many, so that it does not time out. */
+/** A transaction takes at most this many rounds of outputs, so a backlog behind a stuck record cannot time it out. */
 const ROUNDS_PER_TRANSACTION_MAX = 2;
 
 export class Processor<Handler = never> {
   readonly group: string;
   readonly #options: GivenOptions;
-  /** `run` adds its options. */
+  /** The validated options. `run` replaces them with a version that includes its own options. */
   #settings: ProcessorSettings;
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
   readonly #outboxes = new WeakMap<Ownership, Outbox>();
-  /** The open transaction needs the event loop, or it times out. */
+  /** Makes handlers yield to the event loop, so that the open transaction does not time out. */
   readonly #turns: Turns;
   readonly #commits: BackgroundCommits;
   #nextTurn = deferred<void>();
@@ -109,7 +109,7 @@ export class Processor<Handler = never> {
       {
         ...input,
         autoCommit: false,
-        // Outputs of the lost records may be committed, so a person must decide.
+        // Outputs of the truncated records may be committed already, so a person must decide.
         onTruncation: 'error',
         onAssigned: (change) => {
           abortOrphans(deps.admin, settings.owner).catch((error: unknown) => {
@@ -226,7 +226,7 @@ export class Processor<Handler = never> {
       await wait;
       assignments.heldBack.delete(record);
     }
-    // In both cases the consumer does not count the record as processed.
+    // After an abort or a rewind, the consumer does not count the record as processed.
     if (context.signal.aborted || ownership.rewinds !== rewinds) return;
     const outbox = this.#outboxOf(ownership);
     const refusal = outbox.refused.get(record.offset);
@@ -241,11 +241,11 @@ export class Processor<Handler = never> {
     const round = this.#round;
     round.records++;
     round.bytes += bytes;
-    // By then, the consumer counts this record as processed.
+    // Commit in a later turn, when the consumer has marked this record as processed.
     if (this.#isFull()) this.#deps.ports.timers.soon(() => round.due.resolve());
   }
 
-  /** Undefined: a handler may start now. Otherwise ask again when the promise is resolved. */
+  /** Returns undefined if a handler may start now. Otherwise wait for the returned promise, and ask again. */
   #admit(): Promise<void> | undefined {
     if (this.#isFull()) return this.#round.taken.promise;
     const nowMs = this.#deps.ports.clock.monotonicMs();
@@ -264,7 +264,7 @@ export class Processor<Handler = never> {
     return records >= this.#roundRecordsMax || bytes >= this.#settings.commitBytes;
   }
 
-  /** An abort finds only one refused output, and all handlers of its round run again. Smaller rounds waste less. */
+  /** Halves the records per transaction. An abort finds only one refused output, but reruns all its handlers. */
   #shrinkRounds(refused: Round): void {
     const records = Math.min(refused.records, this.#roundRecordsMax);
     this.#roundRecordsMax = Math.max(1, Math.floor(records / 2));

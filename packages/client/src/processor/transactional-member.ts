@@ -30,19 +30,19 @@ import type { OwnedPartition, Progress } from './owned-partition.ts';
 import { processorId } from './processor-id.ts';
 
 export interface TransactionalMemberOptions {
-  /** Also begins the transactional id. */
+  /** The name of the group, which is also the prefix of the transactional id. */
   readonly group: string;
-  /** Begins the member's id, without `@`. Members get their ranges of partitions in the order of their ids. */
+  /** The prefix of the member id; it must have no `@`. Members get partition ranges in the order of their ids. */
   readonly name: string;
   /** The topics, and where each starts without a committed offset. */
   readonly topics: ReadonlyMap<string, 'earliest' | 'latest'>;
   readonly transactionTimeoutMs: number;
-  /** If unread records were deleted. Default: a warning, and `earliest`. */
+  /** What to do if unread records were deleted. Default: warn, and continue at `earliest`. */
   readonly onOutOfRange?: 'error' | 'earliest';
   /** With `earliest`, this is called before any record behind the gap can be read. */
   readonly onGap?: (gap: Gap) => void;
   readonly onAssigned: () => void;
-  /** Others get the partitions that are not open any more when this has finished. Until then, their positions can be committed. */
+  /** Called when partitions are revoked. Their positions can be committed until it resolves; then others get them. */
   readonly onRevoked: () => Promise<void>;
   /** All partitions may belong to others. */
   readonly onLost: () => void;
@@ -136,7 +136,7 @@ export class TransactionalMember {
     );
   }
 
-  /** Joins the group, with the promise of `GroupConsumer.start`. */
+  /** Joins the group. Resolves when the group will read everything that is sent from now on. */
   async start(): Promise<void> {
     this.#transactor.takeOver();
     this.#partitions.start();
@@ -197,8 +197,9 @@ export class TransactionalMember {
   }
 
   /**
-   * Resolves to the offset of each list's last record (-1: not known). Undefined: the transaction may have failed, so rewind
-   * its partitions. Rejects if that cannot help. The offsets do not expire.
+   * Commits records and positions, which do not expire. Resolves to the offset of each list's last
+   * record (-1: unknown), or to undefined if it may have failed: then rewind. Rejects if a rewind
+   * cannot help.
    */
   async commit(
     lists: readonly (readonly PreparedRecord[])[],

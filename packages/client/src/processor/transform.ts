@@ -21,7 +21,7 @@ import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 
 export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
-  /** Only records of defined topics have it. The consumer has loaded their schemas. */
+  /** Decodes a record of a topic from `defineTopic`, whose schemas are already loaded. Other records lack it. */
   readonly decode?: (() => Fields) & { readonly topic?: Topic };
 }
 

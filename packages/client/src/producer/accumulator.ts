@@ -48,9 +48,9 @@ export interface AccumulatorDeps {
 }
 
 export interface AccumulatorEvents {
-  /** The accumulator is awake, and has no records: before its first one, and after each last one. */
+  /** Called when the accumulator is active but empty: before its first record, and whenever it has drained. */
   onIdle(accumulator: Accumulator): void;
-  /** Its streams have ended, after `rest` or `close`. */
+  /** Called when the accumulator's streams have ended, after `rest` or `close`. */
   onRested(accumulator: Accumulator): void;
 }
 
@@ -96,7 +96,7 @@ export class Accumulator {
   #expiryTimer: TimerHandle | undefined;
   #closed = false;
   readonly #abort = new AbortController();
-  /** Undefined while the accumulator rests. */
+  /** Removes the metadata listeners. It is undefined while the accumulator is inactive (see `rest`). */
   #stopListening: (() => void) | undefined;
 
   constructor({ settings, onDelivery, transactional }: AccumulatorOptions, deps: AccumulatorDeps) {
@@ -159,7 +159,7 @@ export class Accumulator {
     await this.#drained.promise;
   }
 
-  /** Sends all records at once, and resolves when they are settled, or those of the share. */
+  /** Sends all records now, and resolves when they are settled. With `share`, it waits only for that producer's. */
   async flush(signal?: AbortSignal, share?: Share): Promise<void> {
     if (this.#closed || share?.isClosed === true) return;
     const all = this.#settledOf(share);
@@ -213,7 +213,7 @@ export class Accumulator {
     this.#deps.producers?.onRested(this);
   }
 
-  /** Like `close`, but only for the records of one share. */
+  /** Like `close`, but only for the records of one of the producers that share this accumulator. */
   async closeShare(share: Share, timeoutMs: number): Promise<void> {
     const isFlushed = timeoutMs > 0 && (await this.#isFlushedWithin(timeoutMs, share));
     share.close();
@@ -272,7 +272,7 @@ export class Accumulator {
 
   // ----------------------------------------------------------------------------- records into batches
 
-  /** Makes all checks now that otherwise follow when the record gets into a batch. Throws if it is invalid. */
+  /** Checks a record's size and partition now, and not only when it enters a batch. Throws if it is invalid. */
   checked(record: PreparedRecord): PreparedRecord {
     if (this.#stopListening === undefined) this.#wake();
     const view = this.#topics.get(record.topic)?.view ?? this.#metadata.view.topic(record.topic);
@@ -476,7 +476,7 @@ export class Accumulator {
     const state = this.#topics.get(topic.name);
     if (state?.view.topicId !== topic.topicId) return;
     this.#topics.delete(topic.name);
-    // The topic may come back, with the sequence numbers that its writers have used.
+    // Take a new producer id: the topic may be restored, with the old sequence numbers.
     this.#identity?.renew();
     const message = `topic "${topic.name}" was deleted before the record was acknowledged, or this user has lost its rights on it`;
     this.#closeWriters(

@@ -16,9 +16,9 @@ import type { SeenStarts } from '../seen-starts.ts';
 const ATTEMPT_MS = 1_000;
 
 export interface IdentityEvents {
-  /** There is a new id. */
+  /** Called when a new producer id has arrived. */
   onReady(): void;
-  /** The request failed. */
+  /** Called when the request for a producer id has failed. */
   onFailed(error: RelevoError): void;
 }
 
@@ -33,7 +33,7 @@ export class IdentitySource {
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
-  /** The last id. The broker refuses a new one if a restore has fenced it. */
+  /** The previous producer id. If a restore has fenced it, the broker refuses to issue a new one. */
   #formerId: ProducerId | undefined;
   #issuer = '';
   #issuerDirectoryIds: readonly string[] = [];
@@ -118,7 +118,7 @@ export class IdentitySource {
     const { initProducerId } = ProduceService;
     const made = await this.#metadata.anyBroker.call(
       initProducerId,
-      // The first release reads absent fields as 0, and would give every producer that id.
+      // Brokers of the first release read absent fields as 0, and would give all producers id 0.
       initProducerIdRequest({
         producerId: -1,
         producerEpoch: -1,

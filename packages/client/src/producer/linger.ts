@@ -61,7 +61,7 @@ export class Linger {
     this.#queue.clear();
   }
 
-  /** Records sent in the same event-loop turn still share a batch. */
+  /** Ends the linger after this event-loop turn, so that records sent in the same turn still share a batch. */
   #endSoon(): void {
     if (this.#dueSoon) return;
     this.#dueSoon = true;

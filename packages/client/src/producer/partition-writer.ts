@@ -60,7 +60,6 @@ export interface WriterContext {
   isHurried(): boolean;
   /** Whether the records of an array are being added. */
   isInArray(): boolean;
-  /** A new batch was opened. */
   onOpened(writer: PartitionWriter, batch: ProducerBatch): void;
   /** A batch was closed for new records, so records without a key may switch to another partition. */
   onSealed(writer: PartitionWriter, batch: ProducerBatch): void;
@@ -99,7 +98,7 @@ function reasonOf(last: RelevoError | undefined): string {
   return `last error: ${last.code}, ${last.message}; ${remedy}`;
 }
 
-/** Shared: a new topic has thousands of such partitions at once, and each error records a stack. */
+/** One shared error: a new topic can have thousands of leaderless partitions, and each error records a stack. */
 const NO_LEADER = new RelevoError('LEADER_NOT_AVAILABLE', 'the partition has no known leader');
 
 /** Buffer size for a batch of `bytes`. */
@@ -171,10 +170,7 @@ export class PartitionWriter implements ChannelUser {
     return this.#lastError;
   }
 
-  /**
-   * When the oldest batch could have been sent, or the last one was acknowledged, whichever is later, monotonic ms.
-   * Infinity: nothing waits.
-   */
+  /** Since when the oldest batch has been due with no acknowledgement, monotonic ms. Infinity if nothing waits. */
   get waitingSinceMs(): number {
     const oldest = this.#producer.queue[0]?.batch ?? this.#open;
     if (oldest === undefined) return Infinity;
@@ -188,7 +184,7 @@ export class PartitionWriter implements ChannelUser {
       : reasonOf(this.#lastError);
   }
 
-  /** Records an error of something that the batches wait for. It is being retried. */
+  /** Remembers a retriable error that delays the batches, such as a failed request for a producer id. */
   noteError(error: RelevoError): void {
     this.#lastError = error;
   }
@@ -334,7 +330,7 @@ export class PartitionWriter implements ChannelUser {
     }
   }
 
-  /** Fails the records of a closed share. A batch goes on if other shares need it, or its place in the sequence. */
+  /** Fails the records of one closed producer. A batch is still sent if other producers or the sequence need it. */
   withdraw(share: Share, error: (outcomeUnknown: boolean) => RelevoError): void {
     if (this.#open?.isAbandoned === true) this.#seal(this.#open);
     const { queue } = this.#producer;
@@ -460,7 +456,7 @@ export class PartitionWriter implements ChannelUser {
       transactionalId: this.#context.transactionalId ?? '',
       batch: attempt.pending.batch.encode(attempt.numbers, ports.crc32c),
     });
-    // The leader does not answer.
+    // With acks=0 the leader sends no response, so the batch succeeds at once.
     if (settings.acks === 0) {
       this.#apply(attempt, produceResponse({ baseOffset: -1, leaderEpoch }));
     }

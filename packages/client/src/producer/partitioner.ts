@@ -40,7 +40,7 @@ export function keyedPartition(key: Uint8Array | string, partitionCount: number)
 
 const warnedTopics = new WeakSet<TopicView>();
 
-/** A copy of a topic may keep its partitions on purpose, so this only warns, once for each client and topic. */
+/** Warns, once per client and topic, if a forwarded record's partition does not match its key. It may be intended. */
 export function checkForwarded(
   topic: TopicView,
   key: Uint8Array | string | null,

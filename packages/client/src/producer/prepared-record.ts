@@ -39,11 +39,11 @@ export interface PreparedRecord extends PartitionChoice, Keyed {
   /** The accumulator writes the schema ids of this topic into the record. */
   readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
-  /** It is a copy of a consumed record, so its partition may be a leftover. */
+  /** Whether this is a copy of a consumed record, whose `partition` may have been passed on by accident. */
   readonly isForwarded?: boolean;
 }
 
-/** The types of a defined topic's record have been checked where it was sent. */
+/** A record whose topic is a name, or a result of `defineTopic`. The latter is type-checked at the call site. */
 export type AnyRecord<Key, Value> = ProducerRecord<Key, Value> | DefinedRecord;
 type DefinedRecord = Omit<ProducerRecord<unknown, unknown>, 'topic'> & { readonly topic: Topic };
 
@@ -55,7 +55,7 @@ type TracedSubmit = (
 ) => void;
 
 export interface RecordTracing {
-  /** The record with `trace`, and with room for its context, so that checks of its size hold. */
+  /** Adds `trace` to a record, and reserves room for the trace headers, so that size checks include them. */
   prepared(record: PreparedRecord): PreparedRecord;
 }
 
@@ -182,7 +182,7 @@ export class RecordPreparer<Key, Value> {
 const isDefined = <Key, Value>(input: AnyRecord<Key, Value>): input is DefinedRecord =>
   isTopic(input?.topic);
 
-/** The schema ids are left as zeros, so that a record is checked and has its final size before the registry has answered. */
+/** Encodes key and value with zeros as schema ids, so a record has its final size before the registry answers. */
 export function encodeRecord(
   definition: Topic,
   record: Fields,
@@ -195,7 +195,7 @@ export function encodeRecord(
     const data = (record[name] ?? null) as never;
     const header = SCHEMA_ID_HEADERS[name];
     const plain = serializer === undefined || data === null ? null : field(serializer, data, name);
-    // The id of a forwarded record stays true only if its bytes do.
+    // A forwarded record keeps its schema id header only if its bytes are unchanged.
     if (plain instanceof Uint8Array && plain === data) return plain;
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
@@ -231,12 +231,8 @@ const FIELDS: NamesOf<ProducerRecord<never, never>> = {
   timestamp: true,
   deliverAt: true,
 };
-/** Hints for field names of other clients. */
 
-/**
- * The names of `FIELDS`, but five times as fast. Also the other fields of a consumed record, which are
- * ignored, so that it can be sent on.
- */
+/** Like a lookup in `FIELDS`, but five times as fast. It also accepts a consumed record's fields, for forwarding. */
 function isField(name: string): boolean {
   switch (name) {
     case 'topic':
@@ -296,7 +292,7 @@ function field<Data>(serializer: Serializer<Data, unknown>, data: Data, what: st
   );
 }
 
-/** Otherwise half of a surrogate pair would silently become U+FFFD. */
+/** Rejects text with half of a surrogate pair, which UTF-8 encoding would silently turn into U+FFFD. */
 function checkedText(text: string, what: string): string {
   if (!/\p{Surrogate}/u.test(text)) return text;
   const message = `the ${what} has half of a surrogate pair, which has no UTF-8 bytes`;

@@ -63,7 +63,7 @@ export class ProduceChannel {
   #reopenTimer: TimerHandle | undefined;
   #watchdog: TimerHandle | undefined;
   #failedInARow = 0;
-  /** The broker's silence until then is its quota's doing. */
+  /** The broker throttles this client until then, so its silence does not count towards a timeout. */
   #throttledUntilMs = -Infinity;
   #closed = false;
   /** With acks "none": the last stream is still ending. Requests on a new one could overtake its last ones. */

@@ -23,7 +23,7 @@ export interface SendHandle {
   resolve: (receipt: Receipt) => void;
   reject: (error: RelevoError) => void;
   timestamp: number;
-  /** Whose record it is, if the accumulator is shared. */
+  /** The producer that sent the record, if several producers share the accumulator. */
   share?: Share | undefined;
 }
 
@@ -46,11 +46,11 @@ export class ProducerBatch {
   #numbers: BatchNumbers | undefined;
   #builder: BatchBuilder | undefined;
   #compressed: { type: CompressionType; records: Uint8Array } | undefined;
-  /** The records of a compressed batch, kept only for tokens. */
+  /** The uncompressed records of a compressed batch, kept only to compute receipt tokens. */
   #uncompressed: Uint8Array | undefined;
   #packing = false;
   #wasPacked = false;
-  /** By position in the batch; undefined for an enqueued record. Shorter if all further records are enqueued. */
+  /** The send promises, by position in the batch. Records from `enqueue` have none, so the array may be shorter. */
   #handles: (SendHandle | undefined)[] = [];
   #recordCount = 0;
   #sizeInBytes: number;
@@ -81,7 +81,7 @@ export class ProducerBatch {
     return !this.#packing;
   }
 
-  /** Whether all its records are of shares that are closed. */
+  /** Whether all records of the batch belong to producers that are closed. */
   get isAbandoned(): boolean {
     return this.#handles.every((handle) => handle?.share?.isClosed === true);
   }
@@ -90,7 +90,7 @@ export class ProducerBatch {
     return this.#handles.some((handle) => handle?.share !== this.#handles[0]?.share);
   }
 
-  /** Rejects the sends of a share. Their records stay in the batch, and their later outcome is ignored. */
+  /** Rejects the sends of one producer. Its records stay in the batch, and their later outcome is ignored. */
   rejectSendsOf(share: Share, error: RelevoError): void {
     for (const handle of this.#handles) if (handle?.share === share) handle.reject(error);
   }
@@ -133,7 +133,7 @@ export class ProducerBatch {
     }
   }
 
-  /** Returns the batch with these producer fields; undefined if the producer is not idempotent. */
+  /** Encodes the batch with the producer id, epoch and sequence in `numbers` (undefined without idempotence). */
   encode(numbers: BatchNumbers | undefined, crc32c: Crc32c): Uint8Array {
     if (this.bytes === undefined) {
       this.bytes = this.#build(numbers, crc32c);

@@ -40,7 +40,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   readonly #reportsDeliveries: boolean;
   /** For records outside of transactions. */
   readonly #accumulator: Accumulator;
-  /** Undefined: this producer has the accumulator for itself. */
+  /** This producer's part of a shared accumulator; undefined if it has an accumulator of its own. */
   readonly #share: Share | undefined;
   readonly #transactions: TransactionCalls<Key, Value>;
   #closing: Promise<void> | undefined;
@@ -78,7 +78,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * Aborting `signal` ends the wait. A record that is already in a batch may still be written.
    */
   send(record: ProducerRecord<Key, Value>, options?: SendOptions): Promise<Receipt>;
-  /** A defined topic gives the types and the bytes. Its schemas are registered before its first record is sent. */
+  /** Sends to a topic from `defineTopic`, which encodes the record. Its schemas are registered on the first send. */
   send<To extends Topic>(record: TopicRecord<To>, options?: SendOptions): Promise<Receipt>;
   send<To extends readonly Topic[]>(
     records: TopicRecords<To>,
@@ -161,10 +161,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     return this.#deps.tracing?.transaction(run) ?? run();
   }
 
-  /**
-   * Sends all buffered records at once. Resolves when every record sent before this call has been settled,
-   * successfully or not.
-   */
+  /** Sends all buffered records now. Resolves when every record sent before this call has succeeded or failed. */
   async flush(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     checkNames('flush', options, { signal: true });
     await this.#accumulator.flush(options.signal, this.#share);

@@ -18,7 +18,7 @@ interface Transactions {
 }
 
 const IDLE_MS = 10_000;
-/** Each has a stream to each leader, and a broker serves 500 on a connection. */
+/** The most idle accumulators that keep their streams. Each has one per leader, and a connection allows 500. */
 const IDLE_MAX = 100;
 
 export class Producers implements AccumulatorEvents {
@@ -51,7 +51,7 @@ export class Producers implements AccumulatorEvents {
     return this.#running.size > 0;
   }
 
-  /** The accumulator for the default delivery options. A restore fences the producers from before it, but not new ones. */
+  /** Returns the accumulator shared by producers with default options; a new one if a restore may have fenced it. */
   shared(deps: AccumulatorDeps): Accumulator {
     if (this.#shared === undefined || this.#shared.mayBeFenced)
       this.#shared = new Accumulator({ settings: DEFAULT_SETTINGS }, deps);

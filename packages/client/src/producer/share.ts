@@ -1,4 +1,4 @@
-/** One producer's part of an accumulator that several producers share. A batch can have records of many shares. */
+/** One producer's part of an accumulator that several producers share. A batch can hold records of many producers. */
 import type { Deferred } from '../waiting.ts';
 
 interface Batch {
@@ -8,7 +8,7 @@ interface Batch {
 export class Share {
   /** The unsettled batches, and what this share has added to each. */
   readonly #parts = new Map<Batch, { bytes: number }>();
-  /** The flushes that wait. Closing ends them, although their batches may go on for other shares. */
+  /** This producer's pending flushes. Closing resolves them, even if their batches are still sent for others. */
   readonly flushes: Set<Deferred<void>> = new Set();
   #bufferedBytes = 0;
   #isClosed = false;

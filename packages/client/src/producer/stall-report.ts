@@ -12,7 +12,7 @@ const LOOK_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 /** Brokers that have just come back need some seconds to elect leaders. */
 const WARN_AFTER_OUTAGE_MS = 10_000;
-/** Partitions that stall later share the next warning. */
+/** The minimum time between two warnings. Partitions that stall in between share the next one. */
 const INTERVAL_MS = 30_000;
 
 export class StallReport {
@@ -35,7 +35,7 @@ export class StallReport {
     this.#active = active;
   }
 
-  /** There is a new batch. */
+  /** Starts the timer that checks for stalled partitions. Call it for each new batch. */
   watch(): void {
     if (this.#timer !== undefined) return;
     const { clock, timers } = this.#ports;
@@ -54,7 +54,6 @@ export class StallReport {
     this.#ports.logger.info('records are written again', { partition: writer.name });
   }
 
-  /** The writer is closed. */
   forget(writer: PartitionWriter): void {
     this.#stalled.delete(writer);
   }

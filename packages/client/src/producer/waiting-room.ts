@@ -37,7 +37,7 @@ export interface WaitingRoomEvents {
 interface Waiting extends WaitingRecord {
   waitsFor: 'topic' | 'memory';
   onGone: (() => void)[] | undefined;
-  /** Its schema was refused. It still leaves in its turn, because `onceGone` relies on that. */
+  /** Set if the record's schema was refused. The record still leaves in order, because `onceGone` relies on that. */
   failure?: RelevoError | undefined;
 }
 
@@ -120,7 +120,7 @@ export class WaitingRoom {
       this.#refuse(waiting, error);
   }
 
-  /** Refuses the records of one share. */
+  /** Rejects the waiting records of one producer. */
   withdraw(share: Share, error: RelevoError): void {
     for (const queue of this.#queues()) {
       for (const waiting of queue.clear()) {
@@ -230,7 +230,7 @@ export class WaitingRoom {
   }
 }
 
-/** The outcome of a registration may be unknown, but that of its records is not. */
+/** Builds the error for unsent records. Their outcome is known, even if that of the schema registration is not. */
 function unsent(topic: string, cause: unknown): RelevoError {
   const { code, message } = callError(`sending to topic "${topic}"`, cause);
   return new RelevoError(code, message, { cause });

@@ -79,7 +79,7 @@ export class JobFeed {
     session.leadersChanged();
   }
 
-  /** Undefined: the worker is closing. `previous`: the job that this loop has just finished. */
+  /** Resolves to the next job, or to undefined if the worker is closing. `previous` is the job just finished. */
   next(previous: StartedJob | undefined): Promise<StartedJob | undefined> {
     if (this.#isStopped) return Promise.resolve(undefined);
     if (previous !== undefined)
@@ -114,7 +114,7 @@ export class JobFeed {
     this.#stopListening?.();
   }
 
-  /** A new cluster knows nothing of the held jobs, and must hand out none before it has the queue's settings. */
+  /** Drops the session. A new cluster does not know the held jobs, and must get the queue's settings first. */
   #forgetCluster(): void {
     this.#stopListening?.();
     this.#session?.abort('another cluster has replaced all brokers');

@@ -64,7 +64,7 @@ export async function* readRange(
   }
 }
 
-/** `jobs`: of one partition, in order. Those without a readable record are left out. */
+/** Reads the records of jobs, which must be of one partition and in order. Jobs without a record are left out. */
 export async function withRecords(
   deps: RecordsDeps,
   jobs: readonly JobStatus[],

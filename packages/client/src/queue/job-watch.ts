@@ -18,7 +18,7 @@ interface Failures extends TopicPartition {
 }
 
 const CHECK_EVERY_MS = 2_000;
-/** Failures are forgotten after this time, because an idle worker has no success that would end them. */
+/** Handler failures are forgotten after this time, because an idle worker has no success that would clear them. */
 const FAILURES_KEPT_MS = 60_000;
 
 export class JobWatch {

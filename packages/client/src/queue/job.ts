@@ -69,7 +69,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   readonly attempt: number;
   readonly #held: HeldJob;
   readonly #context: JobContext<Key, Value>;
-  /** Created on first use, because it costs more than the rest of a job. */
+  /** The controller behind `signal`. It is created on first use, because it costs more than the rest of a job. */
   #controller: AbortController | undefined;
 
   /** Throws what the serializers throw, and `SchemaPending`. */
@@ -153,7 +153,7 @@ export function acknowledgementError(
   return new RelevoError(code, text, { outcomeUnknown });
 }
 
-/** Cut to the length that brokers keep. The round trip through UTF-8 replaces half of a surrogate pair. */
+/** Cuts an error's message to the length that brokers keep. Going through UTF-8 replaces a split surrogate pair. */
 export const errorText = (error: unknown): string | undefined =>
   error === undefined
     ? undefined

@@ -2,9 +2,9 @@
 
 /** Jobs are fetched for this much work. It hides a round trip, and lets one message carry several jobs. */
 const AHEAD_MS = 80;
-/** If the worker has worked for this long without finishing a job, the estimate starts again. */
+/** The prefetch estimate is reset if the worker is busy for this long without finishing a job. */
 const SLOW_JOB_MS = 200;
-/** It also starts again after waiting this long for jobs. This must exceed the round trip to a distant or busy leader. */
+/** The prefetch estimate is reset after this long without jobs. It must exceed the round trip to a slow leader. */
 const IDLE_MS = 2000;
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 /** The weight of the latest job in the averages. */
@@ -35,7 +35,7 @@ export class Prefetch {
     this.#jobBytes += (job.bytes - this.#jobBytes) * weight;
   }
 
-  /** `loops`: how many jobs run side by side. */
+  /** Returns how many jobs to prefetch. `loops` is the number of jobs that run concurrently. */
   count(loops: number, nowMs: number): number {
     if (nowMs > this.#staleMs) return 0;
     const byTime = this.#jobMs > 0 ? (loops * AHEAD_MS) / this.#jobMs : Infinity;

@@ -15,7 +15,7 @@ import type { Deferred } from '../waiting.ts';
 const SILENCE_MS = 5_000;
 /** How long to wait for the broker to confirm that the worker has left. */
 const LEAVE_MS = 2_000;
-/** Of failures in a row, every this many are logged. */
+/** One warning is logged for this many consecutive failures to join. */
 const FAILURES_PER_WARNING = 10;
 
 export interface MembershipEvents {
@@ -70,7 +70,7 @@ export class QueueMembership {
       },
     });
     this.#stream = stream;
-    // A later stream must not undo what an operator has changed meanwhile.
+    // Send the settings only on the first join, so a reconnect does not undo an operator's changes.
     const settings = this.#joinedClusterId === clusterId ? new Map() : this.#subscription.settings;
     stream.send({ memberId: this.#memberId, subscription: { ...this.#subscription, settings } });
     this.#expectAnswer(SILENCE_MS);

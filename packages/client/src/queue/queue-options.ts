@@ -20,7 +20,7 @@ import {
 import type { NamesOf } from '../options.ts';
 import type { Job } from './job.ts';
 
-/** These are stored in the cluster when the worker joins, and apply to all workers of the group. Omitted ones stay as they are. */
+/** Settings for all workers of a queue, stored in the cluster when a worker joins. Omitted ones stay as they are. */
 export interface QueueSettings extends Pick<HandlingOptions, 'by' | 'retry' | 'deadLetterTopic'> {
   /** Where the queue starts in a partition that it has not read before. Default: earliest. */
   readonly from?: 'earliest' | 'latest';
@@ -84,7 +84,7 @@ export interface WorkerSettings {
   readonly prioritized: boolean;
   readonly concurrency: number;
   readonly prefetch: number;
-  /** By their names in the cluster. */
+  /** The queue settings to store, by their names in the cluster, such as `share.delivery.count.limit`. */
   readonly settings: ReadonlyMap<string, string>;
 }
 

@@ -49,7 +49,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly group: string;
   /** Names this worker in `admin.queues.describe`. */
   readonly memberId: string;
-  /** `run` adds its options. */
+  /** The validated options. `run` replaces them with a version that includes its own options. */
   #settings: WorkerSettings;
   readonly #deps: QueueDeps;
   #feed: JobFeed;
@@ -63,7 +63,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #closed = deferred<void>();
   /** Each function ends the wait of a job for its schema. */
   readonly #schemaWaits = new Set<() => void>();
-  /** Also resolves if the worker closes first. */
+  /** Resolves when the worker has joined the queue, or closes before that. */
   readonly #joined = deferred<void>();
   readonly #stopStarting = new AbortController();
   readonly #loops: Promise<void>[] = [];
@@ -275,7 +275,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     void this.close();
   }
 
-  /** Undefined: the application does not get this job. A promise: its schema is missing, so ask again afterwards. */
+  /** Deserializes a job. Returns undefined if it is given back or rejected, or a promise while its schema loads. */
   #jobOf({ held, bytes }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
     if (this.#isClosing || held.ended !== undefined) {
       held.origin.acknowledge(held, GIVE_BACK);

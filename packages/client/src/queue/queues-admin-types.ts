@@ -11,7 +11,7 @@ export interface DescribedQueue {
   readonly isPaused: boolean;
   readonly deadLetterTopic: string | undefined;
   readonly workers: readonly DescribedWorker[];
-  /** Those that the queue has started to read, sorted. */
+  /** The partitions that the queue has started to read, sorted. */
   readonly partitions: readonly DescribedQueuePartition[];
   readonly settings: readonly DescribedQueueSetting[];
 }
@@ -30,7 +30,7 @@ export interface DescribedQueuePartition extends TopicPartition {
   /** Unfinished jobs, including held and delayed ones. Undefined: the leader did not answer. */
   readonly lag: number | undefined;
   readonly held: number;
-  /** Only those that the leader has read so far. */
+  /** The number of delayed jobs, among those that the leader has read so far. */
   readonly delayed: number;
 }
 
@@ -66,9 +66,9 @@ export interface JobStatus extends JobReceipt {
   readonly state: JobState;
   /** Deliveries so far. 0: none, or not known any more. */
   readonly attempts: number;
-  /** For `delayed`; ms since 1970. */
+  /** When a `delayed` job is due, in ms since 1970. */
   readonly deliverAtMs: number | undefined;
-  /** For `held`. It starts with the worker's member id. */
+  /** Who holds a `held` job. The text starts with the worker's member id. */
   readonly holder: string | undefined;
   readonly progress: Buffer | undefined;
   readonly result: Buffer | undefined;

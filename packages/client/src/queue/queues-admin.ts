@@ -56,7 +56,7 @@ export class QueuesAdmin {
     });
   }
 
-  /** Sorted by name. */
+  /** Lists the queues, sorted by name. */
   async list(options: AdminCallOptions = {}): Promise<ListedGroups> {
     checkCall('call of queues.list', options);
     return this.#groups.list([], options);

@@ -30,7 +30,7 @@ export type NewJob = ProducerRecord<Bytes, Bytes>;
 
 /** The next offset to read in a dead-letter topic. */
 interface Position extends JobReceipt {
-  /** It has the id of the topic, because Kafka's record for offsets with their own expiry has none. */
+  /** The offset's metadata. It holds the topic id, which Kafka's record for offsets with their own expiry lacks. */
   readonly metadata: string;
 }
 

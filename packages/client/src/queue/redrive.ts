@@ -36,7 +36,7 @@ interface Step {
   readonly later: readonly number[];
 }
 
-/** Continues at the committed positions. */
+/** Sends dead letters back to their topics, starting at the positions that the last redrive committed. */
 export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<RedrivenJobs> {
   const { topic, limit, dryRun, options } = task;
   const reading = { ...options, isolation: 'read_committed' } as const;

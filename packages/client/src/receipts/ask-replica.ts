@@ -13,7 +13,7 @@ import { deferred, onAbort, sleepUnlessAborted } from '../waiting.ts';
 export interface Asking {
   readonly ports: ClientPorts;
   readonly connections: Connections;
-  /** For each answer. */
+  /** The time limit for each answer of a broker. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
 }
@@ -34,7 +34,7 @@ export async function askReplica(
     while (found.length < tokens.length) {
       const next = tokens.slice(found.length, found.length + RECEIPTS_PER_REQUEST_MAX);
       const { nodeId, findings } = await call(asking, address, next);
-      // Otherwise one copy would count several times.
+      // Check which node answered, so that one replica is not counted several times.
       if (nodeId !== id)
         return giveUp(`node ${nodeId} answers at ${address}: check advertised.grpc`);
       if (findings.length === 0) return giveUp(`the answer from ${address} was empty`);

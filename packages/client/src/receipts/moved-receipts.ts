@@ -10,14 +10,14 @@ import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { Judgement, ReplicaCopy } from './verdict.ts';
 
-/** Returns the claim that this cluster's replicas can check. */
+/** Rewrites a receipt's claim with this cluster's topic id and no leader epoch, so local replicas can check it. */
 export const localClaim = (claim: ReceiptClaim, { topic }: TopicDescription): ReceiptClaim => ({
   ...claim,
   topicId: topic?.topicId ?? '',
   leaderEpoch: -1,
 });
 
-/** Corrects the judgement on the local claim. Returns undefined if the receipt is from an unrelated topic. */
+/** Adjusts the verdict on a receipt from another cluster or timeline. Returns undefined if its topic is unrelated. */
 export function judgeMoved(
   { topicId: id, partition, offset }: ReceiptClaim,
   { topic, timeline, isMirrored, config }: TopicDescription,

@@ -74,7 +74,7 @@ const STATES = new Map<number, ReplicaCopy['state']>([
   [CopyState.COPY_DAMAGED, 'damaged'],
 ]);
 
-/** By broker. */
+/** What each replica has found for a receipt, by broker id. */
 type Findings = ReadonlyMap<number, ReceiptFinding>;
 
 export const copiesOf = (findings: Findings): ReplicaCopy[] =>
@@ -86,7 +86,7 @@ export const copiesOf = (findings: Findings): ReplicaCopy[] =>
       message,
     }));
 
-/** `leader`: according to the metadata; -1: none. */
+/** Derives the verdict on a receipt from its replicas' findings. `leader` is from the metadata, or -1 if none. */
 export function judge(findings: Findings, leader: number): Judgement {
   const all = [...findings.values()];
   const count = (wanted: number): number => all.filter(({ state }) => state === wanted).length;

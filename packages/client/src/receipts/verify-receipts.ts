@@ -18,7 +18,7 @@ import { judgeMoved, localClaim } from './moved-receipts.ts';
 
 /** Receipts handled at a time. A metadata request has room for all their topics. */
 const RECEIPTS_PER_ROUND = 10_000;
-/** Longer than a broker waits for the controller. */
+/** The timeout of one metadata request. It is longer than a broker waits for the controller. */
 const ATTEMPT_MS = 3_000;
 const NO_TOKEN = 'the receipt has no token: create the producer with `receiptTokens: true`';
 

@@ -13,14 +13,14 @@ import { TOMBSTONE_HINT } from './topic.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 import { warnerOf } from './warnings.ts';
 
-/** Gets a record as it is in the log. */
+/** Takes a raw record, and returns the function that decodes it. */
 export type DecoderOf<Decoded = Fields> = (
   record: Fields<Buffer | null> & { readonly topic: string },
 ) => () => Decoded;
 
 type AnySchema = TypedSchema<never, unknown>;
 type Reader = (payload: Payload) => unknown;
-/** A writer is a registered schema, the reader's own definition, or `PLAIN_JSON`. */
+/** The schema that a record was written with: a registered one, the reader's own definition, or `PLAIN_JSON`. */
 type Writer = SchemaSource | SchemaDefinition;
 
 const PLAIN_JSON: Writer = { text: '', imports: [] };
@@ -42,7 +42,7 @@ export function recordDecoder(
   return decode;
 }
 
-/** Without a registry, the data counts as written with the part's own schema. */
+/** Returns the decoder for a key or value. Without a registry, it assumes that the reader's schema wrote the data. */
 export function partDecoder(
   { name, subject, schema, serializer, isNullable }: TopicPart,
   record: Fields<Buffer | null>,
@@ -70,7 +70,7 @@ export function partDecoder(
   return () => readerOf(schema, writer)(payloadOf(type, bytes, header));
 }
 
-/** An id describes bytes. It would be wrong if the headers were sent on with a decoded value. */
+/** Removes the schema id headers. They describe the encoded bytes, so they would be wrong if forwarded later. */
 export function withoutIds({ key, value }: Topic, headers: Fields['headers']): Fields['headers'] {
   if (headers.length === 0) return headers;
   return headers.filter(
@@ -93,7 +93,8 @@ function readerOf(schema: AnySchema, writer: Writer, warn?: (finding: Finding) =
     try {
       return read(payload);
     } catch (cause) {
-      // The program's own schema is at fault, for example with an asynchronous check. Each bundle has its own class.
+      // A SchemaError blames the program's own schema, for example for an asynchronous check. It is
+      // matched by name, because each bundle has its own class.
       if (!(cause instanceof Error && cause.name === 'SchemaError')) throw cause;
       throw new SchemaPending(
         Promise.reject(new RelevoError('INVALID_SCHEMA', cause.message, { cause })),

@@ -8,15 +8,15 @@ import type { Payload } from '@relevo/schema/schema';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 import { warnerOf } from './warnings.ts';
 
-/** The key and the value of a record, where its definition has changed them. */
+/** What a record's key and value were before and after their schema's transforms, if those changed them. */
 export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
-  /** Whether the user's code has made the value, which may then equal the one that was read by chance. */
+  /** Whether user code has built the value, so that it may equal the consumed value only by chance. */
   readonly isRemade?: boolean;
-  /** Whether a field of a value that was made from the record is known to be no copy. It runs the user's code again. */
+  /** Whether a field of an output is known not to be copied from the consumed record. It runs the user's code again. */
   readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
 };
 
-/** Returns undefined if the decoded key and value are what the record holds. */
+/** Finds out how schema transforms have changed a record's key and value. Returns undefined if they have not. */
 export function readingsOf(
   topic: Topic,
   record: Fields<Uint8Array | null>,
@@ -54,7 +54,7 @@ export function inputFor(
   if (name === 'value' && takes !== undefined)
     return takes === 'input' ? data : schema.inputOf(data, { kind: takes, source });
   if (reading === undefined) return data;
-  // A stream has its keys as text, so they have no identity.
+  // Streams hold their keys as text, so keys cannot be compared by object identity.
   if (name === 'key') return schema.inputOf(data, { kind: 'read', source });
   const isConstant = (path: readonly (string | number)[]): boolean =>
     read?.isConstant?.(data, path) === true;
@@ -71,16 +71,16 @@ export function inputFor(
   return input;
 }
 
-/** Programs that pass such a value on must keep working, so this doubt is no error. */
+/** The warning for a primitive that equals the consumed value. It is no error, as forwarding one must keep working. */
 const BARE_COPY =
   "equals the value that was read, so it counts as a copy, and is not converted again; if it is a new value, define the topic with { takes: 'input' }, and otherwise with { takes: 'output' }";
 
-/** A stream that passes bare numbers or strings on would otherwise run its steps twice for every record. */
+/** The topics' values for which equal primitives count as copies, so that streams need not run their steps twice. */
 const takesBareCopies = new WeakSet<TopicPart>();
 
 const warned = new WeakSet<TopicPart>();
 
-/** A sum or a copy of what was read looks like a new input, which must keep working. So this can only warn. */
+/** Warns if a schema transform may be applied twice. It cannot throw: a derived value looks like a valid new input. */
 export function warnOfConversion(
   { name, takes }: Topic,
   part: TopicPart,

@@ -1,4 +1,4 @@
-/** A key is encoded before the registry has said which form its topic uses, so it is kept in both until then. */
+/** Encodes keys both as sent and in canonical form, until the registry has said which form their topic uses. */
 import { Buffer } from 'node:buffer';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { framed } from '@relevo/schema/framing';
@@ -17,7 +17,7 @@ import type { Topic } from './topic.ts';
 
 export interface Keyed {
   key: FieldInput;
-  /** The key for a topic with canonical keys. JSON still needs the order of the registered schema. */
+  /** The key's encoding for a topic with canonical keys. JSON properties are put into the schema's order later. */
   canonicalKey?: Payload | undefined;
 }
 

@@ -22,10 +22,10 @@ export interface RegistryDeps {
   readonly metadata: Metadata;
 }
 
-/** After this time, the caller checks whether it still needs the answer, and asks again. */
+/** The timeout of one registry call. After it, the caller asks again if it still needs the answer. */
 const ATTEMPT = { timeoutMs: 20_000 };
 const WRITERS_MAX = 1_000;
-/** An id that does not exist may be imported later. */
+/** How long an unknown schema id is cached as missing. It is short, because the schema may be imported later. */
 const UNKNOWN_ID_MS = 5_000;
 const AS_SENT =
   "the topic has its keys as they are sent, so write their properties in one order everywhere; { keyForm: 'as-sent' } turns this warning off";
@@ -42,7 +42,7 @@ export class SchemaPending extends Error {
   }
 }
 
-/** It compares the name, because streams can run on a client from another bundle. */
+/** Tests the error's name and not its class, because streams can run on a client from another bundle. */
 export const isSchemaPending = (error: unknown): error is SchemaPending =>
   error instanceof Error && error.name === 'SchemaPending';
 
@@ -116,10 +116,10 @@ export class Registry {
     }
   }
 
-  /** Undefined: the registry has no such schema. Throws `SchemaPending` until that is known. */
+  /** Returns the schema with this id, or undefined if there is none. Throws `SchemaPending` while it is loading. */
   writer(id: SchemaId, topic: string, preferredSubject: string): RegisteredSchema | undefined {
     if (typeof id === 'number' && id <= 0) return undefined;
-    // The topic and the subject decide the context, and so what the id means.
+    // The topic and the subject select the registry context, and each context has its own ids.
     const key = `${id} ${topic} ${preferredSubject}`;
     const known = this.#current().writers.get(key);
     if (typeof known === 'object') return known;
@@ -130,7 +130,7 @@ export class Registry {
     throw pending;
   }
 
-  /** Logs an error that may pass, and throws any other. */
+  /** Logs a retriable error, and throws any other. */
   tolerate(error: unknown): void {
     if (!(error instanceof RelevoError && error.retriable)) throw error;
     this.#deps.ports.logger.warn('waiting for the schema registry', { why: error.message });
@@ -190,7 +190,7 @@ export class Registry {
     return true;
   }
 
-  /** If another cluster has taken the place of the first, its ids have other meanings. */
+  /** Returns the schema cache. It is emptied if the cluster was replaced, as schema ids differ between clusters. */
   #current(): Cache {
     const { clusterId } = this.#deps.metadata.view;
     if (this.#cache.clusterId !== clusterId) this.#cache = new Cache(clusterId);
@@ -202,7 +202,7 @@ class Cache {
   readonly clusterId: string;
   readonly ids = new WeakMap<TopicPart, Uint8Array>();
   readonly keyForms = new WeakMap<Topic, (record: Keyed) => void>();
-  /** A number says until when the id counts as unknown, in monotonic ms. */
+  /** The loaded writer schemas. For an unknown id, the value is when to ask again, in monotonic ms. */
   readonly writers = new Map<string, RegisteredSchema | number>();
 
   constructor(clusterId: string) {

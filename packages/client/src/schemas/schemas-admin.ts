@@ -71,13 +71,14 @@ export class SchemasAdmin {
   }
 
   /**
-   * Returns the version that has this schema, and adds one if there is none. Rejects with INVALID_SCHEMA or INCOMPATIBLE_SCHEMA.
-   * If `lookUp` finds a definition in other words, the new words are added only after the latest version, and if the registry agrees.
+   * Returns the version that has this schema, and adds one if there is none. Rejects with
+   * INVALID_SCHEMA or INCOMPATIBLE_SCHEMA. If `lookUp` finds the definition with a different text,
+   * the new text is added only if that version is the latest, and the registry agrees.
    */
   async register(schema: NewSchema): Promise<SubjectVersion> {
     const request = checkedSchema('register', schema);
     const what = `registering a schema in subject "${schema.subject}"`;
-    // A known schema needs no controller.
+    // Do not wait for a controller: registering a known schema needs none.
     const add = (): Promise<SubjectVersion> =>
       this.#calls.anywhere(methods.registerSchema, request, what, schema).catch(explain);
     if (!isDefinition(request)) return add();
@@ -111,7 +112,7 @@ export class SchemasAdmin {
     const request = checked('delete', deletion, wire.deleteVersionsRequest);
     const what = `deleting from subject "${text('subject', request.subject)}"`;
     if (request.version === LATEST) {
-      // A repeat after a lost answer would otherwise delete a second version.
+      // Resolve "latest" first, or a retry after a lost answer would delete a second version.
       const { permanent = false, ...query } = deletion;
       const { version } = await this.get({ ...query, version: 0, deleted: permanent });
       return this.delete({ ...deletion, version });
@@ -148,7 +149,7 @@ export class SchemasAdmin {
     return this.#read(methods.listViolations, { topic }, what, options);
   }
 
-  /** `isRenewable` says that the version is the latest one, and has the definition in other words. */
+  /** Finds a schema's version. `isRenewable` means that it is the latest, and equivalent but with a different text. */
   async #find(
     request: wire.NewSchema,
     call: AdminCallOptions,
@@ -181,7 +182,7 @@ export const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | unde
     throw error;
   });
 
-/** An import, or a request with more than the text, means exactly what it says. */
+/** Whether this is a generated JSON Schema that may match an equivalent text. With further fields, it must be exact. */
 const isDefinition = (schema: wire.NewSchema): boolean =>
   schema.type === 'JSON' &&
   isDerived(schema.text) &&
@@ -189,7 +190,7 @@ const isDefinition = (schema: wire.NewSchema): boolean =>
 
 const explain = (error: unknown): never => explainOldBroker(error, 'keep schemas');
 
-/** Makes a request. Its defaults tell the valid names and their types. */
+/** Validates options and builds the request. The request's defaults define the valid names and their types. */
 function checked<Request extends object>(
   method: string,
   given: NoInfer<Partial<Request>> & AdminCallOptions,

@@ -124,7 +124,7 @@ export interface Fields<Data = unknown> {
 }
 
 export const TOMBSTONE_HINT = '; to allow null, define the topic with { tombstones: true }';
-/** A class would not do, because the client may come from another bundle. */
+/** Marks the results of `defineTopic`. `instanceof` would fail if the client comes from another bundle. */
 const TOPIC = Symbol.for('relevo.topic');
 const NAMES: NamesOf<TopicOptions> = {
   value: true,

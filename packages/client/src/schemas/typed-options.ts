@@ -75,7 +75,7 @@ interface Sources {
 
 const STRATEGY_PREFIX = 'io.confluent.kafka.serializers.subject.';
 
-/** Options without definitions are returned as they are. The caller checks the rest of them. */
+/** Replaces `defineTopic` results in options by their names, and returns a decoder. The caller checks the rest. */
 export function withNames<Options extends Sources>(
   options: Options | Sources,
   deps: RegistryDeps,

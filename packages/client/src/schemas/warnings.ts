@@ -1,4 +1,4 @@
-/** A definition belongs to no client, and so has no logger. Its warnings are those of the process, which also show in tests. */
+/** Emits schema warnings as process warnings, which also show in tests. Topic definitions have no client's logger. */
 import type { RecordPart } from '@relevo/schema/framing';
 import { findingText } from '@relevo/schema/schema';
 import type { Finding } from '@relevo/schema/schema';

@@ -18,7 +18,7 @@ export interface AuditQuery extends AdminCallOptions {
 export type AuditDeps = RecordsDeps;
 
 const POLL_MS = 250;
-/** A repeat follows its original closely: a node writes one batch at a time. */
+/** How many event ids are kept to drop duplicates. These are close together, as a node writes one batch at a time. */
 const IDS_KEPT = 100_000;
 
 export async function* readAudit(
@@ -52,7 +52,7 @@ export async function* readAudit(
       })) {
         for (const record of records) {
           offset = record.offset + 1;
-          // Only brokers can write to this topic.
+          // The JSON needs no validation, because only brokers can write to the audit topic.
           const event = JSON.parse(String(record.value)) as AuditEvent;
           if (event.timeMs >= fromMs && isNew(event.id)) yield event;
         }

@@ -11,12 +11,12 @@ import type { SaslOptions } from './connection-options.ts';
 
 /** A new token is asked for when this part of the old one's remaining time has passed. */
 const TOKEN_USE = 0.8;
-/** The provider is asked at most this often, and again if it has not answered in the second time. */
+/** The minimum time between calls of the token provider. One that hangs is called again after `PROVIDER_WAIT_MS`. */
 const PROVIDER_INTERVAL_MS = 250;
 const PROVIDER_WAIT_MS = 10_000;
 
 type LoginPorts = Pick<Ports, 'clock' | 'random' | 'cryptography'>;
-/** Called for each channel, and its result for each call. */
+/** Takes a channel, and returns the function that gives each of its calls the `authorization` header. */
 export type Login = (channel: Channel) => (path: string) => Promise<string | undefined>;
 
 export function loginWith(sasl: SaslOptions, ports: LoginPorts): Login {

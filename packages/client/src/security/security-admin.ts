@@ -26,7 +26,7 @@ import { TASK_NAMES, rightsFor } from './tasks.ts';
 import type { NeededRight, RightPattern, Tasks } from './tasks.ts';
 
 export interface Grant extends Tasks, AdminCallOptions {
-  /** One of these two. The user `*` is everybody. */
+  /** The user that the rules are for; `*` is everybody. Give either this or `role`. */
   readonly user?: string;
   readonly role?: string;
   /** Only from this IP address. Default: from all. */
@@ -36,16 +36,16 @@ export interface Grant extends Tasks, AdminCallOptions {
 export interface RightsQuestion extends AdminCallOptions {
   /** Default: the user of this client. */
   readonly user?: string;
-  /** The roles in that user's token, and its IP address. */
+  /** The roles in the user's token. `host` is the user's IP address. */
   readonly roles?: readonly string[];
   readonly host?: string;
 }
 
 export interface RightsAnswer<Asked> {
   readonly user: string;
-  /** `acl.mode`. The rights are those that `enforce` would give. */
+  /** The cluster's `acl.mode`. Whatever it is, `rights` shows what the mode `enforce` would allow. */
   readonly mode: string;
-  /** `rule`: the one that decides, if one does. */
+  /** For each right, whether it is allowed, and the ACL rule that decides it, if there is one. */
   readonly rights: readonly (Asked & {
     readonly allowed: boolean;
     readonly rule: Acl | undefined;
@@ -121,7 +121,7 @@ export class SecurityAdmin {
     await this.#alter({ setPasswords: await Promise.all(hashes) }, options);
   }
 
-  /** Removes its password, its places in roles, its quotas, its MQTT sessions, and the rules that allow it something. */
+  /** Removes a user's password, role memberships, quotas and MQTT sessions, and the rules that allow it something. */
   async deleteUser(options: { readonly user: string } & AdminCallOptions): Promise<void> {
     checkNames('call of security.deleteUser', options, { user: true, ...CALL });
     await this.#alter({ deleteUsers: [text('user', options.user)] }, options);
@@ -153,7 +153,7 @@ export class SecurityAdmin {
     return (await this.#describe('acls', options)).acls as readonly Acl[];
   }
 
-  /** Up to 10,000 rules, all or none. */
+  /** Adds and removes up to 10,000 ACL rules, atomically. */
   async alterAcls(
     options: { readonly add?: readonly Acl[]; readonly remove?: readonly Acl[] } & AdminCallOptions,
   ): Promise<void> {
@@ -168,11 +168,11 @@ export class SecurityAdmin {
     );
   }
 
-  /** Which of the rights for the tasks a user has. A prefix is asked as one name that begins with it. */
+  /** Tells which of the rights that the tasks need a user has. A prefix is checked as one name that begins with it. */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
     checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
     const needed = rightsFor(options);
-    // Clients also describe what they use. That comes with the right, unless a rule denies it.
+    // Clients also need `describe`. Reading and writing imply it, unless a rule denies it.
     const implied = needed.filter(
       ({ task, action }) => task !== 'rights' && (action === 'read' || action === 'write'),
     );
@@ -186,7 +186,7 @@ export class SecurityAdmin {
     };
   }
 
-  /** The same for single rights. */
+  /** Tells whether a user has each of the given rights, and which rule decides it. */
   async check(
     options: RightsQuestion & { readonly rights: readonly Right[] },
   ): Promise<RightsAnswer<Right>> {
@@ -201,7 +201,7 @@ export class SecurityAdmin {
     return (await this.#calls.read(SecurityService.listDeadLetterRights, {}, what, options)).queues;
   }
 
-  /** A role needs no creation: it is its rules and its members. */
+  /** Lists the members of all roles. A role needs no creation: it consists of its rules and its members. */
   async members(options: AdminCallOptions = {}): Promise<readonly RoleMember[]> {
     return (await this.#describe('roles', options)).members;
   }
@@ -230,7 +230,7 @@ export class SecurityAdmin {
     await this.#alter({ addMembers: members('add'), removeMembers: members('remove') }, options);
   }
 
-  /** Removes its members and its rules, and returns them. */
+  /** Removes the members and the rules of a role, and returns them. */
   async deleteRole(
     options: { readonly role: string } & AdminCallOptions,
   ): Promise<{ readonly members: RoleMember[]; readonly rules: Acl[] }> {

@@ -27,7 +27,7 @@ export interface Suggestions {
      */
     readonly reason: 'anonymous' | 'denied' | 'name';
   })[];
-  /** How many events the audit log has only counted. If not 0, rights may be missing. */
+  /** How many events the audit log has counted without details. If this is not 0, suggestions may be missing. */
   readonly unknownEvents: number;
 }
 
@@ -53,7 +53,7 @@ export async function suggestFrom(
   onlyUser: string | undefined,
   check: Check,
 ): Promise<Suggestions> {
-  /** By user and host: a rule may be for one host only. */
+  /** The rights that were used, by user and then by host, because a rule may apply to one host only. */
   const used = new Map<string, Map<string, Map<string, RightPattern>>>();
   const skipped = new Map<string, Suggestions['skipped'][number]>();
   const skip = (
@@ -131,7 +131,7 @@ function patternOf(right: Right, user: string, clientId: string): RightPattern {
 const resourceOf = ({ type, name, prefixed }: RightPattern): string =>
   JSON.stringify([type, name, prefixed]);
 
-/** The rights are on one resource. */
+/** Drops the rights that another one in the list implies. All must be on the same resource. */
 const withoutImplied = (rights: readonly RightPattern[]): RightPattern[] =>
   rights.filter(
     (right) =>

@@ -9,7 +9,7 @@ import type { NamesOf } from '../options.ts';
 /** One name or several. `*` is all, and `orders.*` all that begin with `orders.`. */
 type Names = string | readonly string[];
 
-/** A `*` at the end of its name is part of the name. Only `*` alone is all. */
+/** A right on a name or prefix. A trailing `*` is taken literally here; only the name `*` matches everything. */
 export type RightPattern = Right & { readonly prefixed?: boolean };
 
 export interface Tasks {

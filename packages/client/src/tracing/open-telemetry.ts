@@ -33,7 +33,7 @@ export class OpenTelemetry implements Tracing {
   prepared(record: PreparedRecord, parent: Context = context.active()): PreparedRecord {
     const active = trace.getSpanContext(parent) ?? INVALID_SPAN_CONTEXT;
     const given = contextIn(record.headers);
-    // The application's own context stays. One of the active trace was only copied from an input.
+    // Keep the application's own trace header. One of the active trace was copied from an input.
     const isKept = given !== undefined && given.traceId !== active.traceId;
     const options = isKept
       ? { kind: SpanKind.CLIENT, links: [{ context: given }] }
@@ -48,7 +48,7 @@ export class OpenTelemetry implements Tracing {
         try {
           accumulator.submit({ ...checked, headers, trace: undefined }, handle);
         } catch (error) {
-          // The caller rejects a handle.
+          // With a handle, the caller rejects it, which records the error on the span.
           if (handle === undefined) noteError(span, error);
           throw error;
         } finally {
@@ -78,7 +78,7 @@ export class OpenTelemetry implements Tracing {
     records: readonly TracedRecord[],
     work: Work<Result>,
   ): Promise<Result> {
-    // The active context is that of whatever woke the client up.
+    // Use the root context: the active one belongs to whatever happened to wake the client.
     return runIn(this.#process(records, ROOT_CONTEXT, { [GROUP]: group }), ROOT_CONTEXT, work);
   }
 
@@ -128,11 +128,11 @@ export class OpenTelemetry implements Tracing {
   }
 }
 
-/** The package has its own copy of the API. A kept tracer of that copy would miss a provider that is registered later. */
+/** Gets the tracer each time. With the bundled copy of the API, a cached one would miss a provider registered later. */
 const startSpan = (name: string, options: SpanOptions, parent: Context): Span =>
   trace.getTracer('@relevo/client').startSpan(name, options, parent);
 
-/** Without a provider, spans have no ids. */
+/** Puts the span's context into the headers. Without a tracer provider it has no ids, and the context is removed. */
 const withSpan = (headers: PreparedRecord['headers'], span: Span): PreparedRecord['headers'] =>
   isSpanContextValid(span.spanContext())
     ? withContext(headers, span.spanContext())

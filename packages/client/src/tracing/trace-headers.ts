@@ -9,7 +9,7 @@ const STATE = 'tracestate';
 /** Versions after 00 may have more fields. */
 const PARENT_FORMAT = /^(?!ff)([\da-f]{2})-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(-.*)?$/;
 
-/** Undefined: they have none, or an invalid one. */
+/** Reads the trace context from record headers. Returns undefined if there is no valid one. */
 export function contextIn(headers: readonly HeaderInput[]): SpanContext | undefined {
   const [, version, traceId = '', spanId = '', flags = '', more] =
     PARENT_FORMAT.exec(textOf(headers, PARENT)) ?? [];
@@ -19,7 +19,7 @@ export function contextIn(headers: readonly HeaderInput[]): SpanContext | undefi
   return state === '' ? found : { ...found, traceState: createTraceState(state) };
 }
 
-/** Replaces the context that they have. */
+/** Returns the headers with this trace context in place of any earlier one. */
 export function withContext(
   headers: readonly HeaderInput[],
   { traceId, spanId, traceFlags, traceState }: SpanContext,

@@ -10,7 +10,7 @@ export interface TracedRecord extends TopicPartition {
 
 export type Work<Result> = () => Result | PromiseLike<Result>;
 
-/** The span of a consumed record, and the parent of those that it prepares. */
+/** The span of a consumed record. It is the parent of the spans of that record's outputs. */
 export interface RecordSpan extends RecordTracing {
   run(work: () => void): void;
   fail(error: unknown): void;

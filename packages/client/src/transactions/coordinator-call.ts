@@ -14,7 +14,7 @@ export interface CoordinatorCall<Request, Response> {
   readonly topic: string;
   /** The transactional id, or the group. */
   readonly key: string;
-  /** It must be harmless to repeat. */
+  /** The method to call. It must be safe to retry. */
   readonly method: Method<Request, Response, 'unary'>;
   readonly request: NoInfer<Request>;
   /** Replaces `request` until the coordinators' topic is known. */
@@ -67,7 +67,7 @@ export async function callCoordinator<Request, Response>(
   throw closedError('the producer', true);
 }
 
-/** Ends as soon as there is a new coordinator, because the old one may hang. */
+/** Makes one attempt. It fails as soon as there is a new coordinator, because the old one may hang. */
 async function callOnce<Request, Response>(
   { metadata, connections }: LinkDeps,
   call: CoordinatorCall<Request, Response>,

@@ -11,7 +11,7 @@ import type { SendHandle } from '../producer/producer-batch.ts';
 import { deferred } from '../waiting.ts';
 
 export class OpenTransaction {
-  /** From 1. */
+  /** The number of this attempt, starting at 1. */
   readonly attempt: number;
   readonly #accumulator: Accumulator;
   readonly #abort = new AbortController();

@@ -16,7 +16,7 @@ export interface TransactionOffsets
   extends
     Pick<OffsetSnapshot, 'group' | 'isEmpty' | 'requests'>,
     Partial<Pick<OffsetSnapshot, 'earlierEnded' | 'check' | 'committed' | 'failed'>> {
-  /** They do not expire. Default: false. */
+  /** Whether the committed offsets never expire. Default: false. */
   readonly isPermanent?: boolean;
 }
 
@@ -61,7 +61,7 @@ export async function sendOffsets(
   }
 }
 
-/** Gives all ways to lose a partition one code, because the application does the same for all. */
+/** Maps all errors that mean a lost partition to FENCED_MEMBER_EPOCH, as the application handles them alike. */
 function asFenced(cause: RelevoError): RelevoError {
   const isLost = isFenced(cause) || isGone(cause) || cause.code === 'STALE_MEMBER_EPOCH';
   return isLost ? new RelevoError('FENCED_MEMBER_EPOCH', cause.message, { cause }) : cause;

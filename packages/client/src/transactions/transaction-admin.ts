@@ -46,7 +46,7 @@ export interface ListedTransactions {
 }
 
 export interface DescribedTransaction extends ListedTransaction {
-  /** Those of the open transaction. */
+  /** The partitions of the open transaction. */
   readonly partitions: readonly TopicPartition[];
 }
 
@@ -87,7 +87,7 @@ export interface HangingQuery extends AdminCallOptions {
 }
 
 export interface HangingAbort extends AdminCallOptions, TopicPartition {
-  /** From `findHanging`. */
+  /** The first offset of the hanging transaction, as `findHanging` reports it. */
   readonly startOffset: number;
 }
 

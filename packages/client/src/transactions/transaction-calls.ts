@@ -29,7 +29,7 @@ export class TransactionCalls<Key, Value> {
   readonly #preparer: RecordPreparer<Key, Value>;
   readonly #deps: Deps;
   readonly #scope = new TransactionScope();
-  /** With a random id, it is made by the first transaction. */
+  /** Runs the transactions. Without a `transactionalId`, it is created only when the first one begins. */
   #transactor: Transactor | undefined;
 
   /** Throws INVALID_ARGUMENT. */
@@ -46,7 +46,7 @@ export class TransactionCalls<Key, Value> {
     this.#deps = deps;
     if (this.#id === undefined) return;
     this.#checkIdempotent();
-    // The input of the first transaction may be blocked by the one that a predecessor has left open.
+    // Fence the previous producer now: its open transaction may block the input of our first one.
     this.#transactor = this.#newTransactor();
     deps.producers.idHolders.add(this);
     this.#transactor.holdId(() => deps.producers.idHolders.delete(this));
@@ -56,7 +56,7 @@ export class TransactionCalls<Key, Value> {
     return this.#transactor?.bufferedBytes ?? 0;
   }
 
-  /** Throws if the function of a transaction calls its own producer. A send would bypass it, and a transaction wait for it. */
+  /** Throws if a transaction calls its own producer: a send would bypass it, and a nested one would deadlock. */
   checkOutside(): void {
     if (!this.#scope.isInside) return;
     const message =
@@ -129,7 +129,7 @@ export function transactionOf<Key, Value>(
   function send(input: readonly Input[]): Promise<Receipt[]>;
   function send(input: Input | readonly Input[]): Promise<Receipt | Receipt[]> {
     const sent = start(input);
-    // The transaction reports the failure. Once it is complete it cannot, and the lost record must not go unnoticed.
+    // Suppress the unhandled rejection only while the transaction can still report the failure.
     if (!open.isComplete) sent.catch(() => undefined);
     return sent;
   }

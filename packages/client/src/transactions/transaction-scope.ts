@@ -1,7 +1,7 @@
 /** Tells calls from the function of a transaction apart from calls that only happen at the same time. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-/** The running functions that the current code belongs to. All producers share it, because each storage slows down promises. */
+/** The transaction functions that the current code runs in. Producers share it, as each storage slows down promises. */
 const storage = new AsyncLocalStorage<readonly Call[]>();
 let running = 0;
 

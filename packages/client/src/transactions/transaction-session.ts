@@ -24,7 +24,7 @@ import { callCoordinator } from './coordinator-call.ts';
 
 export interface TransactionSettings {
   readonly transactionalId: string;
-  /** No other producer has this id. Only an operator, or a late copy of an own request, can fence it. */
+  /** Whether the transactional id is random. Then only an operator, or a delayed duplicate request, can fence it. */
   readonly isRandomId: boolean;
   readonly timeoutMs: number;
   readonly producer: ProducerSettings;
@@ -36,7 +36,7 @@ const VERBS = { init: 'beginning', commit: 'committing', abort: 'aborting' } as 
 
 /** An id is renewed after this many transaction timeouts without use. */
 const RENEWAL_TIMEOUTS = 100;
-/** This is well below the default of `transactional.id.expiration.ms`. */
+/** The longest time between renewals of a transactional id, well below the default `transactional.id.expiration.ms`. */
 const RENEWAL_MS_MAX = 86_400_000;
 
 export class TransactionSession {
@@ -123,7 +123,7 @@ export class TransactionSession {
     throw this.#fenced ?? abortedTransaction(cause);
   }
 
-  /** Does not fail: without an answer, the next transaction or the timeout aborts it. */
+  /** Aborts the transaction, and never rejects. Without an answer, the next transaction or the timeout aborts it. */
   async abort(): Promise<void> {
     const error = await this.#make('abort', this.#settings.producer.requestTimeoutMs);
     if (error !== undefined) this.#deps.ports.logger.debug('abort failed', { why: error.message });

@@ -20,11 +20,11 @@ import type { TransactionSettings } from './transaction-session.ts';
 
 export interface TransactionRequest<Result> {
   readonly work: (open: OpenTransaction) => Result | PromiseLike<Result>;
-  /** They are told how the transaction has ended. */
+  /** The consumer offsets to commit. Their `committed` or `failed` is called when the transaction ends. */
   readonly offsets?: TransactionOffsets | undefined;
   /** Default: 1. */
   readonly attempts?: number | undefined;
-  /** Asked before each further attempt. Default: it may. */
+  /** Called before each retry, which is skipped if it returns false. */
   readonly mayRepeat?: () => boolean;
   readonly signal?: AbortSignal | undefined;
 }
@@ -101,8 +101,8 @@ export class Transactor {
   }
 
   /**
-   * Takes the id over, and renews it until `close`. The coordinator forgets an unused id together with whom it has fenced, and
-   * a predecessor could then take the id back.
+   * Takes over the transactional id, and renews it until `close`. The coordinator forgets an unused
+   * id and whom it has fenced, so an earlier producer could otherwise take it back.
    */
   holdId(onReleased: () => void): void {
     if (this.#isClosed || this.#session.fenced !== undefined) return onReleased();
@@ -229,8 +229,8 @@ export class Transactor {
       const drained = open.drain();
       if (open.failure === undefined) await this.#accumulator.hurryUntil(drained);
       if (open.failure !== undefined) throw open.failure;
-      // Whoever gets the partitions from now on waits for the pending offsets. Before, this very member may have lost them,
-      // joined again, and read the old offsets.
+      // Check ownership again: this member may have lost the partitions, rejoined and read the old
+      // offsets. From now on, any new owner waits for the pending offsets.
       offsets?.check?.();
       return result;
     } finally {
@@ -248,7 +248,7 @@ export class Transactor {
     );
   }
 
-  /** The outcome of a write may be unknown, but that of the transaction is not. */
+  /** Builds the error of an aborted transaction. Its outcome is known, even if that of a write is not. */
   #errorAfterAbort(cause: RelevoError): RelevoError {
     if (isTransient(cause)) return this.#session.fenced ?? abortedTransaction(cause);
     return new RelevoError(cause.code, `${cause.message}; nothing was committed`, { cause });

@@ -18,13 +18,13 @@ import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';
 export const KEYS_TOPIC = '__relevo_idempotency';
-/** The note that names the queues with state in a topic that the mirror has promoted earlier. */
+/** The text of the operator's note that lists queues with state in a topic that was promoted earlier. */
 export const MOVED_QUEUES = 'these queues have moved with an earlier part';
-/** The note that names the producers whose open transactions have offsets that a cut cancels. */
+/** The text of the note that lists producers whose pending offset commits a log truncation would cancel. */
 export const CUT_PRODUCERS = 'these producers must be fenced first';
 
 interface Fields {
-  /** Something that the operator should be told, because it is not carried. */
+  /** A warning for the operator about state of the source cluster that the mirror cannot copy. */
   gap: { text: string };
   offset: {
     group: string;
@@ -39,7 +39,7 @@ interface Fields {
     topicId: string;
     partition: number;
     window: StoredWindow;
-    /** Missing if the source has told only the start offset. */
+    /** Identifies the queue's delayed jobs and notes. Missing if the source reported only a start offset. */
     store?: { storeId: string; topicPartitions: number; lastDelayPage: number };
     deadLetters?: DeadLetterBatch | undefined;
   };
@@ -57,7 +57,7 @@ interface Fields {
   position: MqttRow & { offset: number };
 }
 
-/** A row of one of MQTT's tables has its id there, and the partition of its coordinator. */
+/** Identifies a row of an MQTT state table by its row id and the partition of its coordinator. */
 interface MqttRow {
   rowId: string;
   shard: number;
@@ -91,13 +91,13 @@ export interface AdoptedTopic {
   readonly partitionCount: number;
   readonly isPromoted: boolean;
   startOf(partition: number): number;
-  /** Nothing may point beyond this offset. It can be Infinity. */
+  /** Returns the highest offset that adopted state may refer to in the partition. It can be Infinity. */
   endOf(partition: number): number;
 }
 
 /**
- * Tells a coordinator all that the source has of its keys. A repeat leads to the same state, also
- * if it runs beside the first attempt, or stops halfway.
+ * Gives a coordinator its share of the state that a mirror copied from the source cluster. Applying
+ * it is idempotent, even if another attempt runs at the same time or stopped halfway.
  */
 export interface Adoption {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
@@ -106,7 +106,7 @@ export interface Adoption {
   /** All topics of the mirror, by their ids at the source. */
   readonly copies: ReadonlyMap<string, AdoptedTopic>;
   readonly entries: readonly Entry[];
-  /** If true, offsets stay as they are as long as there are `CUT_PRODUCERS`. */
+  /** If true, no offset is changed while that would cancel an offset of an open transaction. */
   readonly sparesTransactions: boolean;
   readonly wallMs: number;
   readonly selectsGroup: (group: string) => boolean;
@@ -114,7 +114,7 @@ export interface Adoption {
   readonly note: (text: string, subject: string) => void;
 }
 
-/** Returns the copy of a source's topic, if the adoption is about it. */
+/** Returns the local copy of a source topic, or undefined if this adoption does not cover it. */
 export const targetOf = (
   { topics, copies }: Adoption,
   sourceId: string,
@@ -123,7 +123,7 @@ export const targetOf = (
 export const cutsLogs = ({ phase }: Adoption): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
-/** A coordinator whose state a mirror carries. */
+/** A coordinator that can take over state that a mirror has copied from another cluster. */
 export interface Adopter {
   adopt(adoption: Adoption): Steps;
 }

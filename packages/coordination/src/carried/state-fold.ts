@@ -37,7 +37,7 @@ export const offsetKey = (topicId: string, partition: number, group: string): st
   `${topicId} ${partition} ${group}`;
 
 export class StateFold {
-  /** For how long each offset that the source has removed had been unchanged, by `offsetKey`. */
+  /** How long each offset had been unchanged when the source cluster removed it, by `offsetKey`. */
   readonly idleMs: Map<string, number> = new Map();
   readonly #selectsGroup: (group: string) => boolean;
   readonly #rows = new SelectedRows();
@@ -89,7 +89,7 @@ export class StateFold {
     };
   }
 
-  /** Counts the offsets of decided commits before their markers. All logs must be read to one moment. */
+  /** Applies the offsets of commits that still lack markers. All logs must be read up to the same moment. */
   finishCommits(): void {
     for (const producerId of this.committing)
       for (const pending of this.#pending) this.#end(pending, producerId, 'commit');

@@ -12,7 +12,7 @@ import type { Moves } from './partitions.ts';
 import { storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** In one change. For more, the members decide. */
+/** The most new partitions that one change starts at offset 0. For the rest, the members choose the start. */
 const ADDED_MAX = 1000;
 
 export interface AddedPartitionsDeps {
@@ -23,7 +23,7 @@ export interface AddedPartitionsDeps {
 /** How many partitions topics had, by topic id. */
 export type PartitionCounts = ReadonlyMap<string, number>;
 
-/** The records that commit offset 0 for them. `moved`: the partitions that get another owner with the change. */
+/** Returns records that commit offset 0 for newly added partitions. `moved` has those that change owner. */
 export function startsOfAdded(
   { before, now }: GroupChange,
   moved: Moves,
@@ -52,7 +52,7 @@ export function startsOfAdded(
   return records;
 }
 
-/** The same for a classic group, whose members assign the partitions. `before`: the counts at its last assignment. */
+/** Commits offset 0 for a classic group's new partitions. `before` has the counts at its last assignment. */
 export function startsOfGrown(
   group: string,
   before: PartitionCounts,

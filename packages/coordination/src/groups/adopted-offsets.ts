@@ -1,4 +1,4 @@
-/** Fits the offsets of groups to a mirrored topic that fails over to a moment, or rejoins. */
+/** Adjusts group offsets when a mirrored topic fails over to an earlier point in time, or is mirrored again. */
 import { partitionName } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { BEYOND_CUT, CUT_PRODUCERS, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
@@ -22,7 +22,7 @@ const BEYOND_COPY = 'these groups have read records at the source that the copy 
 const MAY_HAVE_EXPIRED =
   'the source no longer has offsets of these groups, and they may have expired, so their copies stay; to read everything again, delete the groups here too';
 
-/** While a topic is still mirrored, this only names the copied offsets that the source lacks. */
+/** Adjusts offsets to truncated logs. During mirroring, it only reports copied offsets that the source lacks. */
 export function* adoptOffsets(
   adoption: Adoption,
   committed: CommittedOffsets,
@@ -97,7 +97,7 @@ function positionOf(
       carried ?? (known && { ...known, offset: topic.startOf(partition), metadata: '' });
     return source && { ...source, origin: 'mirror' };
   }
-  // The mirror may have raised an offset of this origin past the moment, which would skip work.
+  // The mirror may have raised this offset past the failover point, which would skip records.
   const mayBeRaised = known.origin === 'clientWhileMirrored';
   return mayBeRaised && carried && carried.offset < known.offset
     ? { ...known, offset: carried.offset, metadata: carried.metadata }

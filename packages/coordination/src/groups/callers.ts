@@ -4,12 +4,12 @@ export interface Caller {
   readonly host: string;
 }
 
-/** Empty member id: not a member. */
+/** The group membership that a request claims. The member id is empty if the caller is not a member. */
 export interface MemberClaim {
   readonly group: string;
   readonly memberId: string;
   /** Member epoch, or generation of a classic group; -1 if not a member. */
   readonly memberEpoch: number;
-  /** Classic groups only. */
+  /** The id of a static member. Only classic groups use it. */
   readonly instanceId: string | undefined;
 }

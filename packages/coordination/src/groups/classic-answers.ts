@@ -1,7 +1,7 @@
 import type { JoinGroup, JoinGroupAnswer, SyncGroupAnswer } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 
-/** The request's bytes are a part of a larger buffer. */
+/** Copies the protocols of a join request, because their bytes are views of a larger buffer. */
 export const copied = ({ protocols }: JoinGroup): JoinGroup['protocols'] =>
   protocols.map(({ name, metadata }) => ({ name, metadata: metadata.slice() }));
 
@@ -28,7 +28,7 @@ export const syncAnswer = (
   { assignment }: ClassicMember,
 ): SyncGroupAnswer => ({ protocolType, protocol, assignment });
 
-/** A static member is known by its instance id. */
+/** Returns the name of a member for messages: its instance id if it is static, else its member id. */
 export const nameOf = (member: {
   readonly instanceId: string | undefined;
   readonly id?: string;

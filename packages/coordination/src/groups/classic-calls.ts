@@ -15,7 +15,7 @@ export interface ClassicProtocol {
   readonly metadata: Uint8Array;
 }
 
-/** Waits until all members have joined, or the rebalance timeout has passed. */
+/** A JoinGroup request. It is answered when all members have joined, or the rebalance timeout has passed. */
 export interface JoinGroup {
   readonly group: string;
   /** Empty: the member has no id yet. */
@@ -23,11 +23,11 @@ export interface JoinGroup {
   readonly instanceId: string | undefined;
   readonly caller: Caller;
   readonly sessionTimeoutMs: number;
-  /** Undefined: the same as the session timeout (version 0). */
+  /** Version 0 of JoinGroup has no rebalance timeout. The session timeout is used instead. */
   readonly rebalanceTimeoutMs: number | undefined;
-  /** `consumer`, `connect`, … */
+  /** The kind of client, such as `consumer` or `connect`. */
   readonly protocolType: string;
-  /** The preferred one first. */
+  /** The protocols that the member supports, in order of preference. */
   readonly protocols: readonly ClassicProtocol[];
   readonly reason: string;
   /** From version 4: a new member gets an id first, and joins with that. */
@@ -37,7 +37,7 @@ export interface JoinGroup {
 }
 
 export interface JoinGroupAnswer {
-  /** True: the member must join again with this id. The other fields say nothing. */
+  /** If true, the member must join again with `memberId`, and the other fields have no meaning. */
   readonly mustJoinAgain: boolean;
   readonly memberId: string;
   readonly generation: number;
@@ -46,7 +46,7 @@ export interface JoinGroupAnswer {
   readonly leaderId: string;
   /** True: the leader keeps the assignment that the group has. */
   readonly skipAssignment: boolean;
-  /** Only for the leader. */
+  /** The members of the group. Only the group leader gets them. */
   readonly members: readonly JoinedMember[];
 }
 
@@ -56,12 +56,12 @@ export interface JoinedMember {
   readonly metadata: Uint8Array;
 }
 
-/** Waits until the leader has sent the assignment. */
+/** A SyncGroup request. It is answered when the group leader has sent the assignment. */
 export interface SyncGroup extends ClassicClaim {
-  /** Undefined before version 5. */
+  /** SyncGroup requests before version 5 have neither the protocol type nor the protocol. */
   readonly protocolType: string | undefined;
   readonly protocol: string | undefined;
-  /** Only from the leader. */
+  /** The assignment of each member. Only the group leader sends it. */
   readonly assignments: readonly MemberAssignmentBytes[];
 }
 
@@ -76,7 +76,7 @@ export interface SyncGroupAnswer {
   readonly assignment: Uint8Array;
 }
 
-/** `memberEpoch` is the generation. */
+/** The membership that a request to a classic group claims. Its `memberEpoch` is the generation. */
 export type ClassicClaim = MemberClaim;
 
 export interface LeaveGroup {

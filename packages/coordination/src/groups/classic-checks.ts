@@ -1,4 +1,4 @@
-/** Refusals of calls from members of classic groups. The rules and codes are Kafka's. */
+/** Validates the requests of classic group members. The rules and error codes are Kafka's. */
 import { ApiError } from '@relevo/base/errors';
 import type { ClassicClaim, JoinGroup } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
@@ -7,7 +7,7 @@ import type { GroupSettings } from './group-settings.ts';
 import { NAME_MAX, checkGroupId, checkLength } from './heartbeat-checks.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
-/** Ids that were given out, and not used yet. */
+/** The most member ids that a group may have issued without their members having joined yet. */
 const PENDING_IDS_MAX = 10_000;
 
 export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
@@ -36,7 +36,7 @@ export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
 
-/** After the limit was lowered, those that join again last have to go. */
+/** Whether the group can admit the member. If the size limit was lowered, the last to rejoin are left out. */
 export function hasRoom(group: ClassicGroup, memberId: string, membersMax: number): boolean {
   const member = group.members.get(memberId);
   if (memberId === '' && group.pendingIds.size >= PENDING_IDS_MAX) return false;

@@ -25,7 +25,7 @@ export const classicSummary = (group: ClassicGroup): GroupSummary => ({
   protocolType: group.protocolType ?? '',
 });
 
-/** `offsets`: the partitions with a committed offset. */
+/** Describes a classic group for admin tools. `offsets` lists the partitions with a committed offset. */
 export function describeClassicGroup(
   group: ClassicGroup,
   sessions: MemberSessions,
@@ -120,7 +120,7 @@ export function countAssigned(group: ClassicGroup, topics: TopicCatalog): Partit
   return counts;
 }
 
-/** Empty if the coordinator cannot read the assignment. */
+/** Returns the partitions assigned to a member, or none if its assignment cannot be decoded. */
 const assignedTo = (
   group: ClassicGroup,
   { assignment }: ClassicMember,
@@ -128,7 +128,7 @@ const assignedTo = (
 ): readonly TopicPartitions[] =>
   readable(group, topics, () => decodeAssignment(assignment).assignedPartitions);
 
-/** What the member had when it joined for this generation. Eager members give everything up before. */
+/** Returns the partitions that the member owned when it joined this generation. Eager members own none. */
 const ownedBefore = (
   group: ClassicGroup,
   member: ClassicMember,

@@ -43,13 +43,13 @@ export interface ClassicMember {
   rebalanceTimeoutMs: number;
   protocols: readonly ClassicProtocol[];
   assignment: Uint8Array;
-  /** Waits for the others to join. */
+  /** The member's pending JoinGroup call, which waits for the other members to join. */
   joinCall: CallId | undefined;
-  /** When it asked to join, in this rebalance. */
+  /** When the member sent its JoinGroup request in the current rebalance. */
   readyMs: number;
-  /** Waits for the assignment. */
+  /** The member's pending SyncGroup call, which waits for the assignment. */
   syncCall: CallId | undefined;
-  /** It has not yet had an answer with its id, so it cannot send heartbeats. */
+  /** True until the member's first join completes. Until then it cannot send heartbeats. */
   isNew: boolean;
   readonly joinedMs: number;
 }
@@ -61,7 +61,7 @@ export class ClassicGroup {
   stateSinceMs = -1;
   generation = 0;
   protocolType: string | undefined;
-  /** The one that all members use in this generation. */
+  /** The assignment protocol that all members use in this generation. */
   protocol: string | undefined;
   leaderId: string | undefined;
   readonly members: Map<string, ClassicMember> = new Map();
@@ -71,9 +71,9 @@ export class ClassicGroup {
   readonly toSync: Set<string> = new Set();
   /** The first rebalance waits for a while, even if all known members have joined. */
   isFirstRebalance = false;
-  /** Undefined: unknown, or not a group of consumers. */
+  /** The topics that the members read. Undefined if they are unknown, or the members are not consumers. */
   subscribedTopics: ReadonlySet<string> | undefined;
-  /** How many partitions these topics had at the last assignment. */
+  /** How many partitions the subscribed topics had at the last assignment. */
   partitionCounts: PartitionCounts = new Map();
   readonly history: ClassicHistory = new ClassicHistory();
   readonly #instances = new Map<string, string>();
@@ -100,7 +100,7 @@ export class ClassicGroup {
     this.stateSinceMs = nowMs;
   }
 
-  /** The state after a restart: members that were stored had an assignment. */
+  /** Sets the state of a group that was loaded from the log. Stored members always have an assignment. */
   restore(stateSinceMs: number): void {
     this.#state = this.members.size === 0 ? 'Empty' : 'Stable';
     this.stateSinceMs = stateSinceMs;
@@ -132,7 +132,7 @@ export class ClassicGroup {
     if (member.joinCall !== undefined) this.#joining++;
   }
 
-  /** The caller must have answered its calls. */
+  /** Removes a member. The caller must have answered the member's pending calls. */
   remove(memberId: string): void {
     this.pendingIds.delete(memberId);
     this.toSync.delete(memberId);
@@ -145,7 +145,7 @@ export class ClassicGroup {
     if (this.leaderId === memberId) [this.leaderId] = this.members.keys();
   }
 
-  /** A static member is back under another id. Its calls must have been answered. */
+  /** Replaces a static member that is back under another id. Its pending calls must have been answered. */
   replace(oldId: string, member: ClassicMember): void {
     const wasLeader = this.leaderId === oldId;
     this.remove(oldId);
@@ -173,7 +173,7 @@ export class ClassicGroup {
     return this.#joining === this.members.size && this.pendingIds.size === 0;
   }
 
-  /** The longest of all members. */
+  /** The longest rebalance timeout of all members. */
   get rebalanceTimeoutMs(): number {
     let longest = 0;
     for (const member of this.members.values()) {
@@ -231,7 +231,7 @@ export class ClassicGroup {
     }
   }
 
-  /** What the member said about itself, in the form of the group's protocol. */
+  /** Returns the metadata that the member sent for the group's selected protocol. */
   metadataOf(member: ClassicMember): Uint8Array {
     const protocol = member.protocols.find(({ name }) => name === this.protocol);
     return protocol?.metadata ?? NO_ASSIGNMENT;

@@ -54,9 +54,9 @@ import type { TopicCatalog } from './topic-catalog.ts';
  * asks again if it lives.
  */
 const NEW_MEMBER_TIMEOUT_MS = 300_000;
-/** Members that a reason names. */
+/** The most members that the reason of a rebalance lists by name. */
 const NAMES_MAX = 3;
-/** Rebalances that end at once, so that a decision stays small. */
+/** The most rebalance timers that one tick handles, which keeps its batch of records small. */
 const TIMERS_PER_TICK = 100;
 
 interface ClassicGroupsDeps extends AddedPartitionsDeps {
@@ -86,7 +86,7 @@ export class ClassicGroups {
   // --------------------------------------------------------------------------------------------
   // join
 
-  /** `generation`: the last one, if the group had another kind before. */
+  /** Handles JoinGroup. `generation` is the last epoch, if the group was a consumer group before. */
   join(request: JoinGroup, call: CallId, turn: GroupTurn, generation = 0): void {
     const known = this.groups.get(request.group);
     if (known === undefined && request.memberId !== '') {
@@ -140,8 +140,8 @@ export class ClassicGroups {
     const isSame = sameProtocols(member.protocols, protocols);
     const isLeader = group.leaderId === memberId;
     const name = nameOf(member);
-    // It may have lost the answer. A leader that joins again in a stable group wants a new
-    // assignment.
+    // The member may have lost the answer, so it is repeated. But a leader that rejoins a stable
+    // group wants a new assignment.
     if (
       isSame &&
       (group.state === 'CompletingRebalance' || (group.state === 'Stable' && !isLeader))
@@ -277,13 +277,13 @@ export class ClassicGroups {
     if (isWaiting && group.haveAllJoined) this.#completeJoin(group, turn);
   }
 
-  /** Members that have not joined are removed, but for static ones: they come back. */
+  /** Ends the join phase. Members that have not rejoined are removed, unless they are static. */
   #completeJoin(group: ClassicGroup, turn: GroupTurn): void {
     for (const { id, instanceId, joinCall } of [...group.members.values()]) {
       if (joinCall === undefined && instanceId === undefined) this.#remove(group, id, turn);
     }
     if (group.members.size > 0 && !group.electJoinedLeader()) {
-      // Only silent static members are left. Their sessions end one day.
+      // Only static members that have not rejoined are left. Their sessions will expire.
       this.#wait(group, 'joins', turn.now, group.rebalanceTimeoutMs);
       return;
     }
@@ -428,13 +428,13 @@ export class ClassicGroups {
     this.#rebalance(group, reason, turn);
   }
 
-  /** `before`: how many members the group had. */
+  /** Rebalances if the group now has fewer members than `before`. Otherwise the join phase may end. */
   #afterRemoval(group: ClassicGroup, before: number, reason: string, turn: GroupTurn): void {
     if (group.members.size < before) this.#rebalance(group, reason, turn);
     else this.#completeIfAllJoined(group, turn);
   }
 
-  /** Its calls get an answer, so that it asks again if it lives. */
+  /** Removes a member and fails its pending calls, so that it rejoins if it is alive. */
   #remove(group: ClassicGroup, memberId: string, turn: GroupTurn): void {
     this.sizes.changed(group.id);
     const member = group.members.get(memberId);
@@ -467,7 +467,7 @@ export class ClassicGroups {
     this.sessions.heard(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
   }
 
-  /** A group without members has none that could ask anything. */
+  /** Returns the caller's group. Throws UNKNOWN_MEMBER_ID if the group does not exist. */
   #groupOf({ group: groupId, memberId }: ClassicClaim): ClassicGroup {
     checkGroupId(groupId);
     const group = this.groups.get(groupId);
@@ -502,7 +502,7 @@ export class ClassicGroups {
   #expire(group: ClassicGroup, memberId: string, silentMs: number, turn: GroupTurn): void {
     const member = group.members.get(memberId);
     const isWaiting = member?.joinCall !== undefined || member?.syncCall !== undefined;
-    // It waits for an answer, so it is not silent. Its session starts again with that.
+    // A member with a pending call cannot send heartbeats. The answer restarts its session.
     if (member !== undefined && isWaiting && !member.isNew) return;
     const before = group.members.size;
     this.#remove(group, memberId, turn);
@@ -549,7 +549,7 @@ export class ClassicGroups {
     turn.records.push(classicGroupDeletion(group.id));
   }
 
-  /** A consumer group has become this one. */
+  /** Takes over a group that was downgraded from the consumer protocol, and rebalances it. */
   adopt(group: ClassicGroup, turn: GroupTurn): void {
     this.sizes.changed(group.id);
     this.groups.set(group.id, group);
@@ -564,7 +564,7 @@ export class ClassicGroups {
   // -------------------------------------------------------------------------------------------
   // state
 
-  /** A group that this coordinator has is newer than its record. */
+  /** Applies a group record. After loading, a group in memory is newer than its record, and is kept. */
   replay(record: CoordinatorRecord, isLoading: boolean): void {
     const { id, group } = readClassicGroup(record);
     this.sizes.changed(id);

@@ -6,7 +6,7 @@ import type { RebalanceDescription } from './group-calls.ts';
 import { listReasons } from './reasons.ts';
 import { REBALANCES_KEPT } from './rebalance-history.ts';
 
-/** The longest waits of a rebalance that are kept. */
+/** How many of a rebalance's waits between members are kept. The longest ones are chosen. */
 const WAITS_KEPT = 20;
 
 export interface ClassicMove {
@@ -17,7 +17,7 @@ export interface ClassicMove {
 
 export class ClassicHistory {
   readonly #rebalances: RebalanceDescription[] = [];
-  /** By the name of the partition. */
+  /** The owner of each partition, and when and why it got it, by partition name. */
   #owners: ReadonlyMap<string, ClassicMove> = new Map();
   #reasons: string[] = [];
   #startedMs = 0;
@@ -34,13 +34,13 @@ export class ClassicHistory {
     );
   }
 
-  /** A rebalance has started, or has one reason more. */
+  /** Records that a rebalance has started, or adds a reason to the one in progress. */
   started(reason: string, nowMs: number): void {
     if (this.#reasons.length === 0) this.#startedMs = nowMs;
     if (this.#reasons.length < REBALANCES_KEPT) this.#reasons.push(reason);
   }
 
-  /** `joined`: when each member was ready. */
+  /** Records how long members waited for the last one to join. `joined` has each member's join time. */
   allJoined(joined: ReadonlyMap<string, number>): void {
     let last: readonly [string, number] | undefined;
     for (const entry of joined) if (last === undefined || entry[1] > last[1]) last = entry;
@@ -53,7 +53,7 @@ export class ClassicHistory {
       .slice(0, WAITS_KEPT);
   }
 
-  /** `owners`: the member that has each partition now. */
+  /** Records a finished rebalance. `owners` has the member that owns each partition now. */
   completed(epoch: number, owners: ReadonlyMap<string, string>, nowMs: number): void {
     const reason = listReasons(this.#reasons);
     const before = this.#owners;

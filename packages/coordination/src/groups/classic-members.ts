@@ -141,7 +141,7 @@ export class ClassicMembers {
     this.#consumers.sessions.heard(group.id, id, monotonicMs, facts.classic?.sessionTimeoutMs);
   }
 
-  /** The member has its rebalance timeout to join again. */
+  /** Returns the error that tells a member to rejoin, and starts its rebalance timeout. */
   #mustJoin(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: Now): ApiError {
     const { sessions } = this.#consumers;
     if (!sessions.isRevoking(group.id, id)) {
@@ -209,7 +209,7 @@ function memberIn(group: ConsumerGroup, claim: ClassicClaim): GroupMember {
   return member;
 }
 
-/** Throws if the member could not share a group with the other classic members. */
+/** Decodes a joining member's subscription. Throws if its protocols do not fit those of the group. */
 function subscriptionOf(group: ConsumerGroup, request: JoinGroup): ConsumerProtocolSubscription {
   const refusal = (why: string): ApiError =>
     new ApiError(

@@ -20,14 +20,14 @@ export const classicOffsetRules = (group: ClassicGroup): OffsetRules => ({
     if (!isMember) throw unknownClassicMember(group.id, memberId);
     memberOf(group, memberId, instanceId);
     if (memberEpoch !== group.generation) throw illegalGeneration(group, claim);
-    // The member has an old assignment, or none. Producers do not expect this error.
+    // The member's assignment is outdated. Transactional producers do not expect this error.
     if (group.state === 'CompletingRebalance' && claim.producer === undefined)
       throw rebalancing(group);
     return () => undefined;
   },
   checkFetch: () => undefined,
   checkDelete: () => {
-    // What members of other types read is unknown.
+    // Unless the members are consumers, the coordinator cannot tell which topics they read.
     if (group.members.size === 0 || group.protocolType === CONSUMER_PROTOCOL) return;
     throw new ApiError('NON_EMPTY_GROUP', `group "${group.id}" has members; stop them first`);
   },

@@ -13,7 +13,7 @@ import { ClassicGroup } from './classic-group.ts';
 /** The newest version that Kafka writes. */
 const VALUE_VERSION = 3;
 
-/** The records of one decision must fit into a batch. */
+/** The largest stored size of a group. Its records are written together and must fit into one batch. */
 export const GROUP_BYTES_MAX = 1_000_000;
 
 export const bytesOf = (records: readonly CoordinatorRecord[]): number =>
@@ -48,7 +48,7 @@ export const classicGroupDeletion = (groupId: string): CoordinatorRecord => ({
   value: null,
 });
 
-/** Undefined: the record deletes the group. */
+/** Decodes the record of a classic group. `group` is undefined if the record is a tombstone. */
 export function readClassicGroup(record: CoordinatorRecord): {
   readonly id: string;
   readonly group: ClassicGroup | undefined;

@@ -1,21 +1,18 @@
-/** What classic groups wait for. */
+/** The timers for the phases of a classic group's rebalance. */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 
 /** If a deadline is noticed this late, the process was paused and could hear nobody. */
 const PAUSE_MS = 1000;
 
 export interface GroupWait {
-  /**
-   * New members, before the first rebalance; all members to join; or all to ask for their
-   * assignment.
-   */
+  /** What the group waits for: more members before its first rebalance, all JoinGroups, or all SyncGroups. */
   readonly for: 'newMembers' | 'joins' | 'syncs';
   readonly delayMs: number;
   /** How much longer new members may delay the first rebalance. */
   readonly remainingMs: number;
 }
 
-/** A group waits for one thing at a time. */
+/** Holds the rebalance timer of each classic group. A group has at most one. */
 export class ClassicTimers {
   readonly #deadlines = new DeadlineQueue<string>();
   readonly #waits = new Map<string, GroupWait>();
@@ -37,7 +34,7 @@ export class ClassicTimers {
   /** Returns a group that has waited long enough, and for what. */
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
-      // A deadline that is only put off would still look late at the next call.
+      // The queue is cleared, because a postponed deadline would still look late at the next call.
       this.#deadlines.clear();
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;

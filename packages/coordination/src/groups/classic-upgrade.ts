@@ -18,13 +18,13 @@ import type { MemberAssignment } from './reconciliation.ts';
 import { NEW_ASSIGNMENT } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** Throws if the coordinator cannot read what the members say to each other. */
+/** Converts a classic group's members to the consumer protocol. Throws if their metadata cannot be decoded. */
 export function upgradeOf(group: ClassicGroup, topics: TopicCatalog): Upgrade {
   if (group.members.size > 0 && group.protocolType !== CONSUMER_PROTOCOL) {
     throw cannotUpgrade(group, `its members use the protocol type "${group.protocolType}"`);
   }
   const claims = [...group.members.values()].map((member) => claimOf(group, member, topics));
-  // The members made the assignment, so it may have mistakes.
+  // A client computed the assignment, so it may give a partition to two members.
   const taken = new Map<string, Set<number>>();
   const epoch = group.generation;
   const assigned = claims.map((claim) => take(claim.assigned, taken, epoch));
@@ -82,7 +82,7 @@ function ownership(
   return { state: 'stable', assigned: both, revoking: NO_PARTITIONS };
 }
 
-/** Those that nobody has taken yet. */
+/** Returns the `wanted` partitions that are not in `taken` yet, and adds them to it. */
 function take(wanted: Partitions, taken: Map<string, Set<number>>, epoch: number): OwnedPartitions {
   const got = new Map<string, Map<number, number>>();
   for (const [topicId, partition] of eachPartition(wanted)) {
@@ -117,7 +117,7 @@ const upgradedMember = (
   joinedMs: member.joinedMs,
 });
 
-/** Topics that do not exist are left out. */
+/** Converts a list of partitions from topic names to ids. Partitions that do not exist are left out. */
 export function partitionsByName(
   list: ConsumerProtocolAssignment['assignedPartitions'],
   topics: TopicCatalog,
@@ -135,7 +135,7 @@ export function partitionsByName(
   return partitions;
 }
 
-/** The member's partitions, in the form that it understands. */
+/** Encodes a classic member's partitions in the protocol version of its subscription. */
 export function assignmentOf(
   { facts, assignment }: Pick<GroupMember, 'facts' | 'assignment'>,
   topics: TopicCatalog,
@@ -149,7 +149,7 @@ export function assignmentOf(
   return encodeAssignment({ assignedPartitions, userData: null }, subscriptionVersion(metadata));
 }
 
-/** The members go on where they are: their epoch becomes the generation. */
+/** Converts a consumer group to a classic one. Members keep their partitions; their epoch is the generation. */
 export function downgraded(
   group: ConsumerGroup,
   topics: TopicCatalog,
@@ -179,7 +179,7 @@ export function downgraded(
     );
   }
   classic.protocol = classic.selectProtocol();
-  // No member has made this assignment. So a coordinator that loads the group rebalances it, too.
+  // No member made this assignment. Without a leader, the group also rebalances after a reload.
   classic.leaderId = undefined;
   classic.restore(nowMs);
   return classic;

@@ -14,35 +14,35 @@ export type OffsetOrigin =
 
 export interface StoredOffset {
   readonly origin: OffsetOrigin;
-  /** Below 0: a mark, and the group has no offset. See `OffsetToCommit`. */
+  /** A negative value is a client's placeholder and means no offset. See `OffsetToCommit.canBeMark`. */
   readonly offset: number;
-  /** -1: unknown. */
+  /** The leader epoch that was committed with the offset, or -1 if it is unknown. */
   readonly leaderEpoch: number;
   readonly metadata: string;
   readonly committedMs: number;
-  /** Chosen by old clients; -1: by the retention of the broker. */
+  /** When the offset expires, which old clients can choose. With -1, the broker's retention applies. */
   readonly expiresMs: number;
 }
 
 /** An offset as the coordinator describes it to others. For its origin, ask `TopicOffsets.originOf`. */
 export interface KnownOffset extends Omit<StoredOffset, 'origin'> {
-  /** Since when it is this offset: a commit that repeats it does not count. */
+  /** When the offset last changed. A commit of the same offset does not count. */
   readonly movedMs: number;
 }
 
-/** In `#offsets`. Nobody can commit it. */
+/** Marks a partition without a committed offset in `#offsets`. No client can commit this value. */
 const NONE = -Infinity;
-/** About the heap of a group's topic, of a place in its arrays, and of a text without its characters. */
+/** The estimated heap size of a group's topic, of one partition in it, and of an empty metadata string. */
 const [TOPIC_BYTES, PARTITION_BYTES, TEXT_BYTES] = [1_800, 32, 60];
-/** V8 stores an array with larger gaps as a table of its entries. */
+/** V8 switches a sparse array to a hash table when it has a gap larger than this. */
 const GAP_MAX = 1_024;
 
 export class TopicOffsets {
-  /** The topic for which they were committed; zero: unknown. */
+  /** The id of the topic that the offsets were committed for. The zero UUID means that it is unknown. */
   topicId: string = ZERO_UUID;
-  /** Partitions that have an offset. */
+  /** The number of partitions that have an offset. */
   count = 0;
-  // By partition.
+  // These arrays are indexed by partition.
   readonly #offsets: number[] = [];
   readonly #leaderEpochs: number[] = [];
   readonly #committedMs: number[] = [];
@@ -53,7 +53,7 @@ export class TopicOffsets {
   #expiresMs: Map<number, number> | undefined;
   #metadataBytes = 0;
 
-  /** About the heap of these offsets. The arrays also have places for lower partitions without one. */
+  /** The estimated heap size of these offsets, including the array slots of lower partitions without one. */
   get bytes(): number {
     const { length } = this.#offsets;
     const places = length > GAP_MAX + 8 * this.count ? 8 * this.count : length;
@@ -81,7 +81,7 @@ export class TopicOffsets {
     return this.#origins?.get(partition) ?? 'client';
   }
 
-  /** Undefined for a mark, too. */
+  /** Returns the committed offset, or undefined if there is none or it is negative. */
   offsetOf(partition: number): number | undefined {
     const offset = this.#offsets[partition] ?? NONE;
     return offset < 0 ? undefined : offset;
@@ -113,7 +113,7 @@ export class TopicOffsets {
     else this.#expiresMs?.delete(partition);
   }
 
-  /** Another topic with the same name has taken its place. */
+  /** Drops all offsets, because the topic was deleted and created again with this id. */
   startOver(topicId: string): void {
     for (const partition of this.partitions()) this.delete(partition);
     this.topicId = topicId;
@@ -133,7 +133,6 @@ export class TopicOffsets {
 export class CommittedOffsets {
   readonly #groups = new Map<string, Map<string, TopicOffsets>>();
 
-  /** Groups that have committed offsets. */
   groupIds(): Iterable<string> {
     return this.#groups.keys();
   }
@@ -146,7 +145,7 @@ export class CommittedOffsets {
     return this.#groups.get(groupId) ?? NO_TOPICS;
   }
 
-  /** Creates the topic if it is new. */
+  /** Returns the group's offsets in a topic, and adds an empty entry if there is none. */
   topic(groupId: string, topic: string): TopicOffsets {
     let topics = this.#groups.get(groupId);
     if (topics === undefined) this.#groups.set(groupId, (topics = new Map()));

@@ -24,12 +24,12 @@ import { inOrder, partitionsFrom } from './partitions.ts';
 import type { Rebalance } from './rebalance-history.ts';
 import type { MemberAssignment, MemberState } from './reconciliation.ts';
 
-/** Kafka's numbers. */
+/** The member states, indexed by their number in Kafka's records. */
 const STATES: readonly MemberState[] = ['stable', 'unrevoked', 'unreleased'];
 
 // ------------------------------------------------------------------------------------------ encoding
 
-/** In all of these, undefined deletes the record. */
+/** Encodes the group's epoch. Like the other encoders here, it makes a tombstone from an undefined value. */
 export const epochRecord = (
   groupId: string,
   epoch: { readonly epoch: number; readonly topicsHash: number } | undefined,
@@ -200,7 +200,7 @@ const replayOf =
     return group;
   };
 
-/** By type of record. */
+/** The function that applies each record of a consumer group, by record type. */
 export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
   [
     consumerGroupMetadataRecord.type,
@@ -259,7 +259,7 @@ export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
       group.setAssignment(
         memberId,
         value && {
-          // A state that a later version of Kafka has invented: the member starts anew.
+          // An unknown state comes from a later Kafka version. The member is reconciled again.
           state: STATES[value.state] ?? 'unrevoked',
           epoch: value.memberEpoch,
           previousEpoch: value.previousMemberEpoch,
@@ -299,7 +299,7 @@ export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
   ],
 ]);
 
-/** Kafka before 4.3 did not store the epochs: the member's own is the latest that is possible. */
+/** Decodes owned partitions. Kafka before 4.3 stored no assignment epochs, so the member epoch stands in. */
 function ownedFrom(topics: readonly OwnedTopic[], memberEpoch: number): OwnedPartitions {
   const owned = new Map<string, ReadonlyMap<number, number>>();
   for (const { topicId, partitions, assignmentEpochs } of topics) {

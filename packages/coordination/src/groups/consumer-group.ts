@@ -17,13 +17,13 @@ import type { TopicVisibility } from './topic-visibility.ts';
 /** The epoch of a static member that has left and will be back. */
 export const AWAY_EPOCH = -2;
 
-/** What a member has said about itself. */
+/** The metadata that a member has sent in its heartbeats. */
 export interface MemberFacts {
   readonly instanceId: string | undefined;
   readonly rack: string | undefined;
   readonly caller: Caller;
   readonly subscription: Subscription;
-  /** Undefined: no preference. */
+  /** The server-side assignor that the member prefers, if any. */
   readonly assignor: string | undefined;
   readonly rebalanceTimeoutMs: number;
   /** Set for members that use the classic protocol. */
@@ -40,7 +40,7 @@ export interface GroupMember {
   readonly facts: MemberFacts;
   readonly assignment: MemberAssignment;
   readonly joinedMs: number;
-  /** Whose rights decide what its pattern matches. Members without a pattern have none. */
+  /** The user whose ACLs limit what the member's topic pattern matches. Unset without a pattern. */
   readonly actor?: Actor | undefined;
 }
 
@@ -88,7 +88,7 @@ export class ConsumerGroup {
     this.visibility = visibility;
   }
 
-  /** Nothing is left of it. */
+  /** Whether tombstones have removed the group's epoch and all its members. */
   get isDeleted(): boolean {
     return this.epoch === 0 && this.members.size === 0;
   }
@@ -132,7 +132,7 @@ export class ConsumerGroup {
     return names;
   }
 
-  /** Applies the record with what a member said; undefined: it was removed. */
+  /** Applies a member's metadata record. Undefined removes the member. */
   setFacts(memberId: string, facts: MemberFacts | undefined): void {
     const member = this.members.get(memberId);
     const before = member?.facts.instanceId;
@@ -148,7 +148,7 @@ export class ConsumerGroup {
     this.members.set(memberId, { ...(member ?? newMember(memberId)), facts });
   }
 
-  /** Applies the record with what a member has; undefined: nothing any more. */
+  /** Applies a member's assignment record. Undefined releases all its partitions. */
   setAssignment(memberId: string, assignment: MemberAssignment | undefined): void {
     const member = this.members.get(memberId);
     if (member !== undefined) {
@@ -195,7 +195,7 @@ export class ConsumerGroup {
     }
   }
 
-  /** G1: two members never have the same partition. Returns one that two have. */
+  /** Returns a partition that two members own, if any. That would violate invariant G1. */
   findConflict(): string | undefined {
     for (const { id, assignment } of this.members.values()) {
       for (const partitions of [assignment.assigned, assignment.revoking]) {

@@ -54,14 +54,14 @@ export interface Outcome<Response> {
   readonly notices: readonly GroupNotice[];
 }
 
-/** Groups whose topics are checked at once. */
+/** The most groups that one tick checks for changed topics. */
 const GROUPS_PER_SLICE = 50;
 /** After so many bytes of records, the other groups wait for the next tick. */
 const TICK_BYTES_MAX = 200_000;
 
 const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
 
-/** For groups whose members move from one protocol to the other. */
+/** Extra inputs of a heartbeat, for groups that migrate between the classic and the consumer protocol. */
 export interface ProtocolMove {
   /** The caller uses the classic protocol. */
   readonly classic?: ClassicFacts;
@@ -150,10 +150,7 @@ export class ConsumerGroups {
     });
   }
 
-  /**
-   * The answer to nearly all heartbeats: the member says nothing new, and is where it should be. The
-   * result is the same as without this shortcut.
-   */
+  /** A fast path with the same result, for the usual heartbeat: no change, and the target is reached. */
   #steadyHeartbeat(
     request: ConsumerHeartbeat,
     now: Now,
@@ -168,7 +165,7 @@ export class ConsumerGroups {
     return response && { response, records: [], notices: [] };
   }
 
-  /** Extends the session of a member that is where it should be. Undefined: it is not. */
+  /** Extends the session of a member that has reached its target assignment. Otherwise returns undefined. */
   renew(request: MemberInEpoch, now: Now): ConsumerHeartbeatAnswer | undefined {
     const group = this.groups.get(request.group);
     const member = group?.members.get(request.memberId);
@@ -181,7 +178,7 @@ export class ConsumerGroups {
     return this.#answer(member.id, assignment.epoch);
   }
 
-  /** The member's connection has ended, and the member ended it. Returns whether it is still in the group. */
+  /** Handles a member that closed its connection. Returns whether it is still in the group. */
   disconnected(
     { group, memberId }: Pick<MemberClaim, 'group' | 'memberId'>,
     now: Now,
@@ -204,7 +201,7 @@ export class ConsumerGroups {
     const reason = `member ${nameOf(member.id, member.facts)} was removed by an administrator`;
     this.#remove(change, [member.id], reason);
     const outcome = this.#outcome(change, member.id, undefined);
-    // Nobody waits for its lease. If it lives, it reads on until a heartbeat is refused.
+    // Its lease is not awaited, so a removed member reads on until a heartbeat is refused.
     return { ...outcome, notices: [{ group: group.id, memberId: member.id }, ...outcome.notices] };
   }
 
@@ -239,7 +236,7 @@ export class ConsumerGroups {
 
   // ------------------------------------------------------------------------------------------ members
 
-  /** The member that sent the heartbeat, as it was. Throws if it may not send it. */
+  /** Returns the sender's state before this heartbeat. Throws if the sender is unknown, fenced or refused. */
   #memberOf(
     change: GroupChange,
     { group, memberId, memberEpoch, instanceId }: ConsumerHeartbeat,
@@ -394,7 +391,7 @@ export class ConsumerGroups {
     }
   }
 
-  /** The groups with patterns are checked in slices, by `tick`. */
+  /** Handles a change of ACLs: `tick` will check the groups that have topic patterns, a few at a time. */
   rightsChanged(): void {
     this.#visibility.rightsChanged();
     for (const { id, patterns } of this.groups.values()) {
@@ -514,7 +511,7 @@ export class ConsumerGroups {
 
   // --------------------------------------------------------------------------------------------- state
 
-  /** Returns false if the record is none of a consumer group. */
+  /** Applies a record. Returns false if its type does not belong to consumer groups. */
   replay(type: number, record: CoordinatorRecord): boolean {
     const replay = CONSUMER_GROUP_REPLAYS.get(type);
     if (replay === undefined) return false;
@@ -595,7 +592,7 @@ const saysNothingNew = (request: ConsumerHeartbeat): boolean =>
 const sizeOf = (records: readonly CoordinatorRecord[]): number =>
   records.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
 
-/** Also those that are still being evaluated. */
+/** Returns the topic patterns of all members, including those that are still being evaluated. */
 function patternsOf({ members }: ConsumerGroup): Set<string> {
   const patterns = new Set<string>();
   for (const { facts } of members.values()) patterns.add(facts.subscription.topicPattern);
@@ -608,7 +605,7 @@ function hasReaders(members: Iterable<GroupMember>, pattern: string): boolean {
   return false;
 }
 
-/** False if there are none. */
+/** Whether there is at least one member, and all members use the classic protocol. */
 export function areAllClassic(members: Iterable<GroupMember>): boolean {
   let isAny = false;
   for (const { facts } of members) {

@@ -15,17 +15,17 @@ export type { TopicPartitions } from './topic-catalog.ts';
 
 export interface Subscription {
   readonly topics: readonly string[];
-  /** RE2 syntax; empty: none. */
+  /** A regular expression for topic names, in RE2 syntax. It is empty if there is none. */
   readonly topicPattern: string;
 }
 
-/** `undefined`: unchanged. */
+/** An update of a member's subscription. An undefined field stays unchanged. */
 export interface SubscriptionChange {
   readonly topics: readonly string[] | undefined;
   readonly topicPattern: string | undefined;
 }
 
-/** KIP-848. `undefined`: unchanged since the last heartbeat. */
+/** A consumer group heartbeat (KIP-848). An undefined field has not changed since the last one. */
 export interface ConsumerHeartbeat {
   readonly group: string;
   readonly memberId: string;
@@ -37,7 +37,7 @@ export interface ConsumerHeartbeat {
   readonly assignor: string | undefined;
   readonly owned: readonly Pick<TopicPartitions, 'topicId' | 'partitions'>[] | undefined;
   readonly caller: Caller;
-  /** Whose rights decide what the pattern matches. Default: it matches all topics. */
+  /** The user whose ACLs limit what the topic pattern matches. Default: no topic is left out. */
   readonly actor?: Actor;
 }
 
@@ -47,7 +47,7 @@ export interface ConsumerHeartbeatAnswer {
   readonly heartbeatIntervalMs: number;
   readonly sessionTimeoutMs: number;
   readonly disconnectGraceMs: number;
-  /** Undefined: unchanged. */
+  /** The member's partitions, or undefined if they have not changed. */
   readonly assignment: readonly TopicPartitions[] | undefined;
   readonly reason: string;
 }
@@ -56,13 +56,13 @@ export interface CommittedOffset {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
-  /** -1: unknown. */
+  /** The leader epoch that was committed with the offset, or -1 if it is unknown. */
   readonly leaderEpoch: number;
   readonly metadata: string;
 }
 
 export interface OffsetToCommit extends CommittedOffset {
-  /** The topic that was read. Another one can have its name by now. Missing or empty: not checked. */
+  /** The id of the topic that was read, to detect a recreated topic. If missing or empty, it is not checked. */
   readonly topicId?: string;
   /**
    * Allows an `offset` below 0. It is a mark that clients of the Kafka protocol leave for each other: the group has no
@@ -91,7 +91,7 @@ export interface CommitInTransaction extends CommitOffsets {
   readonly isAnonymous: boolean;
 }
 
-/** A coordinator accepts copies only from the round of a mirror that began last. */
+/** Identifies one pass in which a mirror copies offsets. A coordinator accepts only the latest pass. */
 export interface OffsetRound {
   readonly mirror: string;
   readonly round: string;
@@ -116,7 +116,7 @@ export interface FetchOffsets extends MemberClaim {
   readonly requireStable?: boolean;
   /** Mark offsets that never expire, so that `isMarkedPermanent` knows them. Default: false. */
   readonly marksPermanent?: boolean;
-  /** Undefined: all. */
+  /** The partitions whose offsets are fetched, or undefined for all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
 }
 
@@ -163,18 +163,15 @@ export interface MemberDescription {
 export interface PartitionDescription {
   readonly topic: string;
   readonly partition: number;
-  /** Undefined: nobody has it. */
+  /** The member that owns the partition, if any. */
   readonly memberId: string | undefined;
   readonly assignedMs: number;
-  /** Why it moved there: "member a left". */
+  /** Why the partition got its current owner, such as "member a left". */
   readonly reason: string;
   readonly committed:
     | (Pick<CommittedOffset, 'offset' | 'leaderEpoch' | 'metadata'> & {
         readonly committedMs: number;
-        /**
-         * Since when it is this offset: repeating a commit does not change it. After a failover the coordinator may
-         * only know the last commit.
-         */
+        /** When the offset last changed; repeats do not count. After a failover, it may be the last commit's time. */
         readonly movedMs: number;
       })
     | undefined;
@@ -183,13 +180,13 @@ export interface PartitionDescription {
 export interface RebalanceDescription {
   readonly epoch: number;
   readonly startedMs: number;
-  /** Undefined: not complete. */
+  /** How long the rebalance took, or undefined while it is in progress. */
   readonly tookMs: number | undefined;
   readonly reason: string;
   readonly waits: readonly {
     /** The member that gave up partitions. */
     readonly memberId: string;
-    /** The member that waited for them. */
+    /** The member that waited for the partitions of `memberId`. */
     readonly forMemberId: string;
     readonly ms: number;
   }[];
@@ -200,20 +197,20 @@ export interface GroupDescription extends GroupSummary {
   readonly epoch: number;
   readonly assignor: string;
   readonly members: readonly MemberDescription[];
-  /** Those that are assigned or have a committed offset. */
+  /** The partitions that are assigned or have a committed offset. */
   readonly partitions: readonly PartitionDescription[];
-  /** The last 100, newest first. */
+  /** The last 100 rebalances, newest first. */
   readonly rebalances: readonly RebalanceDescription[];
 }
 
 export interface RemoveMember {
   readonly group: string;
-  /** One of the two. */
+  /** Either `memberId` or `instanceId` names the member to remove. */
   readonly memberId: string | undefined;
   readonly instanceId: string | undefined;
 }
 
-/** How far the groups of one coordinator have read a partition: the one that is furthest behind. */
+/** The lowest committed offset of a partition among one coordinator's groups, and the group that has it. */
 export interface LowestOffset {
   readonly topic: string;
   readonly partition: number;
@@ -222,22 +219,22 @@ export interface LowestOffset {
 }
 
 export type MemberInEpoch = Pick<MemberClaim, 'group' | 'memberId' | 'memberEpoch'>;
-/** One for each member. Undefined: it must send a heartbeat. */
+/** One answer for each member. Undefined means that the member must send a full heartbeat. */
 export type RenewalAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
 
 /** Every call with its request and response. */
 export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly consumerHeartbeat: [ConsumerHeartbeat, ConsumerHeartbeatAnswer];
-  /** The member's connection has ended, and the member ended it: the grace period starts. */
+  /** Reports that a member closed its connection, which starts its disconnect grace period. */
   readonly memberDisconnected: [MemberInEpoch, boolean];
-  /** Extends the sessions of members that are where they should be, and changes nothing else. */
+  /** Extends the sessions of members that have reached their target assignment, and changes nothing else. */
   readonly renewMembers: [readonly MemberInEpoch[], RenewalAnswers];
   readonly commitOffsets: [CommitOffsets, readonly OffsetRefusal[]];
   readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
   /** Ends a transaction for all groups of the coordinator. */
   readonly writeMarker: [ShardMarker & { readonly transactionVersion: number }, undefined];
   readonly beginOffsetRound: [OffsetRound, undefined];
-  /** The answer has warnings about offsets that stay as they are. */
+  /** Stores offsets that a mirror has copied. Returns warnings about those that were not applied. */
   readonly copyOffsets: [CopyOffsets, readonly string[]];
   readonly fetchOffsets: [FetchOffsets, readonly FetchedOffset[]];
   readonly deleteOffsets: [DeleteOffsets, readonly OffsetRefusal[]];
@@ -245,7 +242,7 @@ export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly describeGroup: [{ readonly group: string }, GroupDescription];
   readonly deleteGroup: [{ readonly group: string }, undefined];
   readonly removeMember: [RemoveMember, undefined];
-  /** In these topics. Partitions with neither a committed offset nor a live group are missing. */
+  /** Returns each partition's lowest offset. Those with neither a commit nor a live group are left out. */
   readonly lowestOffsets: [{ readonly topics: ReadonlySet<string> }, readonly LowestOffset[]];
 }
 

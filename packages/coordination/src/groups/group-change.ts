@@ -29,7 +29,7 @@ export class GroupChange {
   topicsHash: number;
   /** The records with offsets that the coordinator commits for the group. */
   readonly offsets: CoordinatorRecord[] = [];
-  /** What differs from `before`; undefined: removed. */
+  /** These maps hold only what differs from `before`. An undefined value marks a removed entry. */
   readonly #members = new Map<string, GroupMember | undefined>();
   readonly #targets = new Map<string, Partitions | undefined>();
   readonly #patterns = new Map<string, ReadonlySet<string> | undefined>();
@@ -44,7 +44,7 @@ export class GroupChange {
     this.topicsHash = before.topicsHash;
   }
 
-  /** The members of a classic group stay, with what they have. */
+  /** Adds the members of an upgraded classic group, which keep their partitions. */
   startWith({ epoch, members }: Upgrade): void {
     this.epoch = epoch;
     this.targetEpoch = epoch;
@@ -129,7 +129,7 @@ export class GroupChange {
     this.#targets.set(memberId, target);
   }
 
-  /** Undefined: still being evaluated. */
+  /** Returns the topics that match a pattern, or undefined while it is still being evaluated. */
   pattern(pattern: string): ReadonlySet<string> | undefined {
     return this.#patterns.has(pattern)
       ? this.#patterns.get(pattern)
@@ -166,7 +166,7 @@ export class GroupChange {
     return undefined;
   }
 
-  /** True if a member gets or gives up partitions with it, or should from now on. */
+  /** Whether this change alters a member's assignment or gives the group a new target assignment. */
   get movesPartitions(): boolean {
     if (this.epoch !== this.before.epoch) return true;
     for (const [memberId, member] of this.#members) {
@@ -175,7 +175,7 @@ export class GroupChange {
     return false;
   }
 
-  /** Removed members first: others may get their partitions in the same change. */
+  /** Encodes the change. Removed members come first, because others may get their partitions in it. */
   records(): CoordinatorRecord[] {
     const { id: groupId, members } = this.before;
     const records: CoordinatorRecord[] = [];

@@ -7,7 +7,7 @@ import type { CallId, CoordinatorRecord } from '../shard.ts';
 import type { GroupTurn } from './group-turn.ts';
 import { checkOffsetsGroupId } from './heartbeat-checks.ts';
 
-/** The most that the records of one step may have. */
+/** One step of a deletion ends when its tombstones reach this size. */
 const STEP_BYTES = 250_000;
 const RECORD_OVERHEAD = 32;
 
@@ -16,7 +16,7 @@ export interface GroupDeletionsDeps {
   readonly memberCount: (group: string) => number;
   /** The records that delete the offsets that the group has. */
   readonly offsets: (group: string) => Iterable<CoordinatorRecord>;
-  /** The records that delete the rest. */
+  /** Returns the tombstones for everything of the group except its offsets. */
   readonly rest: (group: string) => readonly CoordinatorRecord[];
 }
 
@@ -34,7 +34,7 @@ export class GroupDeletions {
     this.#step(group, call, turn);
   }
 
-  /** 0: there is something left. */
+  /** Returns 0 while a deletion is unfinished, so that the next tick runs at once. */
   nextDeadlineMs(): number | undefined {
     return this.#unfinished.size > 0 ? 0 : undefined;
   }
@@ -74,7 +74,6 @@ export class GroupDeletions {
   }
 }
 
-/** Throws NON_EMPTY_GROUP if the group has members. */
 export function checkEmpty(group: string, count: number): void {
   if (count === 0) return;
   const members = count === 1 ? '1 member' : `${count} members`;

@@ -85,7 +85,7 @@ const describeMembers = (
     },
   }));
 
-/** With those that it has not yet given up. */
+/** Returns a member's assigned partitions, plus those that it has not yet given up. */
 function ownedBy({ assigned, revoking }: { assigned: OwnedOf; revoking: OwnedOf }): Partitions {
   const owned = new Map<string, Set<number>>();
   for (const partitions of [assigned, revoking]) {
@@ -97,7 +97,7 @@ function ownedBy({ assigned, revoking }: { assigned: OwnedOf; revoking: OwnedOf 
 }
 type OwnedOf = Parameters<typeof eachPartition>[0];
 
-/** Those that somebody should have, and those with an offset. */
+/** Describes the partitions that are in a member's target assignment or have a committed offset. */
 function describePartitions(
   groupId: string,
   group: ConsumerGroup | undefined,

@@ -107,7 +107,7 @@ export class GroupMoves {
     else this.#classic.removeMember(classic, request, call, turn);
   }
 
-  /** 0: a group waits to become classic. */
+  /** Returns 0 while a group waits for its downgrade to classic, so that the next tick runs at once. */
   nextDeadlineMs(): number | undefined {
     return this.#consumers.onlyClassic.size > 0 ? 0 : undefined;
   }
@@ -126,7 +126,7 @@ export class GroupMoves {
   #downgrade(group: ConsumerGroup, turn: GroupTurn): void {
     const classic = downgraded(group, this.#topics, turn.now.wallMs);
     const deletion = deletionWithMembers(group, turn.now);
-    // Else the members go on as they are, in a consumer group.
+    // If the downgrade does not fit into one batch, the group stays a consumer group.
     if (bytesOf([...deletion, classicGroupRecord(classic)]) > GROUP_BYTES_MAX) return;
     turn.records.push(...deletion);
     for (const memberId of group.members.keys()) {

@@ -39,7 +39,7 @@ import { PendingOffsets } from './pending-offsets.ts';
 import { liveNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** Records of one commit: they go into one batch. */
+/** The largest size of the records of one offset commit, which must fit into one batch. */
 const COMMIT_BYTES_MAX = 1_000_000;
 /** Metadata of up to this length never counts as growth of a group's state. */
 const SHORT_METADATA = 64;
@@ -55,9 +55,9 @@ const INT32_MAX = 2 ** 31 - 1;
 
 interface GroupOffsetsDeps {
   readonly topics: TopicCatalog;
-  /** All groups, with offsets or not. */
+  /** Returns the ids of all groups, including those without offsets. */
   readonly groupIds: () => Iterable<string>;
-  /** The rules of a group. They are out of date after its next record. */
+  /** Returns a group's rules for commits and expiry. They are valid until the group next changes. */
   readonly rulesOf: (groupId: string) => OffsetRules;
 }
 
@@ -92,7 +92,7 @@ export class GroupOffsets {
     });
   }
 
-  /** About the heap of all offsets. */
+  /** The estimated heap size of all committed and pending offsets. */
   get bytes(): number {
     return this.#committedBytes + this.#pending.bytes;
   }
@@ -325,7 +325,7 @@ export class GroupOffsets {
     this.#nextSweepMs = this.#nextCheckMs;
   }
 
-  /** Offsets of deleted topics go soon. */
+  /** Schedules an early sweep if a topic was deleted, to remove its offsets. */
   topicsChanged(names: ReadonlySet<string>): void {
     for (const name of names) {
       if (this.#topics.find(name) !== undefined) continue;
@@ -352,8 +352,8 @@ export class GroupOffsets {
   }
 
   /**
-   * A group without members goes with its last offset. One that had none goes only in a regular
-   * check, as in Kafka: the deletion of a topic is nothing to it.
+   * Yields tombstones for expired offsets. An empty group is deleted with its last offset. As in
+   * Kafka, one that had no offsets is deleted only by a regular check, not after a topic deletion.
    */
   *#expired(nowMs: number, isRegular: boolean): Generator<readonly CoordinatorRecord[], void> {
     let records: CoordinatorRecord[] = [];
@@ -448,7 +448,7 @@ export class GroupOffsets {
 
   #store({ group, topic, partition }: OffsetCommitKey, value: OffsetCommitValue): void {
     const offsets = this.committed.topic(group, topic);
-    // Commits with a retention time have no topic id. They are not those of a deleted topic.
+    // Commits with a retention time have no topic id, and count as those of the current topic.
     if (offsets.topicId === ZERO_UUID) offsets.topicId = value.topicId;
     if (value.topicId !== offsets.topicId && value.topicId !== ZERO_UUID) {
       // Pending offsets of the deleted topic must not replace those of the new one.

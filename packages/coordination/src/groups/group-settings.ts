@@ -20,7 +20,7 @@ export interface GroupSettings {
 
   /** `group.min.session.timeout.ms`: lowest session timeout of a classic member. Default: 6,000. */
   readonly classicMinSessionTimeoutMs: number;
-  /** `group.max.session.timeout.ms`: highest one. Default: 1,800,000. */
+  /** `group.max.session.timeout.ms`: highest session timeout of a classic member. Default: 1,800,000. */
   readonly classicMaxSessionTimeoutMs: number;
   /**
    * `group.initial.rebalance.delay.ms`: how long the first rebalance of a classic group waits for
@@ -42,6 +42,6 @@ export interface GroupSettings {
   readonly offsetsRetentionMs: number;
   /** After a restore, groups get time to come back before their old offsets expire. Default: never. */
   readonly isExpiryPaused?: (wallMs: number) => boolean;
-  /** `offsets.retention.check.interval.ms`: how often that is checked. Default: 600,000. */
+  /** `offsets.retention.check.interval.ms`: how often expired offsets are looked for. Default: 600,000. */
   readonly offsetsRetentionCheckIntervalMs: number;
 }

@@ -57,7 +57,7 @@ import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 import type { MayDescribe } from './topic-visibility.ts';
 
-/** A postponed leave stays in memory unchecked, so it may not be much longer than a real one. */
+/** The longest leave request, as JSON, that may be postponed. It waits in memory without being validated. */
 const LEAVE_LENGTH_MAX = 4096;
 
 export type GroupCallKind = keyof GroupCalls;
@@ -65,7 +65,7 @@ export type GroupRequest = RequestOf<GroupCalls>;
 /** The response to a request of some kind is `GroupCalls[Kind][1]`. */
 export type GroupResponse = GroupCalls[GroupCallKind][1];
 
-/** Those that can wait, or answer others that do. */
+/** The requests whose reply can be delayed, or that can complete other waiting requests. */
 type TurnRequest = Extract<
   GroupRequest,
   { readonly kind: keyof ClassicCalls | 'consumerHeartbeat' | 'removeMember' | 'deleteGroup' }
@@ -75,7 +75,7 @@ export interface GroupShardDeps {
   readonly topics: TopicCatalog;
   /** For classic members, which do not choose their ids: a random UUID. */
   readonly newMemberId: () => string;
-  /** From the settings of a share group. */
+  /** Returns the session timeout and the heartbeat interval that are configured for a share group. */
   readonly shareTimes: (group: string) => ShareTimes;
   readonly mayDescribe: MayDescribe;
 }
@@ -137,14 +137,14 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     }
   }
 
-  /** All types of groups have one namespace. `ShareGroups` checks its own calls. */
+  /** Refuses other requests that name a share group, because all group types share one namespace. */
   #checkType({ kind, request }: GroupRequest): void {
     if (request === undefined || !('group' in request) || isShareCall(kind)) return;
     const code = kind === 'joinGroup' ? 'INCONSISTENT_GROUP_PROTOCOL' : 'GROUP_ID_NOT_FOUND';
     this.#shares.refuseIfShareGroup(request.group, code);
   }
 
-  /** Members of classic groups wait for each other: a call can answer others, or none. */
+  /** Dispatches a request. Classic members wait for each other, so it can yield several replies, or none. */
   #decide(request: GroupRequest, call: CallId, now: Now): GroupDecision {
     const turn = new GroupTurn(now);
     switch (request.kind) {
@@ -278,7 +278,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     return group?.members.size ?? 0;
   }
 
-  /** Without its offsets. */
+  /** Returns the tombstones that delete a group, except those for its offsets. */
   #deletionOf(id: string): readonly CoordinatorRecord[] {
     const group = this.#consumers.groups.get(id);
     if (group !== undefined) return groupDeletion(group);
@@ -311,23 +311,32 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   // ------------------------------------------------------------------------------------------------ time
 
-  /** A member that got old offsets would process records again, and the new coordinator would accept its commit. */
+  /**
+   * Offsets must not be read from a deposed coordinator. A member with stale offsets would process
+   * records again, and the new coordinator would accept its commit.
+   */
   needsLatest({ kind }: GroupRequest): boolean {
     return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
   }
 
-  /** Nobody joins or leaves: the rebalance would take partitions from members, and their next owners could not read the offsets. */
+  /**
+   * Without a controller, only heartbeats and commits are served. A join or leave would move
+   * partitions to new owners, which could not fetch their offsets.
+   */
   worksWithoutController({ kind, request }: GroupRequest): boolean {
     if (kind === 'consumerHeartbeat') return request.memberEpoch > 0;
     return kind === 'classicHeartbeat' || kind === 'renewMembers' || kind === 'commitOffsets';
   }
 
-  /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */
+  /**
+   * SyncGroup is refused after a failed write. A classic group's assignment is in memory before it
+   * is in the log, so the next coordinator would not know these owners.
+   */
   needsAllWritten({ kind }: GroupRequest): boolean {
     return kind === 'syncGroup';
   }
 
-  /** A member's own leave. If it were lost, nobody would read the member's partitions until its session ends. */
+  /** A member sends its leave only once. If it were lost, its partitions would idle until its session ends. */
   isSentOnce({ kind, request }: GroupRequest): boolean {
     const isLeave =
       kind === 'leaveGroup'
@@ -338,7 +347,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   tick(now: Now): GroupDecision {
     const { records, notices } = this.#consumers.tick(now);
-    // One thing at a time: both could change the same group.
+    // The other timers wait for the next tick, because they could change the same group.
     if (records.length > 0) return { records, notices, replies: [] };
     const turn = new GroupTurn(now);
     this.#moves.tick(turn);

@@ -9,12 +9,12 @@ import type { ShareGroup } from './share-group.ts';
 const GROUP_BYTES = 1_800;
 const MEMBER_BYTES = 1_200;
 const REBALANCE_BYTES = 600;
-/** A small map, or an array of bytes without its content. */
+/** The estimated heap size of a small map or a byte array, without its content. */
 const COLLECTION_BYTES = 250;
-/** An entry of a map or a list. */
+/** The estimated heap size of one entry of a map or a list. */
 const ENTRY_BYTES = 40;
 
-/** Members are counted apart, so that abandoned groups do not keep the members of others out. */
+/** A group's heap size. Members count separately, so that abandoned groups cannot use up their budget. */
 export interface GroupSize {
   readonly group: number;
   readonly members: number;

@@ -1,4 +1,4 @@
-/** What a decision writes and answers. */
+/** Collects the records, replies and notices that the group coordinator produces for one call or tick. */
 import type { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.ts';
 import type { JoinGroupAnswer, LeftMember, SyncGroupAnswer } from './classic-calls.ts';
@@ -22,7 +22,7 @@ export class GroupTurn {
     this.now = now;
   }
 
-  /** What was decided about a consumer group. */
+  /** Adds the records and notices of a consumer group's outcome, and answers the call. */
   take(call: CallId, { response, records, notices }: Outcome<Answer>): void {
     this.records.push(...records);
     this.notices.push(...notices);

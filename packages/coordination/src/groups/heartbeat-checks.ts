@@ -1,4 +1,4 @@
-/** Refusals of heartbeats. The rules and codes are Kafka's. */
+/** Validates group heartbeats. The rules and error codes are Kafka's. */
 import { ApiError } from '@relevo/base/errors';
 import { listText } from '@relevo/base/list-text';
 import { isTopicName } from '@relevo/base/topic-name';
@@ -80,7 +80,7 @@ export function checkHeartbeat(request: ConsumerHeartbeat): void {
   checkTopics(subscription?.topics ?? [], 'use a pattern');
 }
 
-/** `hint`: what to do if there are too many. */
+/** Validates the topics of a subscription. `hint` tells the user what to do if there are too many. */
 export function checkTopics(topics: readonly string[], hint: string): void {
   if (topics.length > SUBSCRIBED_TOPICS_MAX) {
     throw invalid(

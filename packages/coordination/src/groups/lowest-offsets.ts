@@ -7,7 +7,7 @@ import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
 import type { LowestOffset } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** By partition; empty: no group reads it. */
+/** The lowest offset and its group, indexed by partition. A partition that no group reads is a hole. */
 interface LowestInTopic {
   readonly offsets: number[];
   readonly groups: string[];
@@ -16,7 +16,7 @@ interface LowestInTopic {
 /** A group with members, and the topics that they read. */
 export type LiveGroup = readonly [group: string, topics: ReadonlySet<string>];
 
-/** `names`: the topics to look at. Where a live group has not committed yet, it may need any record: it counts as at 0. */
+/** Finds each partition's lowest offset. A live group without a commit may need any record, so it is at 0. */
 export function lowestOffsets(
   committed: CommittedOffsets,
   catalog: TopicCatalog,

@@ -38,7 +38,7 @@ const isSameClassic = (a: ClassicFacts | undefined, b: ClassicFacts | undefined)
     a.sessionTimeoutMs === b.sessionTimeoutMs &&
     sameProtocols(a.protocols, b.protocols));
 
-/** In order and without repeats, so that equal subscriptions look equal. */
+/** Applies a subscription change. Topics are sorted and deduplicated, so that equal subscriptions compare equal. */
 function subscriptionAfter(
   before: Subscription,
   change: SubscriptionChange | undefined,

@@ -42,7 +42,7 @@ export class MemberSessions {
     this.#times = times;
   }
 
-  /** `timeoutMs`: for members that choose their own. */
+  /** Starts or extends a member's session. Pass `timeoutMs` if the default timeout does not apply. */
   heard(
     groupId: string,
     memberId: string,
@@ -65,7 +65,7 @@ export class MemberSessions {
     this.#schedule(session);
   }
 
-  /** The member has to give up partitions; undefined: not any more. */
+  /** Starts the time within which a member must give up partitions. An undefined timeout cancels it. */
   revoking(groupId: string, memberId: string, nowMs: number, timeoutMs: number | undefined): void {
     const session = this.#find(groupId, memberId);
     if (session === undefined) return;
@@ -98,7 +98,7 @@ export class MemberSessions {
     return this.#deadlines.nextMs();
   }
 
-  /** Members of one group whose time is up; none: there are no more. The caller removes them. */
+  /** Returns the expired members of one group, for the caller to remove. Empty if no group has any. */
   expired(nowMs: number, limit: number = Infinity): Expiry[] {
     const first = this.#deadlines.take(nowMs);
     if (first === undefined) return [];

@@ -15,7 +15,7 @@ import type { OffsetRules } from './offset-rules.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** The other offsets of the group in this topic wait for the next search. */
+/** The most bytes that one sweep recommits for a group and topic. The rest waits for the next sweep. */
 const RENEWAL_BYTES_MAX = 500_000;
 
 interface MirroredOffsetsDeps {
@@ -28,7 +28,7 @@ interface MirroredOffsetsDeps {
 
 export class MirroredOffsets {
   readonly #deps: MirroredOffsetsDeps;
-  /** A new coordinator knows no round, and so refuses all that began before it. */
+  /** Each mirror's current round of copying. A new coordinator has none, so it refuses earlier rounds. */
   readonly #rounds = new Map<string, string>();
 
   constructor(deps: MirroredOffsetsDeps) {
@@ -39,7 +39,7 @@ export class MirroredOffsets {
     this.#rounds.set(mirror, round);
   }
 
-  /** `isSettled` is false while the topics of the group's members are unknown. */
+  /** Stores offsets from the source cluster. `isSettled` is false while the members' topics are unknown. */
   copy(
     request: CopyOffsets,
     isSettled: boolean,

@@ -26,7 +26,7 @@ export interface OffsetRules {
 
 const ACCEPT: CommitCheck = () => undefined;
 
-/** For groups that never had members. */
+/** The rules for a group that only stores offsets and never had members. */
 export const OFFSETS_ONLY: OffsetRules = {
   checkCommit: ({ group, memberEpoch }) => {
     if (memberEpoch < 0) return ACCEPT;
@@ -39,7 +39,7 @@ export const OFFSETS_ONLY: OffsetRules = {
   deletion: () => [],
 };
 
-/** G2: offsets are committed in the current epoch of the member, or one in which it already had the partition. */
+/** A member commits in its current epoch, or in one in which it already had the partition (invariant G2). */
 export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
   let read: ReadonlySet<string> | undefined;
   const memberOf = ({ memberId }: MemberClaim): ReturnType<typeof group.members.get> => {

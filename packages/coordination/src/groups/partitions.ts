@@ -2,13 +2,12 @@
 import type { TopicPartitions } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** No empty sets. */
+/** Partition numbers by topic id. A topic without partitions has no entry. */
 export type Partitions = ReadonlyMap<string, ReadonlySet<number>>;
-/** With the epoch in which the member got each partition. No empty maps. */
+/** A member's partitions by topic id, each with the epoch in which it got it. No inner map is empty. */
 export type OwnedPartitions = ReadonlyMap<string, ReadonlyMap<number, number>>;
-/** Partitions that are for another member now, with that member; undefined: for none. */
+/** The new owner of each reassigned partition, by topic id. Undefined means that nobody gets it. */
 export type Moves = ReadonlyMap<string, ReadonlyMap<number, string | undefined>>;
-/** One of these. */
 type AnyPartitions = ReadonlyMap<string, ReadonlySet<number> | ReadonlyMap<number, unknown>>;
 
 export const NO_PARTITIONS: ReadonlyMap<string, never> = new Map<string, never>();
@@ -45,7 +44,6 @@ export function isSubset(partitions: AnyPartitions, others: AnyPartitions): bool
 export const samePartitions = (a: AnyPartitions, b: AnyPartitions | undefined): boolean =>
   a === b || (b !== undefined && countPartitions(a) === countPartitions(b) && isSubset(a, b));
 
-/** True if no partition is in both. */
 export function areDisjoint(a: AnyPartitions, b: AnyPartitions): boolean {
   for (const [topicId, numbers] of a) {
     const others = b.get(topicId);
@@ -77,7 +75,7 @@ export function addPartition(
 export const inOrder = (numbers: Iterable<number>): number[] =>
   [...numbers].toSorted((a, b) => a - b);
 
-/** For callers: with names, in order. Topics that were deleted have no name and are left out. */
+/** Lists partitions for a response, sorted and with topic names. Deleted topics are left out. */
 export function listPartitions(partitions: AnyPartitions, topics: TopicCatalog): TopicPartitions[] {
   const list: TopicPartitions[] = [];
   for (const [topicId, numbers] of partitions) {

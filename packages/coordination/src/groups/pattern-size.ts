@@ -7,18 +7,18 @@
  * or of a quotation is not counted.
  */
 
-/** A group that is open, or the whole pattern. */
+/** A parenthesized group that is still being parsed, or the whole pattern. */
 interface Frame {
   size: number;
   /** The size of the last part, which a repetition would multiply. */
   last: number;
 }
 
-/** Start, end, and an instruction for empty content. */
+/** The instructions that each group costs: its start, its end, and one for empty content. */
 const FRAME_SIZE = 3;
-/** `\pL` has hundreds of ranges. */
+/** A Unicode class counts as this many instructions, because one like `\pL` has hundreds of ranges. */
 const UNICODE_CLASS_SIZE = 50;
-/** To ignore case, re2js visits each character of a range. So many count as an instruction. */
+/** To ignore case, re2js visits each character of a range. This many characters count as one instruction. */
 const FOLDS_PER_INSTRUCTION = 4;
 
 const QUOTATION = /\\Q(.*?)(?:\\E|$)/sy;
@@ -60,7 +60,7 @@ export function patternSize(pattern: string): number {
       frame = open.pop() ?? { size: 0, last: 0 };
       add(size);
     } else if (reader.take(/\|/y)) {
-      // The choice, and an alternative that may be empty.
+      // A `|` costs one instruction for the branch, and one for a possibly empty alternative.
       add(2, 0);
     } else {
       reader.skipCharacterOrClass();
@@ -86,7 +86,7 @@ class PatternReader {
     return this.#at >= this.#pattern.length;
   }
 
-  /** `expression` is sticky. */
+  /** Consumes a match at the current position. `expression` must have the sticky flag. */
   take(expression: RegExp): RegExpExecArray | null {
     expression.lastIndex = this.#at;
     const found = expression.exec(this.#pattern);

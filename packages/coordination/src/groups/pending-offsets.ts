@@ -15,12 +15,12 @@ export interface PendingOffset {
 }
 
 export class PendingOffsets {
-  /** By group and partition name, in the order of the log. */
+  /** The pending offsets by group and partition name, in log order. */
   readonly #groups = new Map<string, Map<string, PendingOffset[]>>();
   readonly #producers = new Map<number, Set<PendingOffset>>();
   #bytes = 0;
 
-  /** About the heap of all pending offsets. */
+  /** The estimated heap size of all pending offsets. */
   get bytes(): number {
     return this.#bytes;
   }

@@ -1,14 +1,14 @@
-/** Why partitions moved, for people. */
+/** Builds the human-readable explanations of why partitions moved. */
 import type { GroupMember, MemberFacts } from './consumer-group.ts';
 import { AWAY_EPOCH } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
 import type { Expiry } from './member-sessions.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 
-/** Reasons that one rebalance lists. */
+/** The most reasons that the description of one rebalance lists. */
 const REASONS_MAX = 3;
 
-/** A static member is known by its instance id. */
+/** Returns the name of a member for messages: its instance id if it is static, else its member id. */
 export const nameOf = (memberId: string, { instanceId }: MemberFacts): string =>
   instanceId ?? memberId;
 
@@ -49,7 +49,7 @@ export function whyChanged(change: GroupChange, before: GroupMember, after: Grou
   return change.rebalance(latest)?.reason ?? '';
 }
 
-/** A group's history starts anew when it changes its protocol. */
+/** The reason shown for a partition that has not moved since a protocol change reset the group's history. */
 export const KEPT_ACROSS_PROTOCOLS = 'it already had it when the group changed its protocol';
 
 export const ALL_CLASSIC = 'all members use the classic protocol now';

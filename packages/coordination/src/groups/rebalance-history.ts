@@ -9,7 +9,7 @@ import type { Moves } from './partitions.ts';
 export const REBALANCES_KEPT = 100;
 
 export interface Rebalance extends RebalanceDescription {
-  /** By topic id: partition to the time from the start until its new owner had it, in ms. */
+  /** How many ms after the start each moved partition reached its new owner, by topic id and partition. */
   readonly moves: ReadonlyMap<string, ReadonlyMap<number, number>>;
 }
 
@@ -38,7 +38,6 @@ export class RebalanceHistory {
     return this.#lastMoves.get(topicId)?.get(partition);
   }
 
-  /** True if partitions of the topic have moved. */
   hasMoves(topicId: string): boolean {
     return this.#lastMoves.has(topicId);
   }
@@ -52,7 +51,7 @@ export class RebalanceHistory {
     return this.get(Math.min(...this.epochs()))?.startedMs ?? 0;
   }
 
-  /** Newest first. */
+  /** Returns the most recent rebalances, newest first. */
   latest(): Rebalance[] {
     const newestFirst = [...this.#rebalances.values()].toSorted((a, b) => b.epoch - a.epoch);
     return newestFirst.slice(0, REBALANCES_KEPT);
@@ -70,14 +69,14 @@ export class RebalanceHistory {
       let moves = this.#lastMoves.get(topicId);
       if (moves === undefined) this.#lastMoves.set(topicId, (moves = new Map()));
       for (const [partition, afterMs] of partitions) {
-        // The record of an earlier rebalance is written again when that is complete.
+        // An earlier rebalance is rewritten when it completes, and must not hide a later move.
         if ((moves.get(partition)?.epoch ?? 0) > epoch) continue;
         moves.set(partition, { epoch, atMs: rebalance.startedMs + afterMs });
       }
     }
   }
 
-  /** The rebalances that nobody needs after one that moves `moved`, in a group that reads `topics`. */
+  /** Returns the epochs of old rebalances that, after `moved`, are the last move of no partition in `topics`. */
   outdatedBy(epoch: number, moved: Moves, topics: { has(topicId: string): boolean }): number[] {
     if (this.#rebalances.size < REBALANCES_KEPT) return [];
     const needed = new Set<number>();

@@ -10,14 +10,14 @@ import type { Moves } from './partitions.ts';
 interface Move {
   readonly topicId: string;
   readonly partition: number;
-  /** Undefined: nobody had it. */
+  /** The member that owned the partition before, if any. */
   from: string | undefined;
-  /** Undefined: nobody gets it. */
+  /** The member that gets the partition, if any. */
   to: string | undefined;
-  /** Time from the start of the rebalance. */
+  /** How long after the start of the rebalance the old owner released the partition. */
   releasedAfterMs: number | undefined;
   arrivedAfterMs: number | undefined;
-  /** The member that was last told that it can do something about it. */
+  /** The member that was last notified that it can release or take the partition. */
   told: string | undefined;
 }
 
@@ -58,7 +58,7 @@ export class RebalanceWatch {
     }
   }
 
-  /** After a failover: continues with what is not complete. */
+  /** Rebuilds the state of a group's unfinished rebalances after a coordinator failover. */
   static resume(group: ConsumerGroup): RebalanceWatch {
     const watch = new RebalanceWatch();
     for (const { epoch, tookMs, startedMs, moves } of group.history.latest()) {
@@ -74,10 +74,7 @@ export class RebalanceWatch {
     return watch;
   }
 
-  /**
-   * Records in `change` what is complete with it. Returns the members that can do something now:
-   * give a partition up, or get one.
-   */
+  /** Records finished rebalances in `change`. Returns the members that can now release or take a partition. */
   progress(change: GroupChange): Set<string> {
     const ready = new Set<string>();
     for (const [epoch, open] of this.#open) {

@@ -62,14 +62,14 @@ export function rebalance(
   watch.started(change, moved);
 }
 
-/** A member that comes back with another id but the same instance id keeps its place. */
+/** Sorts members by instance id or member id, so that a restarted static member keeps its position. */
 const inStableOrder = (members: Iterable<GroupMember>): GroupMember[] =>
   [...members]
     .map((member) => ({ member, name: member.facts.instanceId ?? member.id }))
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ member }) => member);
 
-/** The one that most members ask for. */
+/** Returns the assignor that most members ask for, or the default. */
 export function preferredAssignor(members: Iterable<GroupMember>): string {
   const votes = new Map<string, number>();
   for (const { facts } of members) {
@@ -93,7 +93,7 @@ function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange):
       }
     }
   };
-  // Lost ones first: most of them have a new owner.
+  // Revoked partitions go in first, so that the next loop can overwrite them with a new owner.
   for (const [memberId, before] of change.before.targets) {
     addMissing(before, targets.get(change.successorOf(memberId)) ?? NO_PARTITIONS, undefined);
   }
@@ -115,7 +115,7 @@ export function hiddenTopics(change: GroupChange, read: Iterable<CatalogTopic>):
 
 const HASH_PRIME = 0x0100_0193;
 
-/** Changes when one of the topics is created, deleted or gets more partitions, and with `hidden`. Below 2^53. */
+/** Returns a hash below 2^53 that changes when a topic is created, deleted or grown, or `hidden` changes. */
 export function hashTopics(topics: Iterable<CatalogTopic>, hidden: readonly string[] = []): number {
   const texts = [...topics].map(({ topicId, partitionCount }) => `${topicId} ${partitionCount}\n`);
   let low = 0x811c_9dc5;

@@ -24,10 +24,10 @@ export type MemberState = 'stable' | 'unrevoked' | 'unreleased';
 export interface MemberAssignment {
   readonly state: MemberState;
   readonly epoch: number;
-  /** The member may still use this one, if the answer with the new epoch was lost. */
+  /** The member may still send its previous epoch, if the answer with the new one was lost. */
   readonly previousEpoch: number;
   readonly assigned: OwnedPartitions;
-  /** The member still has them, but must give them up. */
+  /** The partitions that the member still owns, but must give up. */
   readonly revoking: OwnedPartitions;
 }
 
@@ -42,13 +42,13 @@ export const NEW_ASSIGNMENT: MemberAssignment = {
 export interface Goal {
   readonly epoch: number;
   readonly target: Partitions;
-  /** What the member says it has; undefined: it does not say. */
+  /** The partitions that the member reports as owned, or undefined if its heartbeat omits them. */
   readonly reported: Partitions | undefined;
   /** True if another member has the partition, or has not yet given it up. */
   isTaken(topicId: string, partition: number): boolean;
 }
 
-/** Returns the same object if nothing changes. */
+/** Moves a member one step towards its target assignment. Returns `current` itself if nothing changes. */
 export function reconcile(current: MemberAssignment, goal: Goal): MemberAssignment {
   if (current.state === 'stable' && current.epoch === goal.epoch) return current;
   if (current.state === 'unrevoked' && !hasGivenUp(current.revoking, goal)) return current;
@@ -61,7 +61,7 @@ export function canProgress(current: MemberAssignment, goal: Goal): boolean {
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
 
-/** Enough to compare two steps towards the same target: one of them has all partitions of the other. */
+/** Compares two steps towards the same target. Counts are enough, because one contains the other. */
 const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   countPartitions(a.assigned) === countPartitions(b.assigned) &&
   a.revoking.size === b.revoking.size;
@@ -101,7 +101,7 @@ function step(current: MemberAssignment, goal: Goal): MemberAssignment {
   return isUnchanged(current, next) ? current : next;
 }
 
-/** A member that waits sends many heartbeats in which nothing happens. */
+/** Whether a step changed nothing, which is common while a member waits for partitions. */
 const isUnchanged = (current: MemberAssignment, next: MemberAssignment): boolean =>
   current.state === next.state && current.epoch === next.epoch && isSame(current, next);
 

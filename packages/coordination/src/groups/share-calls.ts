@@ -11,13 +11,13 @@ import type { TopicPartitions } from './topic-catalog.ts';
  */
 export interface ShareHeartbeat {
   readonly group: string;
-  /** Chosen by the member. */
+  /** The member chooses its own id. */
   readonly memberId: string;
   /** 0 joins, and -1 leaves; both can be repeated. Otherwise the epoch of the last answer. */
   readonly memberEpoch: number;
-  /** Undefined: unchanged. */
+  /** The member's rack, or undefined if it has not changed. */
   readonly rack: string | undefined;
-  /** Required to join, but may be empty. Undefined: unchanged. */
+  /** The subscribed topics, or undefined if unchanged. A join must have the list, but it may be empty. */
   readonly topics: readonly string[] | undefined;
   readonly caller: Caller;
 }

@@ -24,18 +24,18 @@ export interface ShareGroup {
   changedMs: number;
   /** The topics for which the share coordinator may have state of the group. */
   topicIds: ReadonlySet<string>;
-  /** Both by member id. A decision writes or deletes both. */
+  /** `members` and `assignments` are keyed by member id, and are always written or deleted together. */
   readonly members: Map<string, ShareMemberFacts>;
   readonly assignments: Map<string, ShareAssignment>;
 }
 
-/** Kafka's number. Members of share groups never wait for each other. */
+/** Kafka's number for the stable member state. Members of share groups never wait for each other. */
 const STABLE = 0;
 
 export const shareEpochRecord = (groupId: string, epoch: number): CoordinatorRecord =>
   recordOf(EPOCH, { groupId }, { epoch, metadataHash: 0 });
 
-/** Without `member`, they delete it. */
+/** Returns the records that store a member, or its tombstones if `member` is missing. */
 export const shareMemberRecords = (
   groupId: string,
   memberId: string,
@@ -57,7 +57,7 @@ export function shareTopicsRecord(
   );
 }
 
-/** For a group without members. */
+/** Returns the tombstones that delete a share group without members. */
 export const shareGroupDeletion = (groupId: string): CoordinatorRecord[] => [
   recordOf(TOPICS, { groupId }, undefined),
   recordOf(EPOCH, { groupId }, undefined),

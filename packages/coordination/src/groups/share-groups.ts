@@ -48,11 +48,11 @@ import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
-/** Longer than the calls that an operator's change needs. */
+/** How long an operator's lock keeps members out. It outlasts the calls that a change of offsets needs. */
 const LOCK_MS = 30_000;
-/** Share groups of one partition of `__consumer_offsets`; also the limit of locked groups. */
+/** The most share groups in one partition of `__consumer_offsets`, and also the most locked groups. */
 const GROUPS_MAX = 10_000;
-/** Members or groups that one decision deletes. Each needs up to 12 KiB of records. */
+/** The most members or groups that one tick deletes. Each needs up to 12 KiB of records. */
 const DELETIONS_MAX = 100;
 
 export type ShareTimes = Pick<ShareHeartbeatAnswer, 'sessionTimeoutMs' | 'heartbeatIntervalMs'>;
@@ -74,9 +74,9 @@ export class ShareGroups {
   readonly #deps: ShareGroupsDeps;
   readonly #groups = new Map<string, ShareGroup>();
   readonly sizes: GroupSizes<ShareGroup> = new GroupSizes(this.#groups, shareGroupSize);
-  /** Each heartbeat passes the timeout of its group. */
+  /** The default timeouts are unused, because each heartbeat passes the session timeout of its group. */
   readonly #sessions = new MemberSessions({ sessionTimeoutMs: 0, disconnectGraceMs: 0 });
-  /** The number of operators that keep members out, by group. */
+  /** The number of locks on each group. An operator takes one to keep members out while changing offsets. */
   readonly #locks = new Map<string, number>();
   readonly #lockEnds = new DeadlineQueue<string>();
   #expiryCheckMs = Infinity;
@@ -86,7 +86,7 @@ export class ShareGroups {
     this.#deps = deps;
   }
 
-  /** For the calls of other types of groups. `code`: what their clients expect. */
+  /** Throws if a request for another type of group names a share group. `code` is what its client expects. */
   refuseIfShareGroup(id: string, code: ApiError['code']): void {
     if (!this.#groups.has(id)) return;
     const hint = 'use another group id for consumers, and "relevo queue" to manage this group';
@@ -104,7 +104,7 @@ export class ShareGroups {
     return this.#groups.get(id)?.members.has(memberId) === true;
   }
 
-  /** Creates the groups of carried queues, so that operators find them before a worker joins. */
+  /** Creates the share groups of mirrored queues, so that operators find them before a worker joins. */
   *adopt(adoption: Adoption): Steps {
     const read = new Map<string, Set<string>>();
     for (const { group, topicId } of ofType(adoption.entries, 'queue')) {
@@ -192,7 +192,7 @@ export class ShareGroups {
     throw new ApiError('GROUP_MAX_SIZE_REACHED', message);
   }
 
-  /** Deleted topics are dropped at the same time. */
+  /** Returns the record that adds topics to the group's list. It also drops deleted topics from the list. */
   #addTopics(group: ShareGroup, topicIds: readonly string[]): CoordinatorRecord[] {
     if (topicIds.every((topicId) => group.topicIds.has(topicId))) return [];
     const added = new Set(topicIds);
@@ -315,7 +315,7 @@ export class ShareGroups {
     );
   }
 
-  /** A queue may have jobs as long as one of its topics exists, however long its workers are away. */
+  /** Deletes idle groups whose topics are all gone. While a topic exists, its queue may still have jobs. */
   #expire(now: Now): CoordinatorRecord[] {
     const { offsetsRetentionMs, offsetsRetentionCheckIntervalMs } = this.#settings;
     const expired = [...this.#groups.values()].filter(
@@ -375,7 +375,7 @@ const sameFacts = (a: ShareMemberFacts, b: ShareMemberFacts | undefined): boolea
   a.clientHost === b.clientHost &&
   a.subscribedTopicNames.join() === b.subscribedTopicNames.join();
 
-/** Both lists are in the order of the topics' names. */
+/** Whether the member is assigned exactly all partitions of `topics`. Both lists are sorted by name. */
 const hasAll = (
   { assignedPartitions }: ShareAssignment,
   topics: readonly CatalogTopic[],

@@ -25,7 +25,7 @@ export interface TopicCatalog {
   isReadOnly?(topicId: string): boolean;
   /** Whether all nodes can read the records of metadata.version 17. Default: false. */
   hasTimelines?(): boolean;
-  /** Says why groups and queues must stand still in the topic, if they must. */
+  /** Returns the error for `action` if groups and queues may not change their state in the topic now. */
   holdOn?(topicId: string, action: string): CallRefusal | undefined;
 }
 

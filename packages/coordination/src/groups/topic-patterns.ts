@@ -7,18 +7,18 @@ import { RE2JS } from 're2js';
 import { patternSize } from './pattern-size.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** In characters. */
+/** The longest topic pattern, in characters. */
 const PATTERN_MAX = 10_000;
-/** In instructions of the compiled pattern. */
+/** The most instructions that a topic pattern may compile to. */
 const PATTERN_SIZE_MAX = 10_000;
 /**
  * The work of one slice: instructions for each character of a topic's name. In the worst case it
  * takes 50 ms. The longest name with the largest pattern takes as long as three slices.
  */
 export const STEPS_PER_SLICE = 1_000_000;
-/** What a match costs in any case. */
+/** The fixed cost of matching one topic name, whatever its length. */
 const STEPS_PER_NAME = 500;
-/** The size of all compiled patterns that are kept, and the least that one counts for. */
+/** The total size of the cache of compiled patterns. Each pattern counts as at least `KEPT_SIZE_MIN`. */
 const KEPT_SIZE_MAX = 50_000;
 const KEPT_SIZE_MIN = 50;
 
@@ -30,7 +30,7 @@ export class TopicPatterns {
   readonly #compiled = new Map<string, { readonly compiled: RE2JS; readonly size: number }>();
   #keptSize = 0;
 
-  /** For patterns in the log. Undefined: another version accepted it, but this one does not. */
+  /** Compiles a pattern from the log. Returns undefined if only another Relevo version accepts it. */
   find(pattern: string): RE2JS | undefined {
     try {
       return this.compile(pattern);
@@ -40,7 +40,7 @@ export class TopicPatterns {
     }
   }
 
-  /** Throws INVALID_REGULAR_EXPRESSION. */
+  /** Compiles and caches a pattern. Throws INVALID_REGULAR_EXPRESSION if it is invalid or too large. */
   compile(pattern: string): RE2JS {
     const known = this.#compiled.get(pattern);
     if (known !== undefined) return known.compiled;
@@ -53,7 +53,7 @@ export class TopicPatterns {
     const size = patternSize(pattern);
     checkSize(pattern, size);
     const compiled = compile(pattern);
-    // Another version of re2js may compile it differently.
+    // The real size is checked too, because the estimate may not hold for other re2js versions.
     checkSize(pattern, compiled.programSize());
     this.#keep(pattern, compiled, Math.max(size, pattern.length, KEPT_SIZE_MIN));
     return compiled;
@@ -90,7 +90,6 @@ function compile(pattern: string): RE2JS {
   }
 }
 
-/** Finds the topics that match a pattern. */
 export class PatternSearch {
   readonly groupId: string;
   readonly pattern: string;
@@ -110,7 +109,7 @@ export class PatternSearch {
     this.found = new Set(found);
   }
 
-  /** Topics that are new, or were deleted. */
+  /** Queues the names of created or deleted topics to be checked. */
   add(names: Iterable<string>): void {
     for (const name of names) this.#names.push(name);
   }
@@ -119,7 +118,7 @@ export class PatternSearch {
     return this.#next >= this.#names.length;
   }
 
-  /** Checks names until `steps` are used up, at least one. Returns how many are left. */
+  /** Matches names until the budget of `steps` is used up. Returns the steps that are left. */
   run(steps: number, topics: TopicCatalog): number {
     let left = steps;
     while (!this.isComplete && left > 0) {

@@ -7,19 +7,22 @@ import type { Actor } from '@relevo/base/rights';
 
 export type MayDescribe = (actor: Actor, topic: string) => boolean;
 
-/** Per pattern. Members come and go with ever new addresses. */
+/** The most actors that are cached for one pattern. Members come and go with ever new addresses. */
 const ACTORS_MAX = 2_000;
 
 export class TopicVisibility {
   readonly #mayDescribe: MayDescribe;
-  /** By the topics that match a pattern, then by actor. Every rebalance asks for every member. */
+  /** Caches the visible topics by matched set and actor, because each rebalance asks for every member. */
   #known = new WeakMap<ReadonlySet<string>, Map<string, ReadonlySet<string>>>();
 
   constructor(mayDescribe: MayDescribe) {
     this.#mayDescribe = mayDescribe;
   }
 
-  /** `matched` must never change. A member that an older version has stored has no actor until its next heartbeat. */
+  /**
+   * Returns the topics in `matched` that the actor may describe; `matched` must never change. A
+   * member that an older version has stored has no actor until its next heartbeat.
+   */
   visible(matched: ReadonlySet<string> | undefined, actor: Actor | undefined): Iterable<string> {
     if (matched === undefined || actor === undefined) return matched ?? [];
     const byActor = this.#known.get(matched) ?? new Map<string, ReadonlySet<string>>();

@@ -18,13 +18,13 @@ import type {
 
 const SWEEP_MS = 1_000;
 const EXPIRIES_PER_SWEEP = 5_000;
-/** About the memory of an entry without its value. */
+/** The estimated memory of an entry without its value. */
 const ENTRY_BYTES = 200;
 
 export interface KeyCalls {
   /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards. */
   swap: [{ readonly key: string; readonly expected?: string; readonly value: string }, string];
-  /** An unknown key has the empty text. It needs metadata.version 14. */
+  /** Returns the key's value, or an empty string if it is unknown. The call needs metadata.version 14. */
   get: [{ readonly key: string }, string];
 }
 
@@ -37,7 +37,7 @@ type KeyDecision = Decision<string, never>;
 
 export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
   readonly #options: KeyShardOptions;
-  /** The oldest change first. */
+  /** The value of each key, with the least recently changed key first. */
   readonly #entries = new Map<string, { readonly value: string; readonly changedMs: number }>();
   #bytes = 0;
   #sweepMs = 0;
@@ -108,6 +108,6 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     return NOTHING;
   }
 
-  /** No call waits here. */
+  /** Does nothing, because this shard answers every call at once. */
   forget(): void {}
 }

@@ -1,7 +1,7 @@
 /**
- * Stores the state of mirrors' sources as numbered chunks of bytes. The metadata says which chunks
- * belong to a mirror's moment, and the shard deletes the others by itself. The key of a record is
- * the text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
+ * Stores the coordinator state that mirrors copy from their sources, as numbered chunks of bytes.
+ * The metadata says which chunks a mirror still needs, and the shard deletes the others. The key of
+ * a record is the text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
@@ -21,9 +21,9 @@ interface ChunkId {
 }
 
 export interface ChunkCalls {
-  /** Returns no bytes. */
+  /** Stores a chunk. The response is empty. */
   write: [ChunkId & { readonly content: Uint8Array }, Uint8Array];
-  /** An unknown chunk has no bytes. */
+  /** Returns the content of a chunk, which is empty if the chunk is unknown. */
   read: [ChunkId, Uint8Array];
 }
 
@@ -75,6 +75,6 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
     return NOTHING;
   }
 
-  /** No call waits here. */
+  /** Does nothing, because this shard answers every call at once. */
   forget(): void {}
 }

@@ -1,4 +1,4 @@
-/** Makes the retained messages of mirrored topics what the source's are, or cuts them with the log. */
+/** Replaces the retained messages of mirrored topics with the source's, or truncates them with the log. */
 import { cutsLogs, ofType, splitKey, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
 import type { Steps } from '../shard.ts';
@@ -45,7 +45,7 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
     )
       yield messages.write(name, undefined);
   }
-  // Records beyond the cut may have replaced earlier messages, so the log is read again.
+  // Truncated records may have replaced earlier retained messages, so the log is read again.
   for (const topic of cutsLogs(adoption) ? others.values() : []) {
     const origins = topics.rows.get(topic.topicId)?.ends;
     if (origins === undefined) continue;

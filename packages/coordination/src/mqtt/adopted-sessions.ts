@@ -24,7 +24,7 @@ interface Sessions {
   readonly userEpoch: (user: string) => number;
 }
 
-/** Says where a topic's offsets go; undefined drops them. */
+/** Maps a topic id to the local topic that takes over its offsets. Undefined drops the offsets. */
 type Placement = (topicId: string) => Pick<AdoptedTopic, 'topicId' | 'endOf'> | undefined;
 
 export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
@@ -64,7 +64,8 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
       progress: progress && {
         ...progress,
         topics: read.filter((name) => copied.has(name)),
-        // The device may have released a packet id since the moment. Its next message with that id would be dropped.
+        // The device may have released a packet id after the failover point. If the id were kept,
+        // its next message with that id would be dropped.
         received: phase === 'rewinding' ? [] : progress.received,
       },
     });
@@ -83,7 +84,7 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
 export const namesOf = (topics: Adoption['topics']): Set<string> =>
   new Set([...topics.values()].map(({ name }) => name));
 
-/** Returns the key and the end that a partition has here. */
+/** Maps a `TOPIC_ID/PARTITION` key to the partition's key and end offset in this cluster. */
 export function placeOf(
   key: string,
   placement: Placement,
@@ -101,7 +102,7 @@ export const movedOffsets = (offsets: Offsets, placement: Placement): Offsets =>
     }),
   );
 
-/** Returns the session without a connection, and with its offsets in their new places. */
+/** Returns the session as offline, with its offsets mapped to this cluster's topics. */
 function moved(
   { client, subscriptions, progress }: WholeSession,
   placement: Placement,

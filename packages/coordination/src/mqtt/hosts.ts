@@ -1,13 +1,13 @@
-/** The connections of each run of a broker, and when it was last heard of. */
+/** Tracks the MQTT connections of each broker process, and the time of its last heartbeat. */
 import type { SessionCalls, StoredClient } from './session-calls.ts';
 
 /** The connections of a broker are lost when it is silent for this long. */
 export const HOST_TIMEOUT_MS = 6_000;
 
 interface Host {
-  /** By serial. */
+  /** The broker's connected clients, by the serial number of their connection. */
   readonly clients: Map<number, StoredClient>;
-  /** Undefined: its time starts at the next look. */
+  /** The time of the broker's last heartbeat. If undefined, the timeout starts at the next check. */
   heardMs?: number;
 }
 
@@ -27,7 +27,7 @@ export class Hosts {
     }
   }
 
-  /** `lost`: only the coordinator has them. `unknown`: only the broker has them. */
+  /** Compares connections: only the coordinator has the `lost` ones, and only the broker the `unknown` ones. */
   heartbeat(
     { host: name, serials, lastSerial }: SessionCalls['heartbeat'][0],
     nowMs: number,

@@ -18,7 +18,7 @@ import { Waiters, reply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
 
 interface Batch extends BatchProducer {
-  /** It has the first entries of its lane. */
+  /** The batch consists of this many entries from the front of its partition's queue. */
   readonly count: number;
 }
 
@@ -26,7 +26,7 @@ export class Outbox {
   readonly #entries = new Table<OutboxEntry>('outbox', (...change) => this.#index(...change));
   readonly #batches = new Table<Batch>('batch');
   readonly #lanes = new Map<string, Lane & { readonly entries: Map<string, OutboxEntry> }>();
-  /** By client id. */
+  /** The number of outbox entries of each client id. */
   readonly #counts = new Map<string, number>();
   readonly #flushes = new Waiters<string>();
   readonly #wills: WillIndex;
@@ -44,7 +44,7 @@ export class Outbox {
     return this.#entries.bytes;
   }
 
-  /** Those with entries. */
+  /** The partitions for which the outbox has entries. */
   get lanes(): Lane[] {
     return [...this.#lanes.values()].map(({ topic, partition }) => ({ topic, partition }));
   }
@@ -57,7 +57,7 @@ export class Outbox {
     return this.#entries.write(String(++this.#lastId), entry);
   }
 
-  /** Replaces the lanes of mirrored topics. A batch keeps its producer, so the copied log recognizes a repeat. */
+  /** Takes over the source's outbox for mirrored topics. Batches keep their producer, so repeats are dropped. */
   *adopt({ topics, entries }: Adoption): Steps {
     const names = namesOf(topics);
     const carried = ofType(entries, 'outbox').sort((a, b) => Number(a.rowId) - Number(b.rowId));

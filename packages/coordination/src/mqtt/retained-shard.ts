@@ -26,22 +26,22 @@ import { Waiters, reply } from './waiters.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
-/** Names that one call compares with its filter. */
+/** The most MQTT topic names that one call compares with its filter. */
 const PAGE_NAMES = 5_000;
-/** About the heap of a message that is not replayed yet. */
+/** The estimated heap size of a new retained message whose record is not replayed yet. */
 const NEW_NAME_BYTES = 700;
 const DELETIONS_MAX = 250;
-/** With the rest of its decision, it must fit into a batch. */
+/** The largest retained message. It must fit into one batch with the other records of its write. */
 const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
 
 export type { RetainedMessage };
 
 export interface RetainedCalls {
-  /** Comes before the first use of a topic. Returns the first `ends` that it got: earlier records are not MQTT's. */
+  /** Starts indexing a topic, before its first use. Returns the first `ends` given; earlier records are ignored. */
   follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
-  /** For a deleted topic. It takes several calls if there are many messages. */
+  /** Removes the retained messages of a deleted topic. It takes several calls if there are many. */
   unfollow: [{ readonly topicId: string }, null];
-  /** Only within one broker. `changes`: by name; undefined deletes. Returns the names that found no room. */
+  /** Applies `changes`, where undefined deletes a name. Returns the names that did not fit. Local calls only. */
   index: [
     {
       readonly partition: string;
@@ -51,7 +51,7 @@ export interface RetainedCalls {
     },
     readonly string[],
   ];
-  /** `more`: further filters with the same `before`, and the first pages of as many of them as fit. */
+  /** Finds retained messages. For the further filters in `more`, it returns as many first pages as fit. */
   find: [
     RetainedQuery & { readonly more?: readonly string[] },
     RetainedPage & { readonly more?: readonly RetainedPage[] },
@@ -59,13 +59,13 @@ export interface RetainedCalls {
   count: [null, number];
 }
 
-/** In order of name. Ask again with `after`, until it is missing. */
+/** A page of retained messages, sorted by name. If `after` is set, pass it to get the next page. */
 export interface RetainedPage {
   readonly messages: readonly RetainedMessage[];
   readonly after?: string;
 }
 
-/** What the coordinator's broker is to read. A partition without a position starts at 0. */
+/** The topics that the broker must scan for retained messages. A partition without a position starts at 0. */
 export interface Followed {
   readonly topicIds: readonly string[];
   readonly positions: Offsets;
@@ -86,13 +86,13 @@ export class RetainedShard implements Shard<
     if (row === undefined) this.#positions.delete(partition);
     else this.#positions.set(partition, row.offset);
   });
-  /** Ahead of the stored ones, by records that change nothing. */
+  /** The scan position in each partition. Records that change nothing move it ahead of the stored one. */
   readonly #positions = new Map<string, number>();
   readonly #expiries = new DeadlineQueue<string>();
   readonly #finds = new Waiters<RetainedQuery>();
   readonly #bytesMax: number;
   readonly #budgets: StateBudgets;
-  /** Sorted. Undefined: the shard is loading. */
+  /** The sorted names of the retained messages, or undefined while the shard is loading. */
   #names: string[] | undefined;
   #tickMs = 0;
 
@@ -222,7 +222,7 @@ export class RetainedShard implements Shard<
       const fits = !isRefused && growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
       if (fits) room -= growth;
       else dropped.push(name);
-      // No value is better than an outdated one.
+      // If the new message does not fit, the old one is deleted, because it is outdated.
       return this.#messages.write(name, fits ? message : undefined);
     });
     if (records.length === 0) this.#positions.set(partition, offset);

@@ -2,27 +2,27 @@
 import type { Principal } from '@relevo/base/ports';
 import type { MqttClient, MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
 
-/** By partition key: `TOPIC_ID/PARTITION`. */
+/** Offsets, keyed by `TOPIC_ID/PARTITION`. */
 export type Offsets = Readonly<Record<string, number>>;
 
 export interface ConnectionId {
-  /** Names one run of a broker. */
+  /** Identifies the broker process. It changes with each restart. */
   readonly host: string;
-  /** Grows with each connection of that run. */
+  /** A counter that grows with each connection to that broker process. */
   readonly serial: number;
 }
 
 /** The user of a session, as it was at the latest connect. */
 export interface SessionOwner {
   readonly user: string;
-  /** Tells the user from a deleted one of the same name. Default: 0. */
+  /** Distinguishes the user from a deleted one of the same name. Default: 0. */
   readonly userEpoch?: number;
-  /** Whether the cluster kept a password for it. Default: false. */
+  /** Whether the cluster stored a password for the user. Default: false. */
   readonly hadPassword?: boolean;
 }
 
 export interface StoredClient extends MqttClient, SessionOwner {
-  /** The latest one. Only it may change the session. */
+  /** The client's latest connection. Only that connection may change the session. */
   readonly connection: ConnectionId;
   readonly isResumed: boolean;
   /** Grows with each connection, so that the leaders of partitions can fence earlier ones. Default: 0. */
@@ -35,7 +35,7 @@ export interface StoredSubscription {
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
   readonly identifier?: number | undefined;
-  /** It gets no earlier records. Partitions in which the session has passed them are left out. */
+  /** The offsets at which the subscription starts. Those that the session has passed are left out. */
   readonly from: Offsets;
 }
 
@@ -50,9 +50,9 @@ export interface RetainedMessage {
 /** The retained messages that a new subscription is still to get. */
 export interface RetainedQuery {
   readonly filter: string;
-  /** Later ones reach it as live messages. */
+  /** Only messages below these offsets are returned. Later ones reach the subscriber as live messages. */
   readonly before: Offsets;
-  /** Only greater names. */
+  /** The cursor for paging: only names that sort after this one are returned. */
   readonly after: string;
 }
 
@@ -64,18 +64,18 @@ export interface StoredFlight {
   readonly identifiers: readonly number[];
   readonly partition: string;
   readonly offset: number;
-  /** It comes from the retained messages, not from the log. */
+  /** The name of the retained message, if the delivery comes from the retained store and not from the log. */
   readonly retainedName?: string | undefined;
   /** PUBREC has arrived. */
   readonly isReleased: boolean;
 }
 
 export interface Progress {
-  /** The first record that is neither finished nor among `flights`. */
+  /** In each partition, the first offset that is neither finished nor in flight. */
   readonly positions: Offsets;
-  /** Those that it reads. A partition of theirs without a position is newer than all of this. */
+  /** The topics that the session reads. A partition without a position was added after this was saved. */
   readonly topics: readonly string[];
-  /** One without `before` has that of the one before it. */
+  /** The unfinished queries for retained messages. An entry without `before` uses the previous entry's. */
   readonly retained: readonly (Omit<RetainedQuery, 'before'> & { readonly before?: Offsets })[];
   readonly missedRecords: number;
   readonly flights: readonly StoredFlight[];
@@ -97,9 +97,9 @@ export interface Lane {
 /** A message on its way into the log. */
 export interface OutboxEntry extends Lane {
   readonly clientId: string;
-  /** It fences the client's connections below this epoch. Default: 0. */
+  /** Writing the message fences the client's connections below this epoch. Default: 0. */
   readonly epoch?: number;
-  /** Its size in a batch. */
+  /** The size of the message as a record in a batch. */
   readonly recordBytes: number;
   readonly bytes: Uint8Array;
 }
@@ -107,7 +107,7 @@ export interface OutboxEntry extends Lane {
 export interface Will extends OutboxEntry {
   readonly name: string;
   readonly delaySeconds: number;
-  /** For the check of rights when it is sent. */
+  /** The user whose ACLs are checked when the will is published. */
   readonly principal: Principal;
   readonly host?: string | undefined;
 }
@@ -128,7 +128,7 @@ export interface SessionCalls {
     Pick<MqttClient, 'clientId' | 'user'>,
     (StoredClient & { readonly ageMs?: number }) | null,
   ];
-  /** The clients that have such a will, also in the outbox: see `will-index.ts`. */
+  /** Returns the clients whose will has this key, including wills in the outbox. See `will-index.ts`. */
   withWill: [{ readonly key: string }, readonly StoredClient[]];
   /** Takes the session if `replaces` is still its latest connection, so a late copy of the call changes nothing. */
   connect: [
@@ -140,11 +140,11 @@ export interface SessionCalls {
     },
     null | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
   ];
-  /** Atomic. A `number` is applied once. False: the connection has lost the session. */
+  /** Saves session state atomically, once per `number`. Returns false if the connection has lost the session. */
   save: [
     OfConnection & {
       readonly number: number;
-      /** Undefined: unchanged. */
+      /** The session's subscriptions, or undefined if they have not changed. */
       readonly subscriptions: readonly StoredSubscription[] | undefined;
       readonly progress: Progress;
       readonly outbox: readonly OutboxEntry[];
@@ -190,7 +190,7 @@ export interface SessionCalls {
   /** Ends the session if this is still its latest connection. False: it has a newer one. */
   delete: [OfConnection, boolean];
   list: [MqttClientQuery, MqttClientList];
-  /** The sessions that wait for a device that was last connected to this broker. */
+  /** Counts the offline sessions whose device was last connected to this broker. */
   countOffline: [{ readonly broker: number }, number];
   isSubscribed: [{ readonly filter: string }, boolean];
 }

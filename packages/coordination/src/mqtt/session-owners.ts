@@ -4,7 +4,7 @@ import type { SessionOwner, StoredClient } from './session-calls.ts';
 
 /** The users of the cluster, as this broker knows them now. */
 export interface UserCatalog {
-  /** The epochs of the names whose user was deleted. It is another map after each deletion. */
+  /** Returns the epoch of each deleted user's name. Each deletion replaces the map with a new object. */
   deleted(): ReadonlyMap<string, number>;
   hasPassword(user: string): boolean;
 }
@@ -44,7 +44,7 @@ export class SessionOwners {
     );
   }
 
-  /** The sessions of deleted users. Once all have been taken, it looks again only after the next deletion. */
+  /** Yields the sessions of deleted users. After a full pass, it scans again only when another user is deleted. */
   *ofDeletedUsers(clients: Iterable<StoredClient>): Generator<StoredClient> {
     const deleted = this.#users?.deleted();
     if (deleted === this.#swept) return;

@@ -45,7 +45,7 @@ import { reply } from './waiters.ts';
 import { WillIndex } from './will-index.ts';
 
 const TICK_MS = 200;
-/** Per decision; the others follow with the next one. */
+/** The most clients that one write changes. The others follow with the next write. */
 const CLIENTS_MAX = 1_000;
 const WILL_BYTES_MAX = 4 * 1024 * 1024;
 /** Clients without a session are remembered, to tell why they left. */
@@ -72,10 +72,10 @@ interface Change {
 /** The partition for a will that is due; undefined: its user may not publish it any more. */
 export type PlaceWill = (will: Will, client: StoredClient) => number | undefined;
 
-/** Says why sessions must stand still in a topic, if they must. */
+/** Returns the error to answer with if the topic is frozen, so that its sessions may not change. */
 type HoldOn = (topic: string) => CallRefusal | undefined;
 
-/** A notice names a lane of the outbox that has work. */
+/** The coordinator of MQTT sessions. Its notices name the partitions for which the outbox has messages. */
 export class SessionShard implements Shard<
   RequestOf<SessionCalls>,
   ResponseOf<SessionCalls>,
@@ -103,7 +103,7 @@ export class SessionShard implements Shard<
     this.#outbox,
   ];
   readonly #hosts = new Hosts();
-  /** Both by the wall clock, because they outlast a coordinator. */
+  /** The deadlines of offline and ended sessions use the wall clock, because they outlast a coordinator. */
   readonly #offline = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: PlaceWill;
@@ -194,7 +194,7 @@ export class SessionShard implements Shard<
   }
 
   *adopt(adoption: Adoption): Steps {
-    // The devices have moved on, so their wills would be false after a switch back.
+    // The devices now use the other cluster, so their wills would be false after a switch back.
     const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;
     for (const [id, { topic }] of this.#wills.rows)
       if (left?.has(topic)) yield this.#wills.write(id, undefined);
@@ -307,8 +307,8 @@ export class SessionShard implements Shard<
   }
 
   /**
-   * Returns the topics whose freeze refuses a change of this session. That includes a change that
-   * ends it, because a switch may have carried the session already, and would bring it back.
+   * Returns the topics that block changes of this session while they are frozen. Ending it is
+   * blocked too, because a switchover may have copied it already, and would bring it back.
    */
   #topicsThatHold(client: StoredClient, isKept = false): readonly string[] {
     if (client.expirySeconds === 0) return [];
@@ -347,7 +347,7 @@ export class SessionShard implements Shard<
     return held ?? this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
-  /** Ends a connection. MQTT cannot refuse a DISCONNECT, so a held session only keeps its expiry. */
+  /** Ends a connection. MQTT cannot refuse a DISCONNECT, so a frozen session just keeps its old expiry. */
   #disconnect(client: StoredClient, farewell: Request<'leave'>, now: Now): Change {
     const { sendsWill, expirySeconds = client.expirySeconds } = farewell;
     const hold =
@@ -388,7 +388,7 @@ export class SessionShard implements Shard<
     return this.#age({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
   }
 
-  /** Stores an offline client, and does what is due for it. */
+  /** Stores an offline client. If the time has come, it also sends the will and ends the session. */
   #age(client: StoredClient, now: Now, sendsWill = true): Change {
     const { clientId } = client;
     const hasEnded = isExpired(client, now);
@@ -478,7 +478,7 @@ export class SessionShard implements Shard<
   }
 }
 
-/** As many as fit into one decision. */
+/** Takes as many changes as fit into one write. */
 function some(changes: Iterable<Change>): Change[] {
   const taken: Change[] = [];
   let bytes = 0;

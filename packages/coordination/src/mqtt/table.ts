@@ -8,15 +8,15 @@ import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { CoordinatorRecord } from '../shard.ts';
 
 const LINE_FEED = 0x0a;
-/** About the memory of a row without its value. */
+/** The estimated memory of a row without its value. */
 const ROW_BYTES = 300;
-/** The heap of an array of bytes, whatever its length. */
+/** The heap size of a byte array, which does not depend on its length. */
 const ARRAY_BYTES = 300;
 
 /** The field `bytes` is stored as it is, and the others as JSON. */
 export type Row = object & { readonly bytes?: Uint8Array };
 
-/** The row in the bytes of a stored message. */
+/** An MQTT message, as it is packed into the `bytes` of a stored entry. */
 export interface PackedRecord {
   readonly name: string;
   readonly headers: readonly (readonly [key: string, base64: string])[];
@@ -27,7 +27,7 @@ export function packRow({ bytes = new Uint8Array(), ...fields }: Row): Uint8Arra
   return concatBytes([utf8Encode(`${JSON.stringify(fields)}\n`), bytes]);
 }
 
-/** Copies the bytes, so that the row keeps no batch alive. Empty ones are left out. */
+/** Decodes a row. Its `bytes` are copied so that they keep no batch alive, and omitted if they are empty. */
 export function unpackRow(packed: Uint8Array): Row {
   const end = packed.indexOf(LINE_FEED) + 1;
   const fields = JSON.parse(utf8Decode(packed.subarray(0, end))) as object;
@@ -49,7 +49,7 @@ export class Table<Value extends Row> {
     this.#onReplay = onReplay;
   }
 
-  /** About the memory of all rows. */
+  /** The estimated memory of all rows. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -76,7 +76,7 @@ export class Table<Value extends Row> {
       this.rows.delete(id);
       this.#sizes.delete(id);
     } else {
-      // Only `write` makes these records.
+      // The cast is safe, because only `write` makes these records.
       this.rows.set(id, unpackRow(value) as Value);
       this.#sizes.set(id, ROW_BYTES + value.length);
       this.#bytes += ROW_BYTES + value.length;

@@ -3,13 +3,13 @@ import type { OutboxEntry } from './session-calls.ts';
 import { unpackRow } from './table.ts';
 import type { PackedRecord } from './table.ts';
 
-/** A will that more clients have is that of a fleet, and names no device. */
+/** If more clients than this have the same will, it is shared by a fleet and identifies no device. */
 const HOLDERS_MAX = 8;
 const FNV_PRIME = 0x01000193;
 
-/** Retained wills of one name replace each other. Other wills are the same only if their payloads are. */
+/** Identifies a will: by its name if it is retained, since those replace each other, else by name and payload. */
 export function willKey(will: OutboxEntry): string {
-  // An entry has the bytes of a packed record.
+  // The cast is safe, because the bytes of an outbox entry are always a packed record.
   const { name, headers, bytes = new Uint8Array() } = unpackRow(will.bytes) as PackedRecord;
   if (headers.some(([key]) => key === 'mqtt-retain')) return name;
   return `${name}#${bytes.reduce((hash, byte) => Math.imul(hash ^ byte, FNV_PRIME), 1)}`;

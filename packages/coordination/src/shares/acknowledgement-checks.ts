@@ -1,9 +1,9 @@
-/** Why acknowledgements are refused. All of a request are checked before any is applied. */
+/** Validates acknowledgements. All those of a request are checked before any is applied. */
 import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
 import type { Acknowledgement } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
-/** What is wrong with them in any state. */
+/** Returns why the acknowledgements are malformed, whatever the state of their jobs, or undefined. */
 export function whyInvalid(acknowledgements: readonly Acknowledgement[]): string | undefined {
   let before = -1;
   for (const each of acknowledgements) {
@@ -34,7 +34,7 @@ function dataOf(acknowledgement: Acknowledgement): Uint8Array | undefined {
   return acknowledgement.type === 'accept' ? acknowledgement.result : undefined;
 }
 
-/** S2: only the holder may acknowledge a record. */
+/** Returns an error text unless the member holds all the records that it acknowledges (invariant S2). */
 export function whyNotHeld(
   jobs: UnfinishedJobs,
   member: string,

@@ -1,7 +1,7 @@
 /**
- * Makes the queues of mirrored topics what the source's are. Such a state has the writer `CARRIED`,
- * and no leader can open it before the promotion. So a worker that starts early waits, and does
- * not run jobs that the source has finished. Queues that exist only here are just cut with the log.
+ * Takes over the source cluster's queue state for mirrored topics. Copied state has the writer
+ * `CARRIED`, and no leader can open it before the promotion. So an early worker waits, and does not
+ * run jobs that the source has finished. Queues that exist only here are truncated with the log.
  */
 import { ZERO_UUID, partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { encodeRecordKey } from '@relevo/kafka-protocol/coordinator-record';
@@ -115,7 +115,7 @@ function* cutOthers(
       yield [recordOf(shareJobNoteRecord, key)];
 }
 
-/** Whether the queue works here already, and keeps its state. At a promotion, it must be past the source's. */
+/** Whether the queue already runs here and keeps its local state. At a promotion, it must be past the source. */
 function hasMovedEarly(
   { phase, note }: Adoption,
   { window, group }: Entry<'queue'>,

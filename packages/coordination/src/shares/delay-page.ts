@@ -11,7 +11,7 @@ import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 
 export interface DelayedJob {
   readonly offset: number;
-  /** Ms since 1970. */
+  /** When the job becomes due, in ms since 1970. */
   readonly dueMs: number;
   readonly deliveryCount: number;
   readonly key: number;

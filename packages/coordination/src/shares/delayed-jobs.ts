@@ -16,7 +16,7 @@ export class DelayedJobs {
   /** The keys of `#pages`, in order. */
   readonly #numbers: number[] = [];
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
-  /** For order per key: when the failed job of a key comes again. */
+  /** When the failed job of each key hash is retried. It is used to keep jobs in order per key. */
   readonly #retries = new Map<number, number>();
   readonly #changed = new Set<number>();
   #count = 0;
@@ -33,7 +33,7 @@ export class DelayedJobs {
     return this.#changed.size;
   }
 
-  /** Infinity: there are no jobs. */
+  /** The lowest offset of a delayed job, or Infinity if there is none. */
   get firstOffset(): number {
     return this.#jobsOf(this.#numbers[0] ?? -1)[0]?.offset ?? Infinity;
   }
@@ -43,7 +43,7 @@ export class DelayedJobs {
     return this.#times.get(this.#times.first() ?? -1) ?? Infinity;
   }
 
-  /** Undefined: no job with this key waits for another attempt. */
+  /** Returns when the failed job with this key hash is retried, or undefined if there is none. */
   retryMsOf(key: number): number | undefined {
     return this.#retries.get(key);
   }
@@ -128,7 +128,7 @@ export class DelayedJobs {
     return this.#numbers[this.#indexOf(offset + 1) - 1] ?? 0;
   }
 
-  /** Splits evenly, except at the end: new jobs arrive there, so the pages before it can be full. */
+  /** Stores a page, and splits it evenly if too large. New jobs arrive at the last page, so its parts are full. */
   #storeGrown(page: number, jobs: readonly DelayedJob[]): void {
     const isLast = page >= (this.#numbers.at(-1) ?? 0);
     const size = isLast
@@ -139,7 +139,7 @@ export class DelayedJobs {
     }
   }
 
-  /** A small page between two others joins the one before it. */
+  /** Stores a page that has lost jobs. A small page between two others is merged into the previous one. */
   #storeShrunk(page: number, jobs: readonly DelayedJob[]): void {
     const mustMerge = jobs.length < PAGE_JOBS_MIN && page !== this.#numbers.at(-1);
     const before = mustMerge ? this.#numbers[this.#indexOf(page) - 1] : undefined;

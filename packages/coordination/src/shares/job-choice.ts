@@ -10,16 +10,16 @@ import type { UnfinishedJobs } from './unfinished-jobs.ts';
 export interface Demand {
   readonly member: string;
   readonly maxRecords: number;
-  /** False: it may get the rest of the last batch too. */
+  /** If false, the member may get more than `maxRecords`, up to the end of the last batch. */
   readonly isStrict: boolean;
-  /** That of a new leader can be below jobs that the last leader has seen. */
+  /** A new leader's high watermark can be below jobs that the previous leader has seen. */
   readonly highWatermark: number;
 }
 
 export interface Choice {
-  /** In order of offset. */
+  /** The chosen jobs, in order of offset. */
   readonly ranges: readonly OffsetRange[];
-  /** After these, no member can get anything. */
+  /** Whether no job is left for any member once the chosen ones are taken. */
   readonly isExhausted: boolean;
 }
 

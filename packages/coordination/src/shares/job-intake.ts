@@ -8,15 +8,15 @@ import type { ShareRules } from './share-rules.ts';
 import type { OffsetRange } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
-/** The leader reads on while fewer jobs are available. */
+/** The leader keeps reading the log while fewer jobs than this are available. */
 const READ_AHEAD_JOBS = 1_000;
-/** Jobs that wait in the window: for a member, for their key, or for the dead-letter topic. */
+/** The most jobs that may wait in memory for a member, for their key, or for the dead-letter topic. */
 const WAITING_JOBS_MAX = 10_000;
 /** With this many pages of delayed jobs (1.6 to 6.4 million jobs), the leader reads no further. */
 const DELAY_PAGES_MAX = 100_000;
-/** Delayed jobs that one call of `scan` takes. */
+/** The most delayed jobs that one call of `scan` takes. */
 const DELAYS_PER_SCAN_MAX = 16_384;
-/** Due jobs in the window. With order per key, many of them may wait for one key. */
+/** The most due jobs in the window. Order per key has a higher limit, because many may wait for one key. */
 const DUE_JOBS_MAX = 200;
 const ORDERED_DUE_JOBS_MAX = 2_000;
 
@@ -79,7 +79,7 @@ export function firstUnknownKey({ window }: UnfinishedJobs, rules: ShareRules): 
   return window.ranges.find(({ key }) => key === UNKNOWN_KEY)?.firstOffset;
 }
 
-/** `batch` is the first one that ends after `from`. */
+/** Fills in the unknown keys of jobs from `batch`, which must be the first batch that ends after `from`. */
 export function learnKeys({ window }: UnfinishedJobs, from: number, batch: BatchJobs): void {
   const ranges = window.isolate({ firstOffset: from, lastOffset: batch.nextOffset - 1 });
   for (const offset of ranges.filter(({ key }) => key === UNKNOWN_KEY).flatMap(offsetsOf)) {
@@ -103,7 +103,8 @@ export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number
     if (job === undefined) return;
     const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
     if (retryMs === undefined || job.deliveryCount > 0) jobs.window.add(only(job.offset), job);
-    // It returns together with the retry, so that no later job passes it. If it came first in that tie, it must go behind.
+    // The job is postponed to the retry of its key, so that no later job overtakes it. If it has
+    // already won that tie, it moves 1 ms behind.
     else jobs.delayed.add([{ ...job, dueMs: Math.max(retryMs, job.dueMs + 1) }]);
     jobs.changed();
   }

@@ -11,7 +11,7 @@ import type { CoordinatorRecord } from '../shard.ts';
 import type { JobEvent, JobHistory } from './share-calls.ts';
 import { valueIn } from './share-states.ts';
 
-/** These numbers are on disk. */
+/** The kinds of notes. Their numbers are stored on disk, and must not change. */
 const KIND = {
   firstError: 0,
   lastError: 1,
@@ -23,7 +23,7 @@ const KIND = {
 const KINDS_OF_UNFINISHED = [KIND.firstError, KIND.lastError, KIND.rejected, KIND.progress];
 /** The notes of an unfinished job outlast its longest delay. */
 const UNFINISHED_MS = 2 * DELAY_MAX_MS;
-/** About the memory of a note besides its data. */
+/** The estimated memory of a note, without its data. */
 const NOTE_BYTES = 512;
 const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
@@ -37,14 +37,14 @@ interface Note extends ShareJobNoteValue {
 type NotesOfJob = (ShareJobNoteValue | undefined)[];
 
 interface Shelf {
-  /** Oldest first. */
+  /** The notes, oldest first. */
   readonly notes: Map<string, Note>;
   bytes: number;
 }
 
 export class JobNotes {
   readonly #bytesMax: number;
-  /** Only the larger of the two loses notes. So many results do not displace the errors that dead letters need. */
+  /** Only the larger store evicts notes, so that results cannot displace the errors that dead letters need. */
   readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #budgets: StateBudgets | undefined;
@@ -56,7 +56,7 @@ export class JobNotes {
     this.#budgets = budgets;
   }
 
-  /** About the heap of all notes. Their data is outside it. */
+  /** The estimated heap size of all notes. Their data is outside the heap. */
   get heapBytes(): number {
     return NOTE_BYTES * (this.#ofUnfinished.notes.size + this.#ofFinished.notes.size);
   }
@@ -108,7 +108,7 @@ export class JobNotes {
       for (const { key } of notes.values()) yield key;
   }
 
-  /** Tombstones for notes that have expired or belong to another store. */
+  /** Yields tombstones for the notes that have expired, or whose store is not in `usedStores`. */
   *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
     for (const { notes } of [this.#ofUnfinished, this.#ofFinished]) {
       for (const { key, expiresMs } of notes.values()) {

@@ -8,7 +8,7 @@ import type { OffsetRange } from './share-types.ts';
 
 /** The record has no key. Hashes of keys are not negative. */
 export const NO_KEY = -1;
-/** Keys are read only for order per key. */
+/** Marks a job whose key has not been read. Keys are read only if the queue keeps order per key. */
 export const UNKNOWN_KEY = -2;
 
 interface Facts {
@@ -16,21 +16,21 @@ interface Facts {
   lastOffset: number;
   state: RangeState;
   deliveryCount: number;
-  /** The holder, while the range is acquired. Undefined: it got the range from an earlier leader. */
+  /** The member that holds an acquired range. Undefined if it was acquired under an earlier leader. */
   member: string | undefined;
-  /** Monotonic time. */
+  /** When the holder's lock expires, in monotonic time. */
   lockedUntilMs: number;
   /** While the range is acquired but not sent yet, the id of its grant; else 0. */
   grant: number;
   /** The time at which its delay ended; 0: it had none. */
   dueMs: number;
-  /** Unless this is `UNKNOWN_KEY`, the range has one record. */
+  /** The hash of the record's key. Unless it is `UNKNOWN_KEY`, the range has exactly one record. */
   key: number;
-  /** It is known to lie within one batch. */
+  /** Whether the range is known to lie within one record batch. */
   isInOneBatch: boolean;
   /** The last attempt ended without an acknowledgement. */
   wasAbandoned: boolean;
-  /** The coordinator may have a progress of it. */
+  /** Whether the share coordinator may have stored a progress report for the job. */
   hasProgress: boolean;
 }
 

@@ -6,7 +6,7 @@ const LENGTH_BYTES = 2;
 const GROWTH = 1.5;
 
 export class PageTable {
-  /** Where the length of each page is. Its bytes follow. */
+  /** The position of each page in `#bytes`, where its length is followed by its content. */
   readonly #positions = new Map<number, number>();
   #bytes: Uint8Array = new Uint8Array(0);
   #end = 0;

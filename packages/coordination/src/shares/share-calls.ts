@@ -14,7 +14,7 @@ export type RangeState = 'available' | 'acquired' | 'archiving';
 export interface StoredRange extends OffsetRange {
   readonly state: RangeState;
   readonly deliveryCount: number;
-  /** Its delay has ended, so it comes before the jobs that are still in pages. Never set while it is `archiving`. */
+  /** Set if the jobs' delay has ended, so they precede those still delayed. Never set while `archiving`. */
   readonly isDue?: true | undefined;
 }
 
@@ -27,7 +27,7 @@ export interface StoredWindow {
   readonly ranges: readonly StoredRange[];
 }
 
-/** See `delay-page.ts`. Empty `jobs` delete the page. */
+/** An encoded page of delayed jobs (see `delay-page.ts`). Empty `jobs` delete the page. */
 export interface StoredPage {
   readonly page: number;
   readonly jobs: Uint8Array;
@@ -39,7 +39,7 @@ export interface DeadLetterBatch {
   readonly partition: number;
   readonly producerId: number;
   readonly sequence: number;
-  /** Of the jobs. */
+  /** The offsets of the failed jobs in their original partition. */
   readonly offsets: readonly number[];
 }
 
@@ -64,7 +64,7 @@ export interface OpenRequest extends SharePartitionId {
   readonly leaderEpoch: number;
   /** A UUID, new each time that a leader loads the share partition. */
   readonly writerId: string;
-  /** Used if there is no state yet. Undefined: do not create any. */
+  /** Where the group starts if it has no state yet. If undefined, no state is created. */
   readonly startOffset?: number | undefined;
 }
 
@@ -103,11 +103,11 @@ interface OfGroup {
   readonly group: string;
 }
 
-/** Request and response by kind. */
+/** The request and the response of each call of the share coordinator. */
 export type ShareCalls = {
   /** Makes the caller the only writer, under a new state epoch. */
   readonly open: [OpenRequest, { readonly state?: OpenedState }];
-  /** Some pages in order of their numbers, from `fromPage` on. */
+  /** Returns a limited number of pages of delayed jobs, in order, starting at `fromPage`. */
   readonly pages: [StateWriter & { readonly fromPage: number }, readonly StoredPage[]];
   readonly write: [WriteRequest, null];
   /** Refused like a write, if the caller is not the writer any more. */

@@ -42,7 +42,7 @@ import { UnfinishedJobs } from './unfinished-jobs.ts';
 const TAKEOVER_MS = 3_000;
 /** Long ranges fail in parts of this size, so that no write gets too large. */
 const FAILED_PART_RECORDS = 64;
-/** The times of due jobs are not stored. They were earlier than those of the jobs that are still delayed. */
+/** The due time of restored due jobs. Their real times are not stored, but precede those of delayed jobs. */
 const LONG_AGO_MS = 1;
 const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as const;
 
@@ -50,7 +50,7 @@ const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as con
 export interface Grant {
   readonly id: number;
   readonly ranges: readonly OffsetRange[];
-  /** The state must be stored before they are sent, so that a failover keeps their order and their failed attempts. */
+  /** Whether to store the state before sending, so that a failover keeps the jobs' order and failed attempts. */
   readonly needsWrite: boolean;
 }
 
@@ -87,7 +87,7 @@ export class SharePartition {
     this.#count = count;
   }
 
-  /** `graceMs`: a member that hears nothing from its leader goes on for up to this long. */
+  /** Loads stored state. `graceMs` is how long a member keeps working without hearing from its leader. */
   restore(
     { window, deadLetters }: OpenedState,
     { logEndOffset, graceMs }: { readonly logEndOffset: number; readonly graceMs: number },
@@ -136,7 +136,7 @@ export class SharePartition {
     return scan(this.jobs, batch, this.#rules, now.wallMs);
   }
 
-  /** Returns how many unfinished offsets were deleted. Holders can still acknowledge theirs. */
+  /** Drops jobs below the new log start, and returns how many. Held jobs can still be acknowledged. */
   logStartsAt(offset: number): number {
     if (offset <= this.#logStartOffset) return 0;
     this.#logStartOffset = offset;
@@ -180,7 +180,7 @@ export class SharePartition {
     for (const range of choice.ranges.flatMap((part) => jobs.window.isolate(part))) {
       const { firstOffset, lastOffset } = range;
       const deliveryCount = range.deliveryCount + 1;
-      // S3, if the limit was lowered while the job waited.
+      // The delivery limit may have been lowered while the job waited (invariant S3).
       if (deliveryCount > this.#rules.deliveryCountLimit) {
         this.#fail(range, { type: 'released', error: undefined });
         continue;
@@ -218,7 +218,7 @@ export class SharePartition {
     return delivered;
   }
 
-  /** Applies all of them, or returns why none was applied. */
+  /** Applies all of the acknowledgements, or returns why none was applied. */
   acknowledge(
     member: string,
     acknowledgements: readonly Acknowledgement[],
@@ -289,7 +289,7 @@ export class SharePartition {
     const { jobs } = this;
     switch (action.type) {
       case 'accept':
-        // The bytes are copied, because the door may use their memory again.
+        // The bytes are copied, because the protocol handler may reuse their buffer.
         if (action.result !== undefined)
           jobs.report('accepted', range, new Uint8Array(action.result));
         else if (range.deliveryCount > 1 || range.hasProgress) jobs.report('done', range);

@@ -48,7 +48,7 @@ import {
 import type { ShareState } from './share-states.ts';
 
 const SHARE_PARTITIONS_MAX = 100_000;
-/** About the heap of a stored share partition. */
+/** The estimated heap size of a stored share partition. */
 const STATE_BYTES = 1_000;
 const PAGES_PER_CALL_MAX = 2_000;
 /** How often expired notes are deleted, and how many records at a time. */
@@ -335,7 +335,7 @@ export class ShareShard implements Shard<
     });
   }
 
-  /** Each list of tombstones must be written together. */
+  /** Yields tombstones for state that is no longer used. Each list must be written atomically. */
   *#garbage({ wallMs }: Now): Generator<readonly CoordinatorRecord[]> {
     const used = new Set<string>();
     for (const state of this.#states.all()) {

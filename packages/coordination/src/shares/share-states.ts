@@ -80,7 +80,7 @@ export class ShareStates {
     return this.#pages.get(writer.storeId) ?? new PageTable();
   }
 
-  /** Tombstones for the pages of all other stores. */
+  /** Yields tombstones for the pages of delayed jobs whose store is not in `usedStores`. */
   *unusedPages(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
     for (const [storeId, pages] of this.#pages) {
       if (usedStores.has(storeId)) continue;
@@ -133,7 +133,7 @@ export const storedWindow = (state: ShareState): StoredWindow =>
 
 export function hasDeadLetters(state: ShareState): boolean {
   if (state.update?.stateBatches.some(isArchiving) === true) return true;
-  // The update may have finished those of the snapshot.
+  // The update may have finished the jobs that the snapshot shows as archiving.
   return (
     state.snapshot.stateBatches.some(isArchiving) &&
     storedWindow(state).ranges.some((range) => range.state === 'archiving')

@@ -25,7 +25,7 @@ export type AcknowledgeAction =
   | { readonly type: 'reject'; readonly reason?: string | undefined }
   /** There are no records at these offsets. */
   | { readonly type: 'gap' }
-  /** Starts the lock again (KIP-1222). */
+  /** Restarts the lock's timeout (KIP-1222). */
   | { readonly type: 'renew' }
   /** Stores the progress of one record, and starts its lock again. */
   | { readonly type: 'progress'; readonly progress: Uint8Array }
@@ -49,11 +49,11 @@ export type JobState =
 
 export interface JobStatus {
   readonly state: JobState;
-  /** 0: never delivered, or not known any more. */
+  /** How often the job was delivered. It is also 0 if that is no longer known. */
   readonly deliveryCount: number;
-  /** For `delayed`; ms since 1970. */
+  /** When a `delayed` job becomes due, in ms since 1970. */
   readonly deliverAtMs?: number | undefined;
-  /** For `held`. */
+  /** The member that has a `held` job. */
   readonly member?: string | undefined;
   readonly progress?: Uint8Array | undefined;
   readonly result?: Uint8Array | undefined;

@@ -39,7 +39,7 @@ export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): Sta
   return batches;
 }
 
-/** The batches that say something else than the snapshot. */
+/** Returns the state batches that differ from the snapshot. */
 export function changedBatches(
   snapshot: readonly StateBatch[],
   batches: readonly StateBatch[],

@@ -7,7 +7,7 @@ import type { AcquiredRange, JobStatus } from './share-types.ts';
 
 /** Above this size, further changes go into the next write. */
 const CHANGE_BYTES_MAX = 512 * 1024;
-/** What the coordinator writes for a large page, and for an event besides its data. */
+/** The estimated stored size of a large page of delayed jobs, and of an event without its data. */
 const PAGE_BYTES = 1_024;
 const EVENT_BYTES = 256;
 /** The record of a failed job includes its last error. */
@@ -42,7 +42,7 @@ export class UnfinishedJobs {
     this.#eventBytes += sizeOf(range) * bytes;
   }
 
-  /** The state must be written. A write may end here, so each job must be in exactly one place. */
+  /** Marks the state as dirty. It may be captured for a write here, so each job must be in exactly one place. */
   changed(): void {
     this.#isChanged = true;
     const bytes = this.#eventBytes + this.delayed.changedPageCount * PAGE_BYTES;

@@ -14,7 +14,7 @@ interface OfTransaction {
   readonly transactionalId: string;
 }
 
-/** Who the caller says it is. */
+/** The transactional id, producer id and epoch that a request claims to have. */
 export interface ProducerClaim extends OfTransaction, ProducerIdentity {}
 
 export interface InitProducer extends OfTransaction {
@@ -27,7 +27,7 @@ export interface InitProducer extends OfTransaction {
 
 export interface AddPartitions extends ProducerClaim {
   readonly partitions: readonly { readonly topicId: string; readonly partition: number }[];
-  /** True: change nothing, and refuse unless the transaction has all of them. */
+  /** If true, nothing is added, and the call fails unless the transaction already has all the partitions. */
   readonly verifyOnly: boolean;
   /** The `transaction.version` of the client. */
   readonly version: 1 | 2;
@@ -46,7 +46,7 @@ export interface TransactionFilter {
   readonly producerIds?: readonly number[] | undefined;
   /** Only transactions that are open, and have been for at least this long. */
   readonly minOpenMs?: number | undefined;
-  /** Default: false, and the descriptions have no topics. */
+  /** Whether the descriptions list each transaction's topics. Default: false. */
   readonly withTopics?: boolean;
 }
 
@@ -68,7 +68,7 @@ export interface TransactionCounts {
 
 /** Asks the broker to write markers. It is repeated until the broker answers with `markersWritten`. */
 export interface MarkerOrder extends ProducerClaim {
-  /** The same in each repetition, and different for each transaction. */
+  /** Identifies this request for markers. It stays the same in retries, and differs between transactions. */
   readonly orderId: number;
   readonly result: TransactionResult;
   /** Who has ended the transaction. A producer's successor counts as `producer`. */
@@ -83,7 +83,7 @@ export interface TransactionCalls {
   addPartitions: [AddPartitions, undefined];
   /** Returns the identity for the next transaction. */
   endTransaction: [EndTransaction, ProducerIdentity];
-  /** For operators, and with `isCut` for a rewind, which also fences the producer. An older coordinator only aborts. */
+  /** Aborts for an operator, or with `isCut` also fences for a mirror's rewind. Older coordinators only abort. */
   abortTransaction: [
     OfTransaction & { readonly isCut?: boolean | undefined },
     TransactionDescription,
@@ -97,7 +97,7 @@ export interface TransactionCalls {
 export type TransactionRequest = RequestOf<TransactionCalls>;
 export type TransactionResponse = ResponseOf<TransactionCalls>;
 
-/** Throws INVALID_REQUEST. */
+/** Throws INVALID_REQUEST if the transactional id is empty or too long. */
 export function checkTransactionalId({ length }: string): void {
   if (length > 0 && length <= TRANSACTIONAL_ID_LENGTH_MAX) return;
   const message = `the transactional id has ${length} characters: use 1 to ${TRANSACTIONAL_ID_LENGTH_MAX}`;

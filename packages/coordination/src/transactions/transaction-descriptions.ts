@@ -59,6 +59,6 @@ export function count({ all, open }: TransactionTable, wallMs: number): Transact
   return { ids: all.size, open: open.size, oldestMs };
 }
 
-/** The clock of an earlier coordinator may have been ahead. */
+/** Returns a transaction's age, but at least 0, because an earlier coordinator's clock may have been ahead. */
 const ageMs = ({ startedMs }: LoggedTransaction, wallMs: number): number =>
   Math.max(0, wallMs - startedMs);

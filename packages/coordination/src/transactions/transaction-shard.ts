@@ -33,7 +33,7 @@ import {
 import type { Step } from './transitions.ts';
 import { WaitingCalls } from './waiting-calls.ts';
 
-/** Notices may be lost, so an order for markers is repeated this often. */
+/** A request to write transaction markers may be lost, so it is repeated at this interval. */
 const REORDER_MS = 1_000;
 /** The Complete record waits this long for the producer's next transaction, to share its append. No reader waits for it. */
 const COMPLETE_LINGER_MS = 50;
@@ -42,11 +42,11 @@ const TICK_DEADLINES_MAX = 1_000;
 const TICK_BYTES_MAX = 512 * 1024;
 
 export interface TransactionSettings {
-  /** `transaction.max.timeout.ms`. */
+  /** `transaction.max.timeout.ms`: the longest transaction timeout that a producer may ask for. */
   readonly timeoutMaxMs: number;
-  /** `transactional.id.expiration.ms`. */
+  /** `transactional.id.expiration.ms`: how long an idle transactional id is kept. */
   readonly idExpirationMs: number;
-  /** `transactional.ids.per.partition.max`. */
+  /** `transactional.ids.per.partition.max`: the most transactional ids that one coordinator stores. */
   readonly idsMax: number;
 }
 
@@ -55,7 +55,7 @@ export interface TransactionShardDeps {
   readonly topicOf: (topicId: string, partition: number) => string | undefined;
   /** The name under which tools see a topic. */
   readonly nameOf: (storageName: string) => string;
-  /** A number that no shard of this process has got before. */
+  /** Returns an id for a request to write markers. It is unique among all shards of this process. */
   readonly newOrderId: () => number;
   /** Whether an unclean election may have removed records of this open transaction. Default: false. */
   readonly mayHaveLostRecords?: (open: Transaction) => boolean;
@@ -67,7 +67,7 @@ type CallOfId = Exclude<
   { kind: 'listTransactions' | 'countTransactions' | 'markersWritten' }
 >;
 
-/** A decision while it is made. */
+/** Collects the records, replies and marker requests of one call or tick. */
 class Draft implements Decided {
   readonly records: CoordinatorRecord[] = [];
   readonly replies: Reply<TransactionResponse>[] = [];
@@ -99,7 +99,7 @@ export class TransactionShard implements Shard<
   readonly #deps: TransactionShardDeps;
   readonly #table = new TransactionTable();
   readonly #waiting = new WaitingCalls<CallOfId>();
-  /** For each prepared transaction. */
+  /** The progress of the markers of each prepared transaction, by transactional id. */
   readonly #markers = new Map<string, { readonly orderId: number; isWritten: boolean }>();
   /**
    * Deadlines are only put off, never removed, which costs least when transactions are short. One that does not fit the
@@ -327,7 +327,7 @@ export class TransactionShard implements Shard<
     this.#entered(draft, id, next, now);
   }
 
-  /** Starts what the state waits for. */
+  /** Starts what a transaction's new state needs: its markers, its timeout, or the expiry of its id. */
   #entered(draft: Draft, id: string, known: Transaction, now: Now): void {
     if (isPrepared(known)) {
       this.#markers.set(id, { orderId: this.#deps.newOrderId(), isWritten: false });

@@ -17,10 +17,10 @@ import type { CoordinatorRecord } from '../shard.ts';
 import { BUMP_CAUSES, TRANSACTION_STATES, isOpen } from './transaction.ts';
 import type { FormerIdentity, Transaction } from './transaction.ts';
 
-/** About the heap of an id with its deadlines, and of a topic in its transaction. */
+/** The estimated heap size of a transactional id with its deadlines, and of a topic in its transaction. */
 const [ID_BYTES, TOPIC_BYTES] = [1_000, 200];
 
-/** What Kafka's record has. */
+/** The fields of a transaction that Kafka's TransactionLog record stores. */
 export type LoggedTransaction = Omit<Transaction, 'former'>;
 
 export class TransactionTable {
@@ -29,7 +29,7 @@ export class TransactionTable {
   readonly #formers = new Map<string, FormerIdentity>();
   #bytes = 0;
 
-  /** About the heap of all ids. */
+  /** The estimated heap size of all transactional ids. */
   get bytes(): number {
     return this.#bytes;
   }

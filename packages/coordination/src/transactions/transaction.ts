@@ -54,14 +54,14 @@ export interface Transaction extends ProducerIdentity {
   /** Replaces the producer id when the markers are written; -1: it stays. */
   readonly nextProducerId: number;
   readonly timeoutMs: number;
-  /** Empty unless the transaction is open. */
+  /** The partitions of the open transaction. The list is empty if none is open. */
   readonly topics: readonly TopicPartitions[];
-  /** In ms since 1970; -1: the producer has not started a transaction. */
+  /** When the transaction began, in ms since 1970, or -1 if the producer has not started one. */
   readonly startedMs: number;
   readonly updatedMs: number;
   /** The `transaction.version` of the client. From 2 on, each transaction has its own epoch. */
   readonly version: number;
-  /** Undefined: all earlier epochs are fenced. */
+  /** The producer's identity before the last epoch bump. If undefined, all earlier epochs are fenced. */
   readonly former: FormerIdentity | undefined;
 }
 
@@ -69,17 +69,17 @@ export interface Transaction extends ProducerIdentity {
 export const isPrepared = ({ state }: Pick<Transaction, 'state'>): boolean =>
   state === 'PrepareCommit' || state === 'PrepareAbort';
 
-/** Partitions may still wait for a marker. */
+/** Whether the transaction is ongoing or prepared, so that partitions may still wait for a marker. */
 export const isOpen = (transaction: Pick<Transaction, 'state'>): boolean =>
   transaction.state === 'Ongoing' || isPrepared(transaction);
 
-/** Undefined: nothing is decided. */
+/** Returns whether the transaction commits or aborts, or undefined if that is not decided. */
 export function resultOf({ state }: Transaction): TransactionResult | undefined {
   if (state === 'PrepareCommit' || state === 'CompleteCommit') return 'commit';
   return state === 'PrepareAbort' || state === 'CompleteAbort' ? 'abort' : undefined;
 }
 
-/** False: no coordinator gives this to a producer. */
+/** Whether the producer id and epoch are in the range that a coordinator hands out. */
 export const isValidIdentity = ({ producerId, producerEpoch }: ProducerIdentity): boolean =>
   Number.isSafeInteger(producerId) &&
   producerId >= 0 &&

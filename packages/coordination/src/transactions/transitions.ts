@@ -45,7 +45,7 @@ const TOPICS_MAX = 1_000;
 const PARTITIONS_MAX = 10_000;
 
 export interface Step<Response> {
-  /** The same object as before if nothing changes. */
+  /** The transaction's next state. It is the same object as before if nothing changes. */
   readonly next: Transaction;
   /** `wait`: decide the call again when the markers are written. */
   readonly answer: Response | 'wait';
@@ -82,7 +82,7 @@ export function initProducer(
   return answered(withUsableEpoch(bumped, spareProducerId));
 }
 
-/** `topics`: the partitions of the request, by name. */
+/** Adds partitions to a transaction. `topics` has the request's partitions by topic name. */
 export function addPartitions(
   known: Transaction,
   request: AddPartitions,
@@ -141,7 +141,7 @@ export const cutOff = (known: Omit<Transaction, 'former'>, wallMs: number): Tran
   updatedMs: wallMs,
 });
 
-/** All markers of a prepared transaction are written. */
+/** Returns the state of a prepared transaction after all its markers are written. */
 export function complete(known: Transaction, wallMs: number): Transaction {
   const state = known.state === 'PrepareCommit' ? 'CompleteCommit' : 'CompleteAbort';
   const next: Transaction = { ...known, state, topics: [], nextProducerId: -1, updatedMs: wallMs };
@@ -162,7 +162,7 @@ function endInSameEpoch(
   return answered({ ...known, state, former: undefined, version: 1, updatedMs: wallMs });
 }
 
-/** A late copy of the request has an old epoch, so it cannot end the next transaction (T3). */
+/** Ends a transaction and bumps the epoch, so that a late duplicate cannot end the next one (invariant T3). */
 function endWithNewEpoch(
   known: Transaction,
   request: EndTransaction,
@@ -187,7 +187,7 @@ function endWithNewEpoch(
   return answered(complete({ ...prepared, startedMs: wallMs }, wallMs));
 }
 
-/** The transaction of the request has ended already. */
+/** Answers a request to end a transaction that has already ended. */
 function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIdentity> {
   if (resultOf(known) !== request.result) {
     throw known.former?.cause === 'producer'
@@ -202,7 +202,7 @@ function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIde
 
 // -------------------------------------------------------------------------------------- identities
 
-/** What the producer uses for its next batch. */
+/** Returns the producer id and epoch that the producer uses for its next batch. */
 const identityOf = ({ producerId, producerEpoch, nextProducerId }: Transaction): ProducerIdentity =>
   nextProducerId === -1
     ? { producerId, producerEpoch }

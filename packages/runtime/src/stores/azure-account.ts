@@ -5,7 +5,7 @@
 import { StoreError } from '@relevo/base/object-store';
 
 export interface AccountOptions {
-  /** The account's name. Empty: the variables have it. */
+  /** The name of the storage account. If empty, it comes from the environment variables. */
   readonly account: string;
   /** The URL of the Blob service. Empty: that of the connection string, or of the public cloud. */
   readonly endpoint: string;
@@ -33,7 +33,7 @@ const EMULATOR =
   'AccountName=devstoreaccount1;BlobEndpoint=http://127.0.0.1:10000/devstoreaccount1;' +
   'AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==';
 
-/** Throws a StoreError REFUSED. Its message quotes no variable, because any may hold a secret. */
+/** Resolves the account, or throws a StoreError REFUSED. The message quotes no values, which may be secret. */
 export function accountOf(options: AccountOptions): Account {
   const valueOf = (variable: string): string => options.variables[variable]?.trim() ?? '';
   const isManaged = options.credentials === 'managed-identity';

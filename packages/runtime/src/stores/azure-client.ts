@@ -34,7 +34,7 @@ export async function openContainer(
     : new Client(`${url}?${login.secret.replace(/^.*\?/, '')}`, undefined, options);
 }
 
-/** The library sees only successes. Failures pass through it as StoreErrors. */
+/** Sends the Azure library's requests through `StoreHttp`. Failed responses are thrown as StoreErrors. */
 const transport = (account: Account, http: StoreHttp): IHttpClient => ({
   async sendRequest(request) {
     const signal = request.abortSignal as AbortSignal;
@@ -53,7 +53,7 @@ const transport = (account: Account, http: StoreHttp): IHttpClient => ({
       signal,
       () => http.send(signed, signal),
       async (response) => {
-        // Another kind of server must not pass for a store that has kept an object.
+        // A success needs Azure's request id, or any web server would seem to store objects.
         if (response.status < 300 && 'x-ms-request-id' in response.headers) return response;
         throw errorOf(response, account);
       },
@@ -68,7 +68,7 @@ const transport = (account: Account, http: StoreHttp): IHttpClient => ({
   },
 });
 
-/** The client keeps a token, and asks for the next one before that expires. */
+/** Gets tokens from Entra ID. The Azure client caches each one, and asks again before it expires. */
 const tokensOf = (identity: Identity, http: StoreHttp): TokenCredential => ({
   async getToken(scopes) {
     const abortSignal = AbortSignal.timeout(TOKEN_TIMEOUT_MS);

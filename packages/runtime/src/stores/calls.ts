@@ -8,14 +8,14 @@ export type Operation = 'write' | 'read' | 'list' | 'delete';
 export interface CallOptions {
   readonly location: string;
   readonly timeoutMs: number;
-  /** Ends all calls. */
+  /** Aborts all calls to the store. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Listings leave out other names, such as those of a file manager's own files. */
+/** Whether a name is a valid object key. Listings skip other names, such as a file manager's own files. */
 export const isKey = (key: string): boolean => /^[a-z\d-]+(\/[a-z\d-]+)*$/.test(key);
 
-/** Rejects at the deadline, even if `run` cannot be interrupted. */
+/** Runs one store operation, and rejects at its deadline even if `run` cannot be interrupted. */
 export async function storeCall<Result>(
   { location, timeoutMs, signal }: CallOptions,
   operation: Operation,

@@ -11,7 +11,7 @@ const KEY_BYTES = 32;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 
-/** It encrypts with the `current` secret, and decrypts with any. */
+/** Creates a cipher that encrypts with the `current` secret, and also decrypts with the `earlier` ones. */
 export const createCipher = (current: Uint8Array, earlier: readonly Uint8Array[]): Cipher => ({
   encrypt(bytes) {
     const salt = randomBytes(SALT_BYTES);

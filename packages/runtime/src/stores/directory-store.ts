@@ -94,7 +94,8 @@ export class DirectoryStore implements ObjectStore {
         try {
           await rmdir(folder).catch(unlessMissing);
         } catch {
-          // It has other objects. Without the sync, a power cut could bring back a point whose records are gone.
+          // The folder is not empty. Without the sync, a power cut could bring back a restore point
+          // whose records are gone.
           return syncFolder(folder);
         }
       }
@@ -102,7 +103,7 @@ export class DirectoryStore implements ObjectStore {
     });
   }
 
-  /** Asks for one size at a time, because a call has one thread. Leaves out deleted objects. */
+  /** Looks up sizes one by one, because a store call may use only one pool thread. Skips deleted objects. */
   async #withSizes(keys: readonly string[]): Promise<StoredObject[]> {
     const objects: StoredObject[] = [];
     for (const key of keys) {

@@ -45,7 +45,7 @@ export interface S3Options {
   readonly endpoint: string;
   /** Whether the bucket is in the path or in the host name. Default: `auto`, by the endpoint. */
   readonly addressingStyle?: 'auto' | 'path' | 'virtual';
-  /** Empty, the default: new objects get the bucket's own encryption. */
+  /** The KMS key that encrypts new objects. Default: empty, which means the bucket's own encryption. */
   readonly kmsKeyId?: string;
   /** An attempt fails if no byte moves for this long. */
   readonly idleTimeoutMs?: number;
@@ -62,7 +62,7 @@ export class S3Store implements ObjectStore {
   readonly location: string;
   readonly #options: S3Options & CallOptions;
   readonly #bucket: string;
-  /** Empty, or with `/` at its end. */
+  /** The prefix of all object keys. It is empty, or ends with `/`. */
   readonly #prefix: string;
   readonly #url: URL;
   readonly #http: StoreHttp;
@@ -161,7 +161,7 @@ export class S3Store implements ObjectStore {
     return !textsOf(xml, 'Key').includes(this.#prefix + key);
   }
 
-  /** `resultOf` returns undefined for a response that is a failure. */
+  /** Sends an S3 request with retries. `resultOf` returns undefined if the response is a failure. */
   #call<Result>(
     operation: Operation,
     key: string,

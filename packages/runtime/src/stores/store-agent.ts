@@ -19,7 +19,7 @@ const TUNNEL_TIMEOUT_MS = 5000;
 const LOOPBACK = 'localhost,127.0.0.0/8,::1';
 
 export class StoreAgent extends https.Agent {
-  /** Why a variable had no effect, by its name. It may explain a failed connection. */
+  /** Why a proxy or CA environment variable had no effect, by its name. It may explain a failed connection. */
   readonly problems: Map<string, string> = new Map();
 
   constructor(options: https.AgentOptions) {
@@ -61,7 +61,7 @@ export class StoreAgent extends https.Agent {
       agent: protocol === 'https:' ? new https.Agent(this.options) : new http.Agent(),
       signal,
     });
-    // As an option, this header would also be the name that the proxy's certificate must have.
+    // Passed as a request option, `host` would also be checked against the proxy's certificate.
     request.setHeader('host', host);
     const { statusCode, socket } = await new Promise<http.IncomingMessage>((resolve, reject) => {
       request.on('connect', resolve).on('error', reject).end();

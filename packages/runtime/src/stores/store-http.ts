@@ -8,7 +8,7 @@ import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { StoreAgent } from './store-agent.ts';
 
-/** The deadline of a call with all its attempts. It allows the largest range at 2 Mbit/s. */
+/** The deadline of a store call with all its attempts. It fits the largest range of records at 2 Mbit/s. */
 export const TIMEOUT_MS = 300_000;
 const IDLE_TIMEOUT_MS = 15_000;
 const ATTEMPTS_MAX = 3;
@@ -147,7 +147,7 @@ export class StoreHttp {
 
 const isSlowDown = ({ status }: Response): boolean => status === 503 || status === 429;
 
-/** The header has seconds or a date. */
+/** Returns the delay that a Retry-After header asks for, in seconds or as a date, up to a limit. */
 function retryAfterMs({ headers: { 'retry-after': text = '' } }: Response): number {
   const askedMs = /^[\d.]*$/.test(text) ? 1000 * Number(text) : Date.parse(text) - Date.now();
   return Math.min(askedMs || 0, RETRY_AFTER_MS_MAX);

@@ -13,7 +13,7 @@ const CALLS_MAX = Math.floor(poolSize() / 2);
 const waiting = new Set<() => void>();
 let running = 0;
 
-/** Never resolves if the call is aborted while it waits. */
+/** Waits until a store may use a thread of libuv's pool. It never resolves if it is aborted meanwhile. */
 export function acquireThread(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (CALLS_MAX === 0) {

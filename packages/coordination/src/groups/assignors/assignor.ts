@@ -4,16 +4,15 @@ import type { CatalogTopic } from '../topic-catalog.ts';
 
 export interface AssignorMember {
   readonly id: string;
-  /** Undefined: unknown. */
   readonly rack: string | undefined;
-  /** Ids of topics that exist. */
+  /** The ids of the subscribed topics that exist. */
   readonly topics: ReadonlySet<string>;
-  /** What it should have had until now. May contain partitions that are gone. */
+  /** The member's previous target assignment. It may contain partitions that no longer exist. */
   readonly previous: Partitions;
 }
 
 export interface AssignorInput {
-  /** In an order that stays the same when members come back: the assignors depend on it. */
+  /** The members, in an order that survives their restarts. The assignors depend on that order. */
   readonly members: readonly AssignorMember[];
   /** All topics that members read. */
   readonly topics: ReadonlyMap<string, CatalogTopic>;

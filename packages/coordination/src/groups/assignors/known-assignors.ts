@@ -5,7 +5,7 @@ import { uniformAssignor } from './uniform.ts';
 
 export const DEFAULT_ASSIGNOR = 'uniform';
 
-/** By the names that members ask for. */
+/** The server-side assignors, by the name that members ask for. */
 export const ASSIGNORS: ReadonlyMap<string, Assignor> = new Map([
   [DEFAULT_ASSIGNOR, uniformAssignor],
   ['range', (input) => rangeAssignor(withNewestTopology(input))],

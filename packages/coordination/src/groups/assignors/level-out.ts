@@ -1,7 +1,7 @@
 /**
- * Evens out what members have that read different topics. While a member has two partitions more
- * than another, one of them moves: directly, or by a chain, where each member on the way passes on
- * another partition. Each round makes the numbers more equal, so this ends.
+ * Balances members with different subscriptions. While a member has at least two partitions more
+ * than another, one partition moves: directly, or along a chain in which each member passes on a
+ * different one. Each round makes the counts more equal, so the loop ends.
  */
 import type { Share } from './share.ts';
 
@@ -20,7 +20,7 @@ export function levelOut(shares: readonly Share[]): void {
     poorestFirst.sort((a, b) => a.count - b.count);
     const most = poorestFirst.at(-1)?.count ?? 0;
     isLevel = true;
-    /** Members with these topics and at least so many partitions cannot get any. */
+    /** For each subscription, the partition count from which a member cannot gain another partition. */
     const hopeless = new Map<string, number>();
     for (const share of poorestFirst) {
       if (share.count + 2 > most) break;
@@ -35,13 +35,13 @@ export function levelOut(shares: readonly Share[]): void {
   }
 }
 
-/** How a member can get a partition: a partition of this topic moves from it to `to`. */
+/** One link in a chain of transfers: a member hands a partition of this topic to `to`. */
 interface Step {
   readonly topicId: string;
   readonly to: Share;
 }
 
-/** Searches for a member that has at least two more. The shortest chain wins, then the richest. */
+/** Gives `poor` a partition of a member with at least two more. Prefers the shortest chain, then the richest. */
 function takeOne(poor: Share, readers: ReadonlyMap<string, readonly Share[]>): boolean {
   const steps = new Map<Share, Step>();
   const searched = new Set<string>();

@@ -1,4 +1,4 @@
-/** What a member gets, while an assignor works on it. */
+/** The partitions that an assignor has given to one member so far. */
 import { addPartition } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 import type { AssignorMember } from './assignor.ts';
@@ -34,7 +34,7 @@ export class Share {
     return rack !== undefined && topics.get(topicId)?.racks(partition).includes(rack) === true;
   }
 
-  /** Removes partitions until `quota` are left: those far away first, and evenly from all topics. */
+  /** Removes partitions until `quota` are left: those in other racks first, and evenly from all topics. */
   giveUpTo(quota: number, topics: ReadonlyMap<string, CatalogTopic>): Place[] {
     if (this.count <= quota) return [];
     const places = [...this.partitions].flatMap(([topicId, numbers]) =>

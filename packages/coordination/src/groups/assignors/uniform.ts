@@ -27,7 +27,7 @@ export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Parti
   return new Map(assigned.map(({ member, partitions }) => [member.id, partitions]));
 }
 
-/** Returns the partitions that nobody keeps. */
+/** Gives each member the still valid part of its previous target. Returns the unassigned partitions. */
 function keepPrevious(
   shares: readonly Share[],
   topics: ReadonlyMap<string, CatalogTopic>,
@@ -64,7 +64,7 @@ function readSameTopics(members: readonly AssignorMember[]): boolean {
   );
 }
 
-/** Those that have most keep one more if the partitions cannot be shared equally. */
+/** Returns how many partitions each member gets. Any remainder goes to the members that have the most. */
 function setQuotas(
   shares: readonly Share[],
   topics: ReadonlyMap<string, CatalogTopic>,
@@ -77,7 +77,7 @@ function setQuotas(
   return new Map(ranked.map((share, rank) => [share, rank < withOneMore ? equal + 1 : equal]));
 }
 
-/** Members with room take turns, so that they share each topic. */
+/** Deals partitions round-robin to members below their quota, so that each topic is spread over them. */
 function handOut(
   places: readonly Place[],
   roomOf: (share: Share) => number,
@@ -112,7 +112,7 @@ class Turns {
     this.#roomOf = roomOf;
   }
 
-  /** Undefined: nobody has room. */
+  /** Returns the next member that is below its quota, or undefined if there is none. */
   next(): Share | undefined {
     while (this.#shares.length > 0) {
       for (; this.#next < this.#shares.length; this.#next++) {
@@ -128,7 +128,7 @@ class Turns {
   }
 }
 
-/** Topics with few readers first, each partition to the reader that has least. */
+/** Gives each partition to its least loaded subscriber, starting with the topics that have few subscribers. */
 function handOutToReaders(
   places: readonly Place[],
   shares: readonly Share[],
