@@ -178,7 +178,8 @@ async function tlsOf({ get, values, folder }: Properties, prefix: string): Promi
     keyPassword?: string,
   ): Promise<KeyStore> => {
     const stores: KeyStore[] = [];
-    // With `probe`, librdkafka looks for the usual CAs.
+    // Skip the value `probe`: it is not a path, but tells librdkafka to use the system's CA
+    // certificates.
     for (const name of names.filter((one) => !['', 'probe'].includes(ssl(one)))) {
       const [value, setting] = [ssl(name), `${prefix}ssl.${name}`];
       const isFile = name.endsWith('location') && !value.includes('-----BEGIN');

@@ -31,7 +31,7 @@ export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readon
     else if (controllerId < 0 && !nodes.has(id)) problems.push(`broker ${id} does not answer`);
   }
   problems.push(...degradedLines(cluster));
-  // Only the active controller hears from the others.
+  // Skip this check if no controller is active: only that one knows when each voter last responded.
   for (const { id, silentForMs } of controllerId < 0 ? [] : voters) {
     if (id === controllerId) continue;
     if (silentForMs < 0) problems.push(`controller ${id} has never been heard from`);

@@ -60,7 +60,7 @@ function diskText(disk: NodeDescription['disk'], style: Style): string | undefin
 
 type BrokerFacts = DescribedCluster['brokers'][number];
 
-/** Returns a broker's state. "no answer" is for when there is no active controller to fence it. */
+/** Formats a broker's state. Without an active controller, a dead broker stays unfenced and shows "no answer". */
 const brokerState = (
   { fenced, shuttingDown }: BrokerFacts,
   answers: boolean,
@@ -81,7 +81,8 @@ const quorumTable = (cluster: DescribedCluster, style: Style): string =>
   table(
     ['controller', 'address', 'role', 'log index', 'behind', 'last heard from'],
     [...cluster.voters.toSorted((a, b) => a.id - b.id), ...cluster.observers].map((voter) => {
-      // Only the active controller knows more about the others.
+      // Roles and log positions come from the active controller, so they are unknown if there is
+      // none.
       if (cluster.controllerId < 0) return [voter.id, voter.address, '-', '-', '-', '-'];
       const leads = voter.id === cluster.controllerId;
       const role = cluster.voters.includes(voter) ? 'follower' : 'observer';
@@ -201,6 +202,6 @@ export const quorumLine = ({
     ? 'no active controller'
     : `controller ${controllerId} (term ${controllerTerm}, committed index ${committedIndex})`;
 
-/** Labels the partitions that lack in-sync replicas or racks. The cluster has one count for both. */
+/** The label for the count of partitions with too few in-sync replicas, or with those in too few racks. */
 export const underMinText = ({ brokers }: DescribedCluster): string =>
   `under min.insync.replicas${brokers.some(({ rack }) => rack) ? ' or min.insync.racks' : ''}`;

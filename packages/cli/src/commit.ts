@@ -9,7 +9,8 @@ import { existsSync, readFileSync } from 'node:fs';
 export function findCommit(): string | undefined {
   const file = new URL('commit.txt', import.meta.url);
   if (existsSync(file)) return readFileSync(file, 'utf8').trim() || undefined;
-  // Without --git-dir, a copy of the sources inside another repository would name that one's commit.
+  // --git-dir keeps git from searching parent directories, where it could find an unrelated
+  // repository.
   const { status, stdout } = spawnSync(
     'git',
     ['--git-dir=.git', 'describe', '--always', '--dirty', '--abbrev=40', '--exclude=*'],

@@ -77,7 +77,6 @@ interface CommonOptions {
   readonly profile?: string;
 }
 
-/** Adds --json. */
 export const withOutputOptions = (command: Command): Command =>
   command.option('--json', 'print JSON: one object, or one object per line for streams');
 
@@ -271,7 +270,8 @@ class Session {
 /** Prints an error on stderr and returns the exit code for it. */
 export function printError(out: Output, thrown: unknown): ExitCode {
   const { message, code, exitCode } = explain(thrown);
-  // Only our own messages have several lines. In others, a line break is from an id and is escaped.
+  // Keep line breaks only in the CLI's own messages. In others they come from untrusted names, and
+  // are escaped.
   const isLaidOut = thrown instanceof CommandError || code === 'INTERNAL';
   const text = `${out.noteStyle.red('relevo:')} ${message}`;
   if (out.json) out.note(JSON.stringify({ error: { code, message } }));

@@ -4,7 +4,7 @@ import type { Method } from '@relevo/base/ports';
 import type { CommandContext } from './context.ts';
 import { dialerWith } from './security/credentials.ts';
 
-/** A broker that takes longer is missing in the result. */
+/** The timeout for the call to each broker. It is extended on slow connections. */
 const ANSWER_MS = 2000;
 
 export interface BrokerAddress {

@@ -93,7 +93,8 @@ export class InputLines {
     if (marked === undefined) {
       return this.#expected === 'text' ? (unmarkedUtf16(line) ?? 'utf-8') : undefined;
     }
-    // Nearly any pair of bytes is a character in UTF-16, but text has some ASCII, if only its line end.
+    // Binary data may start like a UTF-16 byte order mark. So also require an ASCII character, such
+    // as a line end.
     const text = plainText(line, marked, { stream: line.length === HEAD_BYTES_MAX });
     return text !== undefined && (marked === 'utf-8' || /[\t-~]/.test(text)) ? marked : undefined;
   }

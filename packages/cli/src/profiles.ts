@@ -158,7 +158,10 @@ export const withoutSecrets = (settings: Profile): Profile =>
     ]),
   );
 
-/** Whether a command ignores an unscoped setting. A `group` meant for `consume` must not, say, grant a right. */
+/**
+ * Whether the command ignores a profile setting that names no command. For example, a default
+ * `group` that is meant for `consume` must not become the --group of `acl grant`.
+ */
 const isSpared = (command: Command, setting: string): boolean =>
   /^(acl|audit|mirror|quota|schema|user)\b/.test(pathOf(command)) &&
   setting !== 'json' &&
@@ -173,7 +176,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
   const applied: Option[] = [];
   for (const [setting, value] of Object.entries(settings)) {
     const option = optionFor(command, setting);
-    // The address has its own order of precedence, with RELEVO_BOOTSTRAP.
+    // Skip --bootstrap, which `bootstrapFrom` resolves together with RELEVO_BOOTSTRAP.
     if (option === undefined || option.long === '--bootstrap' || given.includes(option)) continue;
     if (isCredentialOption(option) || isSpared(command, setting)) continue;
     if (given.some((other) => conflict(option, other) || replaces(command, other, option)))
@@ -207,7 +210,7 @@ const conflict = (one: Option, other: Option): boolean =>
 const conflictsOf = (option: Option): readonly string[] =>
   (option as Option & { readonly conflictsWith: readonly string[] }).conflictsWith;
 
-/** Options that may be used together on a command line, but where the first replaces the second of a profile. */
+/** Pairs of options, by command: if the first is on the command line, the second is not taken from the profile. */
 const REPLACING: Readonly<Record<string, readonly (readonly [string, string])[]>> = {
   consume: [['--json', '--format']],
 };

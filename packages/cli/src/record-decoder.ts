@@ -76,7 +76,8 @@ export class RecordDecoder {
       const json = found?.schema.toJson(found.payload) ?? plainJson(record[part]);
       if (json === undefined) return record;
       return {
-        // The fields of a job are getters, which a spread leaves out.
+        // Also copy the fields by name: on records from a queue they are getters, which a spread
+        // leaves out.
         ...record,
         topic,
         partition,

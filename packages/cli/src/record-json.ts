@@ -25,7 +25,7 @@ export interface ShownRecord {
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
   readonly headers: readonly ShownHeader[];
-  /** The parts that were decoded, and are JSON now. Plain JSON has the id null. */
+  /** The schema ids of the key and the value, if they were decoded to JSON. Null means JSON without a schema. */
   readonly schemaIds?: Readonly<Partial<Record<RecordPart, number | null>>>;
 }
 

@@ -9,7 +9,7 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 export const ALWAYS: Style = picocolors.createColors(true);
 export const NO_STYLE: Style = picocolors.createColors(false);
 
-/** Our colour codes carry this number until they are written, so that those in users' text cannot pass for them. */
+/** A random prefix that marks the CLI's own colour codes, so that those in untrusted text can be escaped. */
 const SEAL = `\u001b[${Math.floor(1e14 + Math.random() * 9e14)};`;
 
 const sealed =

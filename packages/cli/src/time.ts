@@ -5,7 +5,7 @@ import type { Output } from './output.ts';
 export const isoTime = (timestamp: number): string =>
   Math.abs(timestamp) <= 8.64e15 ? new Date(timestamp).toISOString() : String(timestamp);
 
-/** Says which moment `option` was understood as, if its `position` is one. With --json, stderr is kept for errors. */
+/** If an option's value is a time, prints on stderr how it was interpreted. Prints nothing with --json. */
 export function noteMoment(out: Output, option: string, position: string | object): void {
   if (out.json || typeof position !== 'object' || !('timestamp' in position)) return;
   const ms = Number(position.timestamp);

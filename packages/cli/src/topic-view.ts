@@ -26,7 +26,7 @@ export function topicText(topic: DescribedTopic, style: Style): string {
   return `${title}${timelineText(topic)}\n\n${settingsTable(topic, style)}\n\n${partitions}`;
 }
 
-/** Describes a topic's timeline and forks. It is empty for the first timeline, whose id is the topic's. */
+/** Formats the offsets at which a topic's history has forked from earlier ones. Empty if it has never forked. */
 function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic): string {
   if (id === topicId && ancestors.length === 0) return '';
   const forks = ancestors.map(

@@ -79,7 +79,7 @@ export interface KafkaCall {
   readonly caller: Caller;
   readonly client: KafkaClient;
   readonly version: number;
-  /** `stop` is called if the connection ends before the response is there. */
+  /** Registers `stop`, to be called if the client disconnects before this request is answered. */
   onGone(stop: () => void): void;
   /**
    * Registers a callback that ends this request's long poll early. It is called once if an urgent

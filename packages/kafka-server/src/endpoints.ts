@@ -10,7 +10,7 @@ import type { Endpoint, KafkaClient } from './api.ts';
 export interface EndpointsDeps {
   readonly topics: Pick<Topics, 'brokers' | 'broker' | 'leader'>;
   readonly brokerId: BrokerId;
-  /** See `PartitionIo.isIsolated`. Default: never. */
+  /** Whether this broker is cut off from the cluster, and has probably been fenced. Default: always false. */
   readonly isIsolated?: () => boolean;
   /** Whether a listener advertises the host that the client dialed, not the registered one. */
   readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
@@ -44,7 +44,8 @@ export class Endpoints {
     const registered = addressOf(broker);
     const at = registered && (this.#asReached(broker, registered, client) ?? registered);
     const rack = broker.rack === '' ? null : broker.rack;
-    // Clients ask the broker that they are connected to for metadata, until it leaves the list.
+    // If this broker is cut off from the cluster, report it as fenced. Clients keep asking it for
+    // (stale) metadata for as long as it is in the list of brokers.
     const { brokerId, isIsolated } = this.#deps;
     const isFenced = broker.fenced || (broker.id === brokerId && isIsolated?.() === true);
     return at && { nodeId: broker.id, ...at, rack, isFenced };

@@ -134,7 +134,7 @@ export async function handleEntries<Entry, Result>(
   return results;
 }
 
-/** How long a client waits for a response. */
+/** The client's timeout for one request. */
 class TimeLimit {
   /** Rejects when the request's timeout expires. */
   readonly passed: Promise<never>;

@@ -26,7 +26,7 @@ export const SESSIONS_MAX = 1_000;
 export const SESSION_PARTITIONS_MAX = 500_000;
 /** A fetch session must be idle for this long before it is evicted for a new one. */
 export const KEPT_MS = 120_000;
-/** About the heap of a partition in a session, and of a topic without its name. */
+/** The estimated heap memory of a partition and of a topic (excluding its name) in a fetch session. */
 const [PARTITION_BYTES, TOPIC_BYTES] = [150, 250];
 const EPOCH_MAX = 2 ** 31 - 1;
 const NO_SESSION = 0;

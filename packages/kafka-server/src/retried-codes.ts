@@ -1,7 +1,7 @@
 /**
- * The codes for passing states. For each kind of request, Kafka's clients retry only a few codes,
- * and give up after others, even retriable ones. So a passing state gets one of those few.
- * `test/lib/client-reactions.ts` says what each client does with each code.
+ * Chooses the error codes for temporary failures. For each kind of request, Kafka's clients retry
+ * only a few codes, and give up after others, even retriable ones. So a temporary failure is mapped
+ * to one of those few. `test/lib/client-reactions.ts` says what each client does with each code.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -23,7 +23,7 @@ const OF_TOPIC = ['UNKNOWN_TOPIC_ID', 'UNKNOWN_TOPIC_OR_PARTITION'] as const;
 const OF_LEADER = ['NOT_LEADER_OR_FOLLOWER', 'STORAGE_ERROR', ...OF_TOPIC] as const;
 const OF_COORDINATOR = ['COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR'] as const;
 
-/** The retriable codes that clients expect. The first of each list replaces all that it lacks. */
+/** The codes that clients retry, by kind of request. Any other retriable code is replaced by the first in the list. */
 const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]]>> = {
   produce: [
     'REQUEST_TIMED_OUT',
@@ -54,6 +54,6 @@ export function retriedCode(kind: RequestKind, code: ErrorCode): ErrorCode {
   return EXPECTED[kind].includes(known) ? known : EXPECTED[kind][0];
 }
 
-/** Like `retriedCode`, but a frozen topic passes too, because its switch may be cancelled. */
+/** Like `retriedCode`, but also makes clients retry on a frozen (read-only) topic, which may become writable again. */
 export const retriedCodeOf = (kind: RequestKind, refusal: Refusal): ErrorCode =>
   isFrozenRefusal(refusal) ? EXPECTED[kind][0] : retriedCode(kind, refusal.code);

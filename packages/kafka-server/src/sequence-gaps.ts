@@ -18,10 +18,10 @@ import type { KafkaApi, KafkaClient } from './api.ts';
 import { errorNumber } from './error-numbers.ts';
 import type { Workarounds } from './workarounds.ts';
 
-/** How long after a refused batch those that were sent behind it may still arrive. */
+/** How long after a refused batch the producer's later batches, which were already in flight, may still arrive. */
 const IN_FLIGHT_MS = 10_000;
 
-/** Wraps Produce at the broker that has the client's connection, which may not be the leader. */
+/** Wraps Produce, so that an OUT_OF_ORDER_SEQUENCE_NUMBER soon after a retriable error becomes retriable too. */
 export function retryingSequenceGaps(
   apis: ReadonlyMap<number, KafkaApi>,
   clock: Clock,

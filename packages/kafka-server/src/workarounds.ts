@@ -29,8 +29,8 @@ export const WORKAROUNDS = {
   /** After a sequence gap, the producer renumbers even written batches. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
   /**
-   * When its follower becomes the leader, a consumer with a rack may fetch from the old leader for
-   * ever, whatever error it gets there. See `apis/01-fetch.ts`.
+   * If the follower that a consumer reads from becomes the leader, the consumer may switch to the
+   * old leader and stay there, whatever error it gets. See `apis/01-fetch.ts`.
    */
   stale_leader: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5593' },
   /** The producer does not compress unless the broker announces version 0 of Produce. */
@@ -91,7 +91,7 @@ const COORDINATOR_CACHE_MS = 15 * 60_000;
 export class Workarounds {
   readonly #clock: Clock;
   readonly #counters = new Map<string, Counter>();
-  /** Who has logged in, by `loginKeys`, oldest first. */
+  /** Whether the admin or an ordinary user has logged in with a client id, oldest first. See `loginKeys`. */
   readonly #logins = new Map<string, 'admin' | 'user'>();
   /**
    * When any broker was last fenced. It begins as this broker's start time, because a broker may
@@ -133,9 +133,9 @@ export class Workarounds {
   }
 
   /**
-   * The error for used sequence numbers that match no remembered batch. Clients take
-   * DUPLICATE_SEQUENCE_NUMBER for success, so only Java gets it, which never gives them to new
-   * records. The others get Kafka's answer.
+   * The error for a batch whose sequence numbers are older than the batches that the log remembers.
+   * Clients treat DUPLICATE_SEQUENCE_NUMBER as success. That is safe only for the Java client,
+   * which never reuses sequence numbers for new records. Others get the same error as from Kafka.
    */
   oldSequenceError({ client }: KafkaCall): ErrorCode {
     if (client.isJava !== true) return 'OUT_OF_ORDER_SEQUENCE_NUMBER';
@@ -167,9 +167,10 @@ export class Workarounds {
   }
 
   /**
-   * Whether a login that cannot be checked must end at its handshake. The user is not known by
-   * then, and the admin can always log in. So if the login `mayBeAdmin`, it ends only if the earlier
-   * logins with its client id were those of other users.
+   * Whether to disconnect at SaslHandshake while this broker cannot verify logins. KafkaJS would
+   * mistake a later failure for a wrong password. The admin can always log in and must not be
+   * disconnected, but the handshake names no user. So the user is guessed from earlier logins with
+   * the same client id.
    */
   needsEarlyDisconnect({ client, caller }: KafkaCall, mayBeAdmin: boolean): boolean {
     if (!mayBeKafkaJs(client)) return false;
@@ -234,7 +235,7 @@ const mayBeKafkaJs = ({
   apiVersionsVersion = KAFKAJS_API_VERSIONS,
 }: KafkaCall['client']): boolean => apiVersionsVersion === KAFKAJS_API_VERSIONS;
 
-/** A user's client id counts on all hosts, because not each instance of a service talks to each broker. */
+/** The keys under which a login is remembered. `anywhere` also matches the same client id on hosts not seen yet. */
 function loginKeys({ clientId, host }: KafkaCall['caller']): { onHost: string; anywhere: string } {
   const id = clientId.slice(0, CLIENT_ID_CHARS);
   return { onHost: JSON.stringify([id, host]), anywhere: JSON.stringify([id]) };

@@ -13,10 +13,10 @@ import type { KafkaApi, KafkaClient } from './api.ts';
 import { eachError } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
 
-/** A client is at the wrong broker if this many of its requests in a row, over this time, belong elsewhere. */
+/** A connection is closed after this many consecutive "wrong broker" responses that span `REDIRECTED_MS_MAX`. */
 const REDIRECTS_MAX = 4;
 const REDIRECTED_MS_MAX = 2_000;
-/** A request that comes this long after the last one is no retry of it. */
+/** After a pause of this length between requests, the count of "wrong broker" responses starts again. */
 const RETRY_GAP_MS_MAX = 15_000;
 const REDIRECTING = new Set(
   (['NOT_LEADER_OR_FOLLOWER', 'NOT_COORDINATOR'] as const).map(errorNumber),
@@ -32,7 +32,7 @@ interface WrongBrokerDeps {
 /** The requests of one API on one connection. */
 interface Requests {
   unanswered: number;
-  /** The latest responses, if they have all sent the client elsewhere. */
+  /** The current streak of responses that told the client to use another broker. */
   redirects?:
     | { readonly count: number; readonly firstMs: number; readonly lastMs: number }
     | undefined;
@@ -62,7 +62,11 @@ function watched(api: KafkaApi, { clock, brokerId }: WrongBrokerDeps): KafkaApi 
   };
 }
 
-/** Returns whether to close the connection. That must not take the answer to a write, which the client would repeat. */
+/**
+ * Counts a "wrong broker" response, and returns whether to close the connection. It stays open
+ * while requests are pending, because a client that misses the response to a write would write
+ * again.
+ */
 function countRedirect(requests: Requests, nowMs: number): boolean {
   const { redirects: earlier, unanswered } = requests;
   const isRetry = earlier !== undefined && nowMs - earlier.lastMs <= RETRY_GAP_MS_MAX;
@@ -71,7 +75,7 @@ function countRedirect(requests: Requests, nowMs: number): boolean {
   return count >= REDIRECTS_MAX && nowMs - firstMs >= REDIRECTED_MS_MAX && unanswered === 0;
 }
 
-/** The casts are safe, because the key decides the type of the response. */
+/** Whether a response sends the client to another broker. The casts are safe: the API key determines the type. */
 function isRedirect(key: number, response: unknown, brokerId: number): boolean {
   if (response === undefined) return false;
   const isOther = (id: number): boolean => id >= 0 && id !== brokerId;
@@ -85,7 +89,7 @@ function isRedirect(key: number, response: unknown, brokerId: number): boolean {
     );
   }
   if (key === FetchApi.key) {
-    // The wrong broker may serve some of the partitions, as their follower.
+    // One redirected partition is enough, because this broker may serve the others as a follower.
     return (response as FetchResponse).responses.some(({ partitions }) =>
       partitions.some(
         (one) => isOther(one.currentLeader.leaderId) || isOther(one.preferredReadReplica),

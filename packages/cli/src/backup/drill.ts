@@ -45,7 +45,8 @@ export async function runDrill(
   } = await admin.backups.restoreCluster(id, {
     signal,
     onProgress: ({ partitions, restoringPartitions, problems }) => {
-      // The drill fails on a full disk or any problem, because the broker would retry forever.
+      // Fail on a full disk or any reported problem. The broker itself would retry the restore
+      // forever.
       if (node.unready('disk') === undefined && node.unready() !== undefined)
         throw new CommandError(`${node.unready()}; set TMPDIR to a larger disk`, EXIT.unavailable);
       const [problem] = [...problems, ...node.warnings()];
@@ -81,7 +82,7 @@ export async function runDrill(
   };
 }
 
-/** Reads inside the broker: a consumer would be slowed by restored quotas, and would retry damage. */
+/** Reads the broker's log directly. A consumer would be slowed by restored quotas, and would retry corrupt data. */
 async function* readPartition(
   { partitions, signal }: ScratchBroker,
   { topic, topicId }: RestoredPointTopic,
@@ -89,7 +90,8 @@ async function* readPartition(
 ): AsyncGenerator<Pick<DrilledTopic, 'records' | 'bytes'>> {
   const address = { topicId, partition };
   let led = partitions.led(address);
-  // A restore does not wait for empty partitions.
+  // Wait until this broker leads the partition: a restore can finish before empty partitions have a
+  // leader.
   for (let attempts = 0; led === undefined; led = partitions.led(address)) {
     if (++attempts === READ_ATTEMPTS_MAX)
       throw new CommandError(`${topic}-${partition} has no leader after the restore`);

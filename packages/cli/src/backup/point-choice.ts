@@ -29,7 +29,7 @@ export async function choosePoint(
   if (typeof wanted === 'string') return wanted;
   const { points, generation, problems } = await admin.backups.list();
   const byId = 'choose a point by its id, from "relevo backup list"';
-  // The unreadable point may be the wanted one.
+  // Fail if any restore point could not be read, because it may be the one that the user wants.
   if (problems.length > 0) throw new CommandError(`${problems[0]}; ${byId}`);
   const isOwn =
     whose === 'own' ||

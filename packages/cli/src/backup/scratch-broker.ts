@@ -46,8 +46,9 @@ const START_MS = 60_000;
 const POLL_MS = 20;
 const YEAR_MS = String(365 * 86_400_000);
 /**
- * With these, the broker neither works in the background, nor deletes records, nor slows the drill.
- * They are set for the cluster, so that a restore does not replace them with those of the point.
+ * Settings that keep the temporary broker from doing background work, deleting records or
+ * throttling the test restore. They are set cluster-wide, so that the settings in the backup do not
+ * replace them.
  */
 const IDLE = {
   'backup.interval.ms': '0',
@@ -161,7 +162,8 @@ function setUp(
         ...createPorts({ logger: { level: 'silent' } }),
         ...readSecrets(config, () => undefined),
         objectStore: overlayStore({ real, scratch }, onOutage),
-        // The broker gets no sockets, or restored mirrors would log in to their real sources.
+        // Refuse raw sockets. Otherwise mirrors restored from the backup would connect to their
+        // source clusters.
         sockets: { connect: refuse, listen: refuse },
         codecs,
       },

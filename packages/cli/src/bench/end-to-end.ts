@@ -14,12 +14,12 @@ import { Meter, figuresOf, live, type EndToEndFigures } from './report.ts';
 export interface EndToEndLoad {
   readonly topic: string;
   readonly ratePerS: number;
-  /** How long counted records are sent, after the warm-up. */
+  /** The length of the measurement, not counting the warm-up. */
   readonly durationMs: number;
   readonly warmUpMs: number;
   /**
-   * If set, this many records are sent, each when the one before has arrived. The rate and the times above
-   * are not used.
+   * If set, the benchmark sends this many records, each after the previous one has reached the
+   * consumer. The rate, `durationMs` and `warmUpMs` are then ignored.
    */
   readonly oneAtATime: number | undefined;
   readonly recordBytes: number;

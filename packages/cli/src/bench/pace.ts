@@ -18,8 +18,9 @@ export class Pace {
   }
 
   /**
-   * The send time to count for the next record, or undefined if it is not due at `nowMs`. If we are later
-   * than normal timer delay explains, this is the time it was due, so that the delay is measured too.
+   * Returns the time from which the next record's latency is measured, or undefined if the record
+   * is not due yet. If the sender is behind schedule, this is the scheduled time, so that the
+   * latency includes the delay.
    */
   take(nowMs: number): number | undefined {
     const dueMs = this.#startMs + (this.#given * 1000) / this.#ratePerS;

@@ -105,7 +105,8 @@ async function revoke(
     withQueues(`removed:\n${rulesTable(removed, context.out.style)}`, shown.queues),
   );
   if (grant.denial || !('user' in grant) || context.out.json) return;
-  // A failure is ignored, because the caller may just have revoked its own right to ask.
+  // Check whether the user still has access. Ignore errors: the caller may have revoked its own
+  // right to read ACLs.
   const [asked] = await Promise.allSettled([
     security.why({ user: grant.user, ...tasksOf(options) }),
   ]);
@@ -147,7 +148,8 @@ async function why(
   const { user, mode, rights } = await security.why(question);
   const missing = rights.filter(({ allowed }) => !allowed);
   const allowed = missing.length === 0;
-  // A deny rule hides whether an allow rule exists, so the commands also grant denied rights.
+  // Suggest revoking the deny ACLs, and granting all missing rights: a denied right may also lack
+  // an allow ACL.
   const commands = [
     ...new Set(
       missing.flatMap(({ rule }) =>

@@ -60,7 +60,8 @@ async function drill(
     const store = broker.node.settings.current['archive.store'];
     const id = choose(await list(), wanted, { store, cluster });
     return runDrill(broker, id, progressOn(out)).catch(async (error: unknown) => {
-      // The real cluster does not know of the drill, and may have deleted the point meanwhile.
+      // Check whether the test restore failed because the live cluster has deleted the restore
+      // point meanwhile.
       const { points, problems } = await list();
       if (points.some((one) => one.id === id) || problems.some((one) => one.includes(id)))
         throw error;
@@ -93,7 +94,8 @@ function choose(
       typeof wanted === 'number' ? timeMs <= wanted : ['latest', id].includes(wanted),
     );
   const last = matching.at(-1);
-  // An unreadable point may be the wanted one.
+  // Unless the id matched, fail if any restore point could not be read: it may be the one that the
+  // user wants.
   if (last?.id !== wanted && problems.length > 0)
     throw refusal(`${problems[0]}, or choose another point by its id`);
   if (last === undefined)

@@ -1,4 +1,4 @@
-/** The commands of `relevo backup` that look after the folders of other clusters. */
+/** The `relevo backup` commands that manage the folders which other clusters have in the same object store. */
 import type { Command } from 'commander';
 import { foldersText, releaseText } from '../backup/backup-view.ts';
 import { action, type CommandContext, type Host } from '../context.ts';

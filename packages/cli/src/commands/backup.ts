@@ -162,8 +162,8 @@ async function restoreCluster(
   point: string,
   { execute = false, wait }: RestoreOptions,
 ): Promise<void> {
-  // The dry run always comes first, because only it fails on a cluster that was restored before. A
-  // repeated restore would succeed without effect.
+  // Always do a dry run first, which fails if the cluster was restored before. The real call would
+  // treat a second restore as a retry, and report success without doing anything.
   const plan = await backups.restoreCluster(point, { validateOnly: true });
   const { id } = plan.point;
   if (!out.json) out.result(plan, (shown) => `${restoreText(shown, out.style)}\n`);
@@ -207,7 +207,8 @@ async function reset(
   const { backups } = (await connect()).admin;
   const { points, store } = await backups.status();
   const losses = await backups.planReset().catch((error: unknown): readonly RemoteOnlyRecords[] => {
-    // Older brokers make no plan. They refuse a reset that would lose records.
+    // Older brokers cannot list what the reset would lose. Going on is safe: they refuse a reset
+    // that loses records.
     if (explain(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
     throw error;
   });

@@ -112,7 +112,7 @@ async function decommission(
   );
 }
 
-/** Returns no warnings if the cluster is too old to plan a decommission. It reports them when it begins. */
+/** A `catch` handler for a decommission's dry run: returns no warnings if the cluster is too old for dry runs. */
 function noneIfOld(error: unknown): readonly string[] {
   if (error instanceof RelevoError && error.code === 'UNSUPPORTED_VERSION') return [];
   throw error;

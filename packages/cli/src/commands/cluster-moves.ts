@@ -124,7 +124,8 @@ async function moves(
     return out.json ? JSON.stringify(listed) : movesText(printableCopy(listed), out.style);
   };
   if (options.watch === true) {
-    // A mistyped topic ends the command; later errors do not.
+    // List once before watching, so that a mistyped topic fails the command. `watch` keeps going
+    // after errors.
     if (topics.length > 0) await look();
     return watch(
       context,
@@ -167,7 +168,7 @@ async function move(
   await follow(context, admin, options, [topic]);
 }
 
-/** Validates all partitions first. The cluster checks each alone, and would start part of a wrong command. */
+/** Validates all partitions up front. Otherwise the cluster would start moving the valid ones and refuse the rest. */
 async function checkPartitions(
   admin: Admin,
   topic: string,
@@ -203,7 +204,8 @@ async function cancel(
 ): Promise<void> {
   const { admin } = await context.connect();
   await checkPartitions(admin, topic, numbers);
-  // Partitions that are not moving are included, because their move request may still be in flight.
+  // By default, cancel for all partitions, even those not moving yet: a request to move them may be
+  // in flight.
   const wanted =
     numbers.length > 0 ? new Set(numbers) : (await admin.describeTopic(topic)).partitions.keys();
   const partitions = [...wanted].sort((a, b) => a - b).map((partition) => ({ topic, partition }));

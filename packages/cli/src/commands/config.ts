@@ -73,7 +73,7 @@ const unset = (
   options: Options,
 ): Promise<void> => change(context, { unset: names }, options);
 
-/** Changes settings and prints the new values. It reads the cluster's view, because the broker may be down. */
+/** Changes broker settings and prints the new values. It does not ask the affected broker, which may be down. */
 async function change(
   context: CommandContext,
   wanted: Pick<BrokerSettingsChange, 'set' | 'unset'>,

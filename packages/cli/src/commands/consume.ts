@@ -201,7 +201,7 @@ async function* readRanges(
   yield* batches(context, consumer);
 }
 
-/** Reads until it is stopped. `after`: start at the ends of these ranges. */
+/** Prints records until the command is stopped. `after` has the offset ranges that were printed already. */
 async function follow(
   context: CommandContext,
   relevo: Relevo,
@@ -228,7 +228,7 @@ async function follow(
   await writeAll(batches(context, consumer), writer);
 }
 
-/** Reads as a member of a group. What stdout has taken counts as processed, also if it is still in a pipe. */
+/** Consumes in a group. A record is committed once it is written to stdout, even if nobody has read it there. */
 async function share(
   context: CommandContext,
   relevo: Relevo,
@@ -259,7 +259,8 @@ async function share(
     if (last !== undefined) {
       const { partition: one, offset, leaderEpoch } = last;
       try {
-        // Without arguments, the commit also passes the markers after the batch.
+        // If the whole batch was printed, commit the consumer's position, which is also past
+        // transaction markers.
         if (last === records.at(-1)) await consumer.commit();
         else await consumer.commit([{ topic, partition: one, offset: offset + 1, leaderEpoch }]);
       } catch (thrown) {

@@ -171,7 +171,7 @@ async function showLag(
   if (topic !== undefined) await admin.describeTopic(topic);
   const look = async (): Promise<string> => {
     const all = names.length > 0 ? [] : (await admin.listGroups()).groups;
-    // `relevo queue lag` shows share groups.
+    // Leave out share groups: their lag is shown by `relevo queue lag`.
     const wanted = [
       ...names,
       ...all.filter(({ type }) => type !== 'share').map(({ group }) => group),

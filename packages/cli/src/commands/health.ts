@@ -54,14 +54,16 @@ async function health(context: CommandContext, options: HealthOptions): Promise<
     connectionOptions: given,
     signal,
   } = context;
-  // In its container, a broker is asked at an address that its certificate does not name.
+  // A local broker's certificate may not name the loopback address, so it is verified only with
+  // --ca.
   const isHere = options.http === undefined || isLoopback(hostAndPort(address)?.host ?? '');
   const askWithTls = (): Promise<Answer> =>
     ask(`https://${address}${path}`, signal, {
       ...tlsFrom([given, ...credentialVariables(env)], env),
       rejectUnauthorized: !isHere || options.ca !== undefined,
     });
-  // The variables do not turn TLS on: they describe the gRPC listener, and this one may differ.
+  // Only command-line options force TLS. The TLS environment variables describe the gRPC port, not
+  // the HTTP port.
   const answer = ['tls', 'ca', 'tls-cert'].some((name) => name in given)
     ? await askWithTls()
     : await ask(`http://${address}${path}`, signal).catch((error: unknown) => {

@@ -158,7 +158,7 @@ function nextStartText({ brokenAt, records }: Pick<LogReport, 'brokenAt' | 'reco
 // ---------------------------------------------------------------------------------------- finding
 
 interface FoundLog {
-  /** The log's directory. For a log that is only in the journal, it exists only in the view of `disk`. */
+  /** The log's directory. Read it through `disk`, which also shows logs that so far exist only in the journal. */
   readonly path: string;
   readonly disk: Disk;
   readonly lacksEntries: boolean;
@@ -181,7 +181,8 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     const entries = around.disk.list(path);
     const name = basename(path);
     const isNamedSo = name === QUORUM_DIRECTORY || isPartitionDirectory(name);
-    // The name is not enough: `broker-1`, which `relevo start` creates, looks like a partition.
+    // Check the contents too: a data directory such as `broker-1` is named like a partition's
+    // directory.
     if (isNamedSo && (segmentBases(around.disk, path).length > 0 || entries.some(isMetadata))) {
       found.push({ path, disk: around.disk, lacksEntries: around.damaged.has(path) });
       return;
@@ -211,7 +212,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
   );
 }
 
-/** `DATA/Orders-0` means the log of that partition, also if its directory has another name. */
+/** Maps `DATA/TOPIC-N` to the partition's real directory, which has another name if, say, topics differ in case. */
 function directoryMeant(disk: Disk, path: string): string {
   const [root, log] = [dirname(path), parsePartitionName(basename(path))];
   if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
@@ -552,7 +553,7 @@ async function recordsOf(
   );
 }
 
-/** Zeroes the mirror definitions in a metadata entry, which have credentials. They are views of its bytes. */
+/** Overwrites the mirror definitions in a metadata log entry with zeros, in place, as they contain credentials. */
 function maskMirrors(entry: Uint8Array): void {
   for (const { record } of MetadataBatchCodec.decode(entry).records)
     if (record.case === 'mirrorEntry') record.value.definition.fill(0);

@@ -292,7 +292,7 @@ const isBlank = (line: Uint8Array): boolean =>
 const expectedOf = ({ input, format, keySeparator }: ProduceOptions): Expected =>
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
-/** Parses a file before sending, so that a bad line stops it with nothing written. Read errors come later. */
+/** Parses a small file up front, so that nothing is sent if a line is invalid. I/O errors are ignored here. */
 async function checkFile(
   file: string,
   options: ProduceOptions,
@@ -469,7 +469,6 @@ class Tally {
   /** The number of acknowledged records. */
   records = 0;
   failures = 0;
-  /** The first failure. */
   error: Error | undefined;
   /** Bytes read and sent. */
   bytes = 0;

@@ -173,7 +173,7 @@ async function showJob(
   ]
 ): Promise<ExitCode> {
   const { queues } = (await connect()).admin;
-  // This fails early for a mistyped queue, whose jobs would be "unknown" forever.
+  // Check that the queue exists. With a mistyped name, the job's state would just stay "unknown".
   await queues.describe(group, { signal });
   const receipt = { topic, partition, offset };
   const status = await (wait

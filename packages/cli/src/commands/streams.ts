@@ -99,9 +99,11 @@ async function reset(
   }
   if (execute) {
     const gone = ignoring('UNKNOWN_TOPIC_OR_PARTITION');
-    // Topics that seem to be gone are deleted too: the user may only lack the right to see them.
+    // Also try to delete internal topics that were not listed: the user may only lack the right to
+    // see them.
     const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
-    // An application refuses to start while its topology names a deleted topic. So in this order, it never runs on half of its state.
+    // Delete the stored topology last. While it names a deleted topic, the application refuses to
+    // start, so it cannot run on partly deleted state.
     for (const topic of all) await admin.deleteTopic(topic).catch(gone);
     await admin.deleteGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND'));
     await admin.deleteTopic(id + TOPOLOGY_SUFFIX).catch(gone);

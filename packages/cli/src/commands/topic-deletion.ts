@@ -107,7 +107,7 @@ interface Backups extends TopicPoints {
   readonly erased: boolean;
 }
 
-/** Finds a purged topic in the restore points, or erases it there. Undefined: there is nothing to tell. */
+/** Finds or erases a purged topic's copies in backups. Returns undefined if there is nothing to report. */
 async function afterPurge(
   { connect, out }: CommandContext,
   topic: string,

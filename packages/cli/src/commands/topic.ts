@@ -293,7 +293,8 @@ async function alterTopic(
       );
     }
   } else if (settings || partitions !== undefined) {
-    // If the cluster refused the factor, the other changes would already be made.
+    // Refuse the combination, which would be half applied if the cluster rejected the replication
+    // factor.
     throw usageError(
       '--replication-factor needs a command of its own: make the other changes first',
     );

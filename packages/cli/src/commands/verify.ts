@@ -14,7 +14,7 @@ const RECEIPTS_PER_CALL = 10_000;
 /** How much of an input line is kept. Every token is shorter, so only invalid lines are cut. */
 const KEPT_BYTES = 400;
 
-/** The command ends with the highest code of its receipts. */
+/** The exit code for each result of verifying a receipt. With several receipts, the highest code is used. */
 const EXIT_OF: Readonly<Record<ReceiptVerdict, ExitCode>> = {
   verified: EXIT.ok,
   degraded: EXIT.failed,
@@ -105,7 +105,8 @@ function tokenIn(line: Uint8Array): [] | [string] {
   const text = utf8Decode(line).trim();
   if (text === '') return [];
   const token = text.startsWith('{') ? (tokenInJson(text) ?? text) : text;
-  // A substring would keep the whole line in memory.
+  // Copy the token by encoding and decoding it. A mere slice would keep the whole long line in
+  // memory.
   return [line.length > KEPT_BYTES ? utf8Decode(utf8Encode(token.slice(0, KEPT_BYTES))) : token];
 }
 

@@ -27,7 +27,8 @@ export async function printJobs(
       const outcome = isWritten
         ? job.accept()
         : job.release({ delayMs: 0, error: 'stdout was closed' });
-      // Closing the queue waits for the outcomes.
+      // The acknowledgement need not be awaited here, because closing the queue waits for all
+      // pending ones.
       outcome.catch((error: unknown) => out.note(messageOf(error)));
     }
   };

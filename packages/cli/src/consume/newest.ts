@@ -33,11 +33,11 @@ export class NewestRecords {
       this.#ranks.set(partition, rank);
       this.#kept.push({ rank, partition, offset, text: format(record) });
     }
-    // Sorting only when there are twice as many keeps the cost per record constant.
+    // Trim the list only when it has twice the wanted number of records, to amortize the cost of
+    // sorting.
     if (this.#kept.length > 2 * this.#count) this.#kept = this.#newest();
   }
 
-  /** The formatted records. */
   texts(): readonly Uint8Array[] {
     return this.#newest().map(({ text }) => text);
   }

@@ -12,7 +12,7 @@ export interface Wanted {
   /** The partitions to read, or undefined for all. */
   readonly partitions: readonly number[] | undefined;
   readonly from: StartPosition;
-  /** The first record that is not read any more. */
+  /** The position at which reading stops (exclusive). */
   readonly until: StartPosition;
   readonly isolation: Isolation;
 }
@@ -23,7 +23,7 @@ export interface Range {
   readonly partition: number;
   readonly start: number;
   readonly end: number;
-  /** Where an open transaction begins that keeps wanted records from being read. */
+  /** If an open transaction makes this range end early, the first offset of that transaction. */
   readonly blockedAt?: number;
 }
 

@@ -59,7 +59,7 @@ import { recognise } from './recognise.ts';
 import { isNode } from './troubles.ts';
 import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from './reach.ts';
 
-/** At most this many under-replicated topics are asked for their settings. */
+/** Limit for the under-replicated topics whose `min.insync.replicas` is looked up. */
 const TOPICS_MAX = 200;
 
 /** Collects the doctor's facts; a bad address does not make it fail. Only slow links take over RUN_MS. */
@@ -175,7 +175,7 @@ class Examination {
     };
   }
 
-  /** If the address that a node advertises does not work, one of its other listeners may. */
+  /** If a node cannot be reached at its address in the metadata, probes the addresses of all its listeners. */
   async #lookForOtherWays(service: Service, { brokers }: ClusterMetadata): Promise<void> {
     if (service.kind !== 'relevo') return;
     const { node } = service;
@@ -190,7 +190,7 @@ class Examination {
     return new Map(read.map((facts) => [facts.address, facts]));
   }
 
-  /** Reads the partitions that only this node has in sync, and adds any damage that the node then reports. */
+  /** Reads the partitions whose only in-sync replica is on this node, so that it detects and reports corruption. */
   async #withDamage(facts: AddressFacts, topics: readonly TopicMetadata[]): Promise<AddressFacts> {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
@@ -267,7 +267,8 @@ class Examination {
       Promise.race([asking, sleep(ms, undefined, { ref: false })]);
     let stranger: Service | undefined;
     if ((await waitFor(this.#deadline.left(CALL_MS))) === undefined) {
-      // Only a port that shows signs of a node is worth the longer wait.
+      // No answer yet. Probe the port's protocol, and keep waiting only if it may be a slow Relevo
+      // node.
       stranger = await recognise(endpoint, undefined, this.#deadline.left(RECOGNISE_MS));
       if (!mayBeNode(stranger) && (await waitFor(0)) === undefined)
         return { service: stranger, samples: [] };

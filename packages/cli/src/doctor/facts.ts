@@ -57,7 +57,7 @@ export type Service =
   | { readonly kind: 'restricted' }
   | Stranger;
 
-/** One call for the node's description. */
+/** One timed GetNode call, used to measure a node's clock skew and round-trip time. */
 export interface Sample {
   /** This machine's wall clock as the call was sent, ms since 1970. */
   readonly sentMs: number;
@@ -93,7 +93,7 @@ export interface AddressFacts {
   readonly answerers: readonly Answerer[];
 }
 
-/** Answers of one of the given brokers. */
+/** What the broker at one bootstrap address has reported about the cluster. */
 export interface GivenFacts {
   readonly address: string;
   /** The cluster metadata, as the listener at this address returns it. */

@@ -127,7 +127,7 @@ const uninformedAdvice = ({ nodeId, voters }: NodeDescription): string =>
 
 interface Advertised {
   readonly broker: BrokerMetadata;
-  /** The listener that returned the address; '' if unknown. */
+  /** The listener through which the metadata with this broker address was fetched, or '' if unknown. */
   readonly listener: string;
   readonly clusterId: string;
 }
@@ -224,7 +224,7 @@ function reachTrouble(
   return { found: `${strangerText(service)}${fenced}`, change };
 }
 
-/** Advises on an unreachable broker. `other` suggests another address, and `own` a setting of the broker. */
+/** Returns advice for an unreachable broker. `other` is advice to use another address, `own` to fix its config. */
 function unconnectedAdvice(
   address: AddressFacts,
   { id, fenced }: BrokerMetadata,
@@ -359,7 +359,7 @@ function nameAdvice(facts: Facts, address: string, node: NodeDescription): strin
 
 type OnListener = Pick<Advertised, 'clusterId' | 'listener'>;
 
-/** Whether the other brokers use that listener too. */
+/** Whether any node of the cluster uses this listener as its inter-broker listener. */
 const isForPeers = (facts: Facts, { clusterId, listener }: OnListener): boolean =>
   knownNodes(facts).some(
     ({ node }) => node.clusterId === clusterId && node.interBrokerListener === listener,

@@ -4,7 +4,7 @@ import { bytesText, plural } from '../units.ts';
 import type { Facts } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';
 
-/** A point is overdue after two intervals and this time, as in the alert RelevoBackupOverdue. */
+/** A backup is overdue after two backup intervals plus this time, as in the alert RelevoBackupOverdue. */
 const POINT_GRACE_MS = 600_000;
 const LAG_BYTES_MAX = 2 ** 30;
 

@@ -291,7 +291,7 @@ function judgeLeaders(
   return [trouble('fail', 'partitions', 'cluster', { found, change })];
 }
 
-/** A damaged replica stays in use while it is repaired, or if no other can replace it. The metadata does not show that. */
+/** Reports corrupt replicas that are still online. Only their brokers know them; the cluster metadata does not. */
 const judgeDamage = (facts: Facts, partitions: readonly NamedPartition[]): Finding[] =>
   knownNodes(facts).flatMap(({ node: { nodeId, damagedReplicas } }) =>
     damagedReplicas.map((replica) => {
@@ -335,7 +335,7 @@ function goneBrokers(facts: Facts, { brokers, clusterId }: ClusterMetadata): rea
 const sorted = (ids: readonly number[]): readonly number[] =>
   [...new Set(ids)].toSorted((a, b) => a - b);
 
-/** Status, problem, what to change, and the affected partitions. */
+/** A problem with partitions: its severity, its description, the advice, and the affected partitions. */
 type Problem = readonly ['warn' | 'fail', string, string, readonly NamedPartition[]];
 
 function problems(
@@ -344,7 +344,7 @@ function problems(
   partitions: readonly NamedPartition[],
 ): Finding[] {
   const alive = metadata.brokers.filter(({ fenced }) => !fenced).length;
-  // Replicas that a move still fills are not missing.
+  // The replication factor excludes replicas that a reassignment is still adding.
   const factorOf = ({ replicas, adding }: NamedPartition): number =>
     replicas.length - adding.length;
   const underMin = (each: NamedPartition): boolean =>

@@ -43,7 +43,7 @@ const insecureListeners = (node: NodeDescription): Finding[] =>
     }),
   );
 
-/** A client listener that also serves the calls between nodes, although nodes have another one. */
+/** Reports client listeners that needlessly accept inter-node calls, which have a listener of their own. */
 function wideListener(node: NodeDescription): Finding[] {
   const { nodeId, clusterListeners, interBrokerListener, advertised } = node;
   const wide = advertised.filter(

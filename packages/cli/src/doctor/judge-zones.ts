@@ -76,7 +76,7 @@ export function judgeZones(facts: Facts): Finding[] {
   return [...shortages, ...verdicts];
 }
 
-/** Describes a zone whose loss is survivable. New topics, also internal ones, need a live broker per replica. */
+/** Describes a zone whose outage loses no data, and adds a caveat if too few brokers would remain for new topics. */
 function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): string {
   const isEnough =
     brokersLeft >= USUAL_REPLICAS && partitions.every(({ isr }) => isr.length <= brokersLeft);

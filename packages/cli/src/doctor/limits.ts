@@ -39,7 +39,7 @@ export class Deadline {
     if (tookMs > CALL_MS / 2) this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
   }
 
-  /** `wantedMs` and the time that the link needs, or the remaining time if that is shorter; at least 1. */
+  /** Returns a step's timeout: `wantedMs` plus extra time on a slow link, capped by the deadline of the whole run. */
   left(wantedMs: number): number {
     const endMs = this.#endMs + CONNECTIONS_IN_A_ROW * this.#connectMs;
     return Math.max(1, Math.min(wantedMs + this.#connectMs, endMs - performance.now()));

@@ -133,7 +133,7 @@ function blockedLines({ partitions }: DescribedGroup, nowMs: number, style: Styl
   });
 }
 
-/** Which members do not get past which records. A member that stops at one record may not read its other partitions either. */
+/** Describes each stalled group member, with the records at which it is stuck. */
 export function stallLines(group: DescribedGroup, nowMs: number, style: Style): string[] {
   const stalled = new Map<string, DescribedGroupPartition[]>();
   for (const at of group.partitions) {
@@ -226,7 +226,7 @@ function rebalanceText(rebalance: Rebalance, nowMs: number, { names, nameFor }: 
   return [first, ...others].join('\n');
 }
 
-/** Shortens the ids of members in a sentence of the coordinator. */
+/** Replaces the long member ids in a message from the group coordinator with short names. */
 function named(sentence: string, names: ReadonlyMap<string, string>): string {
   let text = sentence;
   for (const [memberId, name] of names) text = text.replaceAll(memberId, name);
@@ -260,7 +260,7 @@ export interface GroupLag {
   readonly stalledPartitions: number;
   /** Partitions whose lag is not known. */
   readonly unknownPartitions: number;
-  /** A lag is unknown if the partition has records but no commit, or if its leader did not answer. */
+  /** The number of partitions whose lag is unknown because they have records but no committed offset. */
   readonly uncommittedPartitions: number;
   readonly unavailablePartitions: number;
   readonly blockedPartitions: number;

@@ -59,7 +59,7 @@ export function parseOffsets(text: string): readonly GroupOffset[] {
   return [...found.values()];
 }
 
-/** Split at the delimiter that gives the most rows with enough cells. */
+/** Parses CSV text. It tries each delimiter, and uses the one that gives the most rows with at least three cells. */
 function rowsOf(text: string): readonly Row[] {
   let best: readonly Row[] | undefined;
   let failure: CsvError | undefined;

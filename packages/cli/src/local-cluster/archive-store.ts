@@ -30,8 +30,9 @@ export type StoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
 const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-archive`;
 
 /**
- * Finds and probes the store, and changes nothing in the cluster's directory. A cluster that already has its store starts
- * even if that is down. Undefined: it has none.
+ * Returns the object store settings for a local cluster, or undefined if it has no store. It tests
+ * the store without changing the cluster's files. A store that was configured earlier may be down
+ * without failing the start.
  */
 export async function planStore(
   { host, out }: CommandContext,

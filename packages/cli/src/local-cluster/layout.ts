@@ -57,7 +57,7 @@ export interface LocalBroker {
   readonly id: number;
   readonly grpc: string;
   readonly http: string;
-  /** The address for each other protocol that has a listener in its configuration. */
+  /** The broker's listener address for each enabled client protocol besides gRPC and HTTP, such as Kafka. */
   readonly protocols: ReadonlyMap<ClientProtocol, string>;
   readonly configFile: string;
   readonly logFile: string;
@@ -437,7 +437,8 @@ function keepLogShort(path: string): void {
 
 /** Returns a broker's configuration file. Its paths are relative to the file, so that it can be moved. */
 function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolean): string {
-  // The defaults of topics stay the same on all brokers when the cluster grows.
+  // Use the cluster's initial size, so that brokers added later get the same topic defaults as the
+  // first ones.
   const size = cluster.founders;
   const voters = idsUpTo(size < VOTERS_MAX ? 1 : VOTERS_MAX).map(
     (id) => `${id}@${localBroker(cluster.directory, cluster.port, id, true).grpc}`,
@@ -447,7 +448,8 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'cluster.id': cluster.clusterId,
     'node.id': broker.id,
     'process.roles': 'broker,controller',
-    // An added broker finds the quorum through others, as the first voters may be decommissioned.
+    // A broker added later asks the existing brokers for the quorum, because the initial voters may
+    // be gone.
     ...(broker.id <= size
       ? { 'controller.quorum.voters': voters.join(',') }
       : { 'controller.quorum.bootstrap.servers': others.join(',') }),

@@ -17,7 +17,7 @@ export const bootstrapOption = ([first]: readonly LocalBroker[]): string =>
     ? ''
     : ` --bootstrap ${first.grpc.replace('127.0.0.1', 'localhost')}`;
 
-/** Waits for the brokers that the `relevo start` in another process starts for us. */
+/** Waits until the added brokers are ready. The `relevo start` process that runs the cluster launches them. */
 export async function untilJoined(
   { host, out, signal }: CommandContext,
   cluster: PlannedCluster,

@@ -21,7 +21,7 @@ interface Addresses {
   readonly protocols: ReadonlyMap<ClientProtocol, string>;
 }
 
-/** Gives brokers their MQTT listeners. New ones, after `lastId`, also get one if another broker has one. */
+/** Adds MQTT listeners as the options ask. New brokers (ids above `lastId`) also get one if any broker has one. */
 export function withMqtt<Broker extends Addresses>(
   brokers: readonly Broker[],
   lastId: number,

@@ -70,7 +70,8 @@ export class BrokerProcess {
       this.checkRunning();
       await delay(POLL_MS, undefined, { signal });
     }
-    // Another process may have answered.
+    // Check again: this broker may have exited, and another process on its port may have answered
+    // the probe.
     this.checkRunning();
   }
 

@@ -75,7 +75,7 @@ export const withDefinitionOptions = (command: Command): Command =>
       quantityBetween(0, 3_600_000, 'ms'),
     );
 
-/** Returns the parts of a mirror that the options change, completed from `stored`, which has no credentials. */
+/** Builds a mirror's changes from the options. Gaps are filled from `stored`, its definition without credentials. */
 export async function definitionFrom(
   { env }: Host,
   given: DefinitionOptions,
@@ -95,7 +95,8 @@ export async function definitionFrom(
   if (source && stored?.source?.mechanism && !source.mechanism)
     warnings.push('the source is now read without a SASL login');
 
-  // A new password for the source must not bring back a registry that was left out.
+  // If an existing mirror has no schema registry, ignore one in the file, which may be given just
+  // for a password.
   const isFromFile = file?.registry && (stored === undefined || stored.registry !== undefined);
   const known = isFromFile ? [file, stored].find((one) => one?.registry?.url)?.registry : undefined;
   const [address, ...otherUrls] =

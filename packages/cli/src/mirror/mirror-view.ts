@@ -43,7 +43,7 @@ export function listText(mirrors: readonly MirrorStatus[], style: Style): string
   return table(['mirror', 'source', 'state', 'topics', 'lag', 'problems'], rows, style);
 }
 
-/** Topics that need attention come first, so that they are among the `rowsMax`. */
+/** Formats a mirror's status. Topics with problems or high lag come first, because only `rowsMax` are shown. */
 export function statusText(status: MirrorStatus, style: Style, rowsMax: number = Infinity): string {
   const { name, state, topics, lag, bytesPerSecond, timeLeftMs } = status;
   const rows = topics

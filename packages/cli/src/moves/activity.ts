@@ -6,7 +6,7 @@ import { decommissionLines, movesSummary, planSummary, stallLines } from './move
 
 export interface MoveActivity {
   readonly listed?: ListedMoves;
-  /** What the balancer would move in mode `suggest`, while nothing moves. */
+  /** The reassignments that the balancer proposes. Set only in its mode `suggest`, and while none are running. */
   readonly suggestion?: MovePlan;
   /** Why `listed` or `suggestion` could not be fetched. */
   readonly failure?: string;

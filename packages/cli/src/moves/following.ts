@@ -20,7 +20,6 @@ export interface MoveOptions {
 
 const bytes = quantityBetween(1, Number.MAX_SAFE_INTEGER, 'bytes');
 
-/** Adds --throttle and --wait. */
 export const withMoveOptions = (command: Command): Command =>
   command
     .option(
@@ -40,7 +39,7 @@ export const throttleOf = ({ throttle = 0 }: MoveOptions): { bytesPerSecond: num
   bytesPerSecond: throttle,
 });
 
-/** After moves have started: waits for them, or says how to follow them. `topics` empty: all. */
+/** With --wait, waits for the reassignments of `topics` (default: all). Otherwise prints how to watch them. */
 export async function follow(
   context: CommandContext,
   admin: Admin,
@@ -56,7 +55,7 @@ export async function follow(
   if (!out.json) out.note(`done in ${durationText(tookMs)}`);
 }
 
-/** Runs a wait of the SDK until Ctrl-C, and returns how long it took. */
+/** Shows the progress of reassignments until `wait` resolves or Ctrl-C is pressed. Returns the elapsed ms. */
 export async function withProgress(
   { out, signal }: CommandContext,
   wait: (options: ProgressOptions) => Promise<void>,

@@ -47,7 +47,7 @@ export interface Use {
   readonly reader?: TypedSchema<unknown>['reader'];
 }
 
-/** The topic and part for which `subject` is the default one. */
+/** Parses a subject named `TOPIC-key` or `TOPIC-value`. Returns undefined for any other name. */
 export function useOf(subject: string): Use | undefined {
   const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(unqualified(subject)) ?? [];
   return topic === undefined ? undefined : { topic, part: part === 'key' ? part : 'value' };
@@ -112,8 +112,9 @@ async function fromFile(
   const { name: stem, ext } = parse(file);
   const { type = TYPES[ext.toLowerCase()] } = options;
   if (type === undefined) throw usageError(`name the format of ${file} with --type`);
-  // Only a file named like orders-value implies a subject. Any other name would make a new subject,
-  // in which every schema passes.
+  // Use the file name as the subject only if it looks like `orders-value`. Any other name is
+  // probably not an existing subject, so the compatibility check would have nothing to compare
+  // with, and always pass.
   const { subject: named = options.topic ? `${options.topic}-value` : useOf(stem) && stem } =
     options;
   if (named === undefined)

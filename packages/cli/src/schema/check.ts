@@ -54,7 +54,9 @@ export async function registerSchemas(
   if (!allPass(verdicts, options)) context.out.note('nothing was registered');
   else
     for (const [candidate, verdict] of verdicts) {
-      // An unchanged definition may have new descriptions or patterns. Keys keep their version, and so their bytes.
+      // A JSON schema generated from code counts as unchanged even if its descriptions or patterns
+      // differ, so register it again. Do not do so for keys: a new schema id would change their
+      // bytes.
       const mayRenew =
         candidate.type === 'JSON' &&
         isDerived(candidate.text) &&
@@ -90,7 +92,8 @@ async function verdictsOn(
       const parse = (): Schema => parseSchema(type, sourceOf(candidate), { strict: true });
       const schema = parseImported(type, sourceOf(candidate));
       const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), parse);
-      // A new version may bring a new reference, whose subject cannot exist yet.
+      // --existing fails for a new subject, unless it is only referenced: a new version may add
+      // such a reference.
       if (options.existing === true && verdict.status === 'new' && uses !== undefined)
         verdict.errors.push('there is no version to compare with: check the name and the cluster');
       for (const use of (options.records === true && uses) || []) {
@@ -135,7 +138,8 @@ async function verdictOn(
       warnings: [],
     };
   const schema = parseStrictly();
-  // This fails for a subject that the user may not read, which the list would only leave out.
+  // Read the settings first, which fails if the user may not read the subject. `list` would
+  // silently omit it.
   const { compatibility } = await schemas.settings(subject);
   const summary = (await schemas.list({ prefix: subject })).find(
     (each) => each.subject === subject,

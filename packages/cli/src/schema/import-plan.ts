@@ -17,7 +17,7 @@ export interface ImportPlan {
   readonly additions: readonly NewVersion[];
   readonly deletions: readonly RemoteVersion[];
   readonly problems: readonly string[];
-  /** The versions that are stored unchecked, each with the reason. */
+  /** The schema versions that Relevo cannot parse but imports anyway, each with the reason. */
   readonly unchecked: readonly string[];
 }
 

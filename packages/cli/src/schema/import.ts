@@ -51,7 +51,8 @@ export async function importRegistry(
   const here = await schemas.list({ deleted: true });
   const { planImport } = await import('./import-plan.ts');
   const plan = await planImport(schemas, remote.versions, here);
-  // A context keeps its local defaults if they may also apply to subjects outside the import.
+  // Do not overwrite a schema context's default settings if subjects that are not imported may
+  // depend on them.
   const others = here.map(({ subject }) => subject).filter((subject) => !subjects.has(subject));
   const kept = new Map<string, SubjectSettings>();
   for (const scope of remote.defaults.keys())
@@ -94,8 +95,9 @@ const matches = (patterns: readonly string[], name: string): boolean =>
   );
 
 /**
- * Returns the settings to make, with the defaults of the contexts last. If a context's defaults here
- * are `kept`, each of its subjects gets what it inherited at the source.
+ * Returns the settings to import: first those of subjects, then the defaults of schema contexts.
+ * Contexts in `kept` keep their local defaults, so the source's defaults are set on each of their
+ * imported subjects instead.
  */
 function settingsFor(
   { defaults, subjects }: RemoteRegistry,

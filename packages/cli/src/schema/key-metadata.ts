@@ -31,7 +31,8 @@ async function isEmpty(admin: Admin, topic: string): Promise<boolean> {
     return (await admin.listOffsets({ topic })).every(({ offset }) => offset === 0);
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
-    // Registering needs no right to the topic, so a topic that cannot be asked counts as used.
+    // A missing topic is empty. After any other error, such as a missing ACL, assume that it has
+    // records.
     return error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
   }
 }

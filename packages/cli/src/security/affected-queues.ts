@@ -10,7 +10,8 @@ export async function watchQueues(
   security: SecurityAdmin,
 ): Promise<(rules?: readonly Acl[]) => Promise<DeadLetterRight[]>> {
   const list = async (): Promise<readonly DeadLetterRight[]> => {
-    // The change must also work with older brokers, and for a caller that revokes its own right to ask.
+    // Ignore errors: older brokers lack this call, and the caller may just have revoked its own
+    // right to make it.
     const [asked] = await Promise.allSettled([security.deadLetterRights()]);
     return asked.status === 'fulfilled' ? asked.value : [];
   };

@@ -1,7 +1,7 @@
 /**
- * Finds the TLS options and the login of a command. The sources have the order of those of the address: options,
- * --profile, variables, the profile in use. What belongs together comes from one source: a certificate and its key, or a
- * user and its password.
+ * Finds a command's TLS options and login. In order of precedence, they come from command-line
+ * options, --profile, environment variables and the current profile. A certificate and its key
+ * always come from the same source, as do a user and its password.
  */
 import type { ConnectionOptions } from 'node:tls';
 import type { SaslOptions } from '@relevo/client';
@@ -21,7 +21,8 @@ export async function securityFrom(
   { addresses, mayAsk }: { readonly addresses: readonly string[]; readonly mayAsk: boolean },
 ): Promise<ConnectionSecurity> {
   const { env } = host;
-  // An unset variable in a script must not select somebody else's login.
+  // Refuse empty values, as from `--user "$UNSET"`. Falling back to a default could log in as
+  // somebody else.
   for (const [name, value] of Object.entries(given))
     if (value === '') throw usageError(`--${name} must not be empty`);
   const kept = credentialsFor(env, chosenProfile(env, given.profile), addresses);
@@ -132,7 +133,8 @@ function renewed(file: string): () => string {
     try {
       token = secretIn(file, 'token');
     } catch {
-      // The file is being replaced, or was a pipe. The broker says if the last token has expired.
+      // Keep the previous token: the file is being replaced, or was a pipe that can be read only
+      // once.
     }
     return token;
   };

@@ -34,8 +34,9 @@ export function checkExists(id: string, topics: readonly string[]): void {
 }
 
 /**
- * Of `topics`, those that are named like the application's internal ones. An id has no dot, so none belongs to another
- * application. The topology can exclude a topic, but not add one: it is only a record.
+ * Finds the topics that are named like the application's internal topics. Those that its stored
+ * topology does not list are `lookalikes`. The topology alone is not trusted, because it could list
+ * any topic.
  */
 export function internalTopicsOf(
   id: string,

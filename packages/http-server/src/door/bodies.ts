@@ -31,7 +31,8 @@ export class Bodies {
 
   /**
    * Reads and decompresses a request's body. Its bytes count towards the memory limit for all
-   * bodies until the response has ended. A body with records has a `writer`, and is paced by `Uploads`.
+   * bodies until the response has ended. For a produce request, `writer` is the client, to which
+   * back-pressure then applies.
    */
   async read(
     request: IncomingMessage,

@@ -72,7 +72,8 @@ export class Requests {
       : showsRecords
         ? 'consumer_byte_rate'
         : undefined;
-    // A handler freezes an answer that it gives to many callers, so that it is encoded once.
+    // Caches the JSON of responses that many callers share. Handlers mark those with
+    // `Object.freeze`.
     const encoded = new WeakMap<object, Buffer>();
     return (reply, origin) =>
       this.#inSession(route, reply, origin, async (admitted) => {

@@ -11,12 +11,12 @@ import type { ThreadClient } from '@relevo/base/thread-usage';
 import type { ProducerPool } from '@relevo/services/core/producer-gate';
 import type { Produces } from '@relevo/services/core/produces';
 
-/** Limit for concurrent reads of bodies. One that comes over a slow link makes room after `READING_MAX_MS`. */
+/** How many large bodies are read at once. A slow upload stops counting after `READING_MAX_MS`. */
 const READING_MAX = 4;
 const READING_MAX_MS = 10;
-/** More would only wait in the relay, which sends one batch at a time to each partition. */
+/** Limit for the bytes of large writes in flight. More would only queue: each partition gets one batch at a time. */
 const UNANSWERED_BYTES_MAX = 8 * 1024 * 1024;
-/** A write that takes longer waits for a leader. It must not hold up the writes to other partitions. */
+/** After this time, a write no longer counts as in flight, so that a leaderless partition cannot block others. */
 const COUNTED_MAX_MS = 2_000;
 const WAIT_MAX_MS = 30_000;
 
@@ -32,7 +32,7 @@ export class Uploads {
     this.#pool = produces.pool(() => this.#admit());
   }
 
-  /** Resolves when the client may send the rest of a body. Call the result when that has arrived. */
+  /** Waits until a large request body may be read. Resolves to a function to call once it has been read. */
   turn(client: ThreadClient): Promise<() => void> {
     return new Promise((resolve, reject) => {
       let isRefused = false;
@@ -48,7 +48,7 @@ export class Uploads {
     });
   }
 
-  /** Counts a large body as unanswered, until the result is called. */
+  /** Adds a large body to the bytes in flight. Call the returned function when its request is answered. */
   count(bytes: number): () => void {
     this.#add(bytes);
     return this.#once(COUNTED_MAX_MS, () => this.#add(-bytes));
@@ -79,7 +79,7 @@ export class Uploads {
     });
   }
 
-  /** Runs `end` once: when the result is called, or after `limitMs`. */
+  /** Runs `end` once: when the returned function is called, or after `limitMs`, whichever comes first. */
   #once(limitMs: number, end: () => void): () => void {
     let hasEnded = false;
     const endOnce = (): void => {

@@ -95,7 +95,8 @@ export class Overview {
     const isVisible = ([topic]: TopicLogs): boolean =>
       access.allows(caller, 'listOffsets', 'topic', topic);
     const { answers } = await this.#logs(topics);
-    // Many callers get the answers together, and each goes through all their partitions.
+    // Wait for a time slice. Many callers may resume here at once, and together they would block
+    // the event loop.
     await this.#deps.threadBudget.turn(caller, 'overview of logs');
     const brokers = new Map([...answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
     return (topic, partition, broker) => {
@@ -175,8 +176,9 @@ export class Overview {
 }
 
 /**
- * Lets equal questions share a round of calls, so that the work of the other brokers does not grow with the number
- * of clients. A caller never joins a round that has begun, whose answers could be older than its own writes.
+ * Wraps `ask`, which queries all brokers, so that identical concurrent requests share one query. A
+ * request that arrives during a query waits for the next one, because the running one may miss that
+ * client's latest writes.
  */
 function inRounds<Request, Response>(ask: AskAll<Request, Response>): AskAll<Request, Response> {
   type Round = ReturnType<typeof ask>;

@@ -64,7 +64,7 @@ export class RedriveSteps {
    */
   #firstLeft: number | undefined;
   readonly #targets: RedriveTargets;
-  /** Whether a selected letter keeps waiting, so that the filter must not be stored as handled. */
+  /** Whether a dead letter that matches the filter was not resent. If so, the filter must not be marked as done. */
   #hasWithheld = false;
 
   constructor(backlog: Backlog, selection: Selection, targets: RedriveTargets) {

@@ -21,7 +21,7 @@ import { merged, skip } from '../stateless/skipped.ts';
 
 const READ_BYTES = 512 * 1024;
 const SLICE_MS = 10;
-/** Of longer work, only this much causes a pause, because it was mostly waiting. */
+/** Scans pause in proportion to each step's duration, capped at this value: a longer step was mostly waiting. */
 const COUNTED_MS_MAX = 10 * SLICE_MS;
 /**
  * How long scans pause after each time slice, as a multiple of the slice's duration. `busy` applies
@@ -63,7 +63,7 @@ export interface Visitor {
 
 interface Decoded {
   readonly records: readonly ConsumedRecord[];
-  /** The offset after the records. */
+  /** The offset at which the next read continues. */
   readonly next: number;
   readonly skipped: readonly Skipped[];
 }
@@ -196,7 +196,8 @@ export class Scanner {
     { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: Visitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;
-    // A small read is little work, however long the answer of a distant or busy leader takes.
+    // Limit the throttling pause by the bytes read: waiting for a slow leader costs this broker no
+    // CPU time.
     const fetched = await this.inTurn(
       () => this.#readNext(scan),
       ({ batches }) => Math.min(1, batches.length / READ_BYTES),

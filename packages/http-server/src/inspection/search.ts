@@ -55,8 +55,8 @@ export class Search {
   constructor(deps: SearchDeps) {
     this.#deps = deps;
     const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
-    // Older brokers still ask for searches under this name. This broker never asks them in return,
-    // because their filters miss records: it fetches their logs and searches them here.
+    // Serve the old search call for older brokers, but never send it: their filters miss records.
+    // Instead, this broker fetches the records from them and searches those itself.
     deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
     const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>

@@ -18,7 +18,7 @@ import type {
   Taken,
 } from '@relevo/node/peers/calls/stateless';
 
-/** About the heap of a lease with its timer. */
+/** The estimated heap memory of one partition lease, including its timer. */
 const LEASE_BYTES = 700;
 
 export interface GroupLeasesDeps {
@@ -56,8 +56,8 @@ export class GroupLeases {
   }
 
   /**
-   * Leases the offset ranges in `taken`, and returns those that are granted. With `leaseMs` 0, it
-   * gives them back.
+   * Leases the offset ranges in `taken` to one client, and returns the granted ones. A `leaseMs` of
+   * 0 releases them.
    */
   async acquire(taken: Taken, leaseMs: number): Promise<readonly Span[]> {
     const isNew = leaseMs > 0 && !taken.spans.every((span) => this.#leases.has(keyOf(taken, span)));

@@ -216,8 +216,8 @@ export class JobTakes {
   }
 
   /**
-   * Decodes the jobs' records to JSON by their schemas. Jobs that are not returned go back to the
-   * queue without using a delivery attempt.
+   * Decodes the jobs' records to JSON by their schemas. If decoding stops early, the remaining jobs
+   * go back to the queue without using up a delivery attempt.
    */
   async #withJson(
     holder: ShareMember & { readonly caller: Caller },

@@ -53,9 +53,7 @@ export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'rece
    * key is refused if these bytes differ.
    */
   readonly source: readonly Uint8Array[];
-  /**
-   * The trace context. It may differ in a repeat of the request; that of the first attempt counts.
-   */
+  /** The W3C trace context for the records. A retry uses that of the first attempt, even if it sends another. */
   readonly trace?: Trace | undefined;
   /**
    * Encodes the records by their schemas; the result is written in place of `records`. On a retry,

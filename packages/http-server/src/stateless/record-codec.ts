@@ -288,7 +288,7 @@ export class RecordCodec {
   }
 }
 
-/** Estimates what decoding adds to a record in an answer. */
+/** Estimates the bytes that a record's decoded JSON and schema names add to a response. */
 export function jsonBytesOf({ decoded }: Pick<DecodedRecord, 'decoded'>): number {
   let bytes = 0;
   for (const part of PARTS) {
@@ -299,7 +299,7 @@ export function jsonBytesOf({ decoded }: Pick<DecodedRecord, 'decoded'>): number
   return bytes;
 }
 
-/** A decoded string is shown and searched without its quotes, like stored text. */
+/** Unquotes a JSON string, so that it is shown and searched as plain text. Other JSON is returned unchanged. */
 export const plainText = (json: string): string =>
   json.startsWith('"') ? String(JSON.parse(json)) : json;
 

@@ -44,9 +44,9 @@ const ZSTD = 4;
 /** From this version on, a batch adds its partition to the transaction (transaction.version 2). */
 const ADDS_PARTITIONS_FROM = 12;
 /**
- * The first Produce versions that may return PRODUCER_FENCED (none) and TRANSACTION_ABORTABLE. A
- * fenced transactional producer gets INVALID_PRODUCER_EPOCH; it then aborts, and the coordinator
- * tells it more.
+ * The first Produce versions whose clients know PRODUCER_FENCED (no version) and
+ * TRANSACTION_ABORTABLE. A fenced transactional producer gets INVALID_PRODUCER_EPOCH instead, and
+ * learns of the fencing when it tries to abort.
  */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
@@ -144,7 +144,7 @@ class Produced {
     produces.produce(caller, request, done, this.#call.client.outlet);
   }
 
-  /** Returns why a partition's batch must be refused, or undefined if it may be passed on. */
+  /** Returns why a partition's batch must be refused, or undefined if it passes these first checks. */
   #problemOf(
     records: Uint8Array | null,
     { topicId, topic }: Required<TopicRef>,
@@ -187,7 +187,8 @@ class Produced {
       outcome.code === 'DUPLICATE_SEQUENCE_NUMBER'
         ? this.#deps.workarounds.oldSequenceError(this.#call)
         : outcome.code;
-    // Without a transaction, some clients answer INVALID_PRODUCER_EPOCH with a silent new epoch.
+    // Send PRODUCER_FENCED unchanged to a non-transactional producer, so that it stops. After the
+    // usual INVALID_PRODUCER_EPOCH, some clients would silently bump their epoch and go on.
     const isFinal = code === 'PRODUCER_FENCED' && !this.#request.transactionalId;
     const errorCode = errorNumber(isFinal ? code : codeFor(code, this.#call.version));
     const failed = { index, errorCode, errorMessage, baseOffset: -1 };

@@ -99,8 +99,9 @@ function responseOf(
 }
 
 /**
- * Whether librdkafka knows that another broker leads, in its own zone, and yet fetches here. It then
- * believes that it is at that leader, so no error moves it. Only a preferred read replica does.
+ * Detects a librdkafka bug: the consumer knows the new leader, which is in its own rack, but keeps
+ * fetching from this broker. No error makes it switch; only naming the leader as the preferred read
+ * replica does.
  */
 function staysAtOldLeader(
   { endpoints, config }: ApiDeps,
@@ -148,8 +149,9 @@ function dataOf(
     logStartOffset,
   };
   if (outcome.kind === 'refused') {
-    // Any error would send the client to the leader. The offsets are -1, so the client does not
-    // take this answer for the end of the log.
+    // During a failover, a follower returns no records and no error, since an error would send the
+    // client to the failing leader. The offsets are -1, so the client does not think that it has
+    // reached the log end.
     if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
     const isById = target.topic === '' && target.topicId !== '';
     const code = isById ? outcome.code : codeForName(outcome.code);

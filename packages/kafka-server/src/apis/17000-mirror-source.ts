@@ -1,4 +1,7 @@
-/** Tells another Relevo cluster's mirror the timelines of topics, finds moments for it, and thaws topics. */
+/**
+ * A Relevo-only API for another cluster that mirrors this one. It returns topic histories and
+ * consistent snapshots of offsets, and makes frozen (read-only) topics writable again.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { FROZEN_SETTING } from '@relevo/controller/topic-state';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
@@ -25,7 +28,7 @@ export const mirrorSource = (deps: ApiDeps): KafkaApi =>
     refuse: (error) => saslAuthenticateResponse(error),
   });
 
-/** Thaws the topics if the question asks for that, and returns the first failure. */
+/** Makes frozen (read-only) topics writable again if the request asks for it. Returns the first error, if any. */
 async function thaw(
   deps: ApiDeps,
   caller: Caller,

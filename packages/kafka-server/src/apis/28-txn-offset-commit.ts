@@ -45,7 +45,8 @@ export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
       );
       const final = refusals.filter((one) => !isFrozenRefusal(one));
       const codes = new Map(final.map((at) => [partitionName(at.topic, at.partition), at.code]));
-      // A freeze may pass. Some clients repeat a commit only if all its partitions are refused.
+      // If a topic is frozen (read-only, perhaps briefly), give the other partitions a retriable
+      // error too. Some clients retry a commit only if all its partitions have failed.
       const again =
         version > OF_KAFKAJS ? 'COORDINATOR_NOT_AVAILABLE' : 'UNKNOWN_TOPIC_OR_PARTITION';
       const otherwise = final.length < refusals.length ? again : 'NONE';

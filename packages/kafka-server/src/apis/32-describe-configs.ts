@@ -61,7 +61,8 @@ async function entriesOf(
         ...(await queues.describeSettings(caller, resourceName)).map(groupEntry),
       ];
     case RESOURCE.clientMetrics:
-      // Client metrics have no settings. This call only checks the right to describe brokers.
+      // Relevo has no client metrics settings. The call below is made only for its authorization
+      // check.
       await brokerSettings.describe(caller, undefined);
       return [];
     default:

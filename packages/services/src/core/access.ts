@@ -265,7 +265,8 @@ export class Access {
 
 export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
   const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
-  // Either right gives a producer id, but only the one on a topic lets the producer write.
+  // For `initProducer`, advise the topic right. The cluster right also gives a producer id, but
+  // allows no writes.
   const right =
     operation === 'initProducer'
       ? '"write" on a topic'

@@ -52,7 +52,7 @@ import type { PresentSettings, WholeValues } from './setting-changes.ts';
 export type { ElectionOutcome } from '@relevo/controller/commands';
 export type { ClusterDescription };
 
-/** How long a response waits until this broker's own image shows the change. */
+/** How long an admin response waits for the change to appear in this broker's own metadata. */
 const IMAGE_WAIT_MS = 2000;
 /** How long creating a topic waits for missing brokers to register; less than the SDK's timeout. */
 const REGISTRATION_WAIT_MS = 8000;
@@ -143,7 +143,7 @@ export class Admin {
     this.#startedMs = deps.clock.monotonicMs();
   }
 
-  /** Must be called after every change of the image. */
+  /** Wakes the calls that wait for a metadata change. Must be called after every such change. */
   imageChanged(image: ClusterImage): void {
     for (const waiter of this.#waiters) {
       if (!waiter.reached(image)) continue;
@@ -161,7 +161,7 @@ export class Admin {
     access.check(caller, 'createTopic', 'topic', name);
   }
 
-  /** Throws unless the caller may take this topic from its owner: purge, erase or rename it. */
+  /** Throws unless the caller may delete this topic. Purging, erasing and renaming need the same right. */
   checkDeletes(caller: Caller, name: string): void {
     const { access } = this.#deps;
     checkNameLength(name);
@@ -552,10 +552,7 @@ export class Admin {
     return known.length >= wanted || ageMs < STARTING_MS;
   }
 
-  /**
-   * Resolves when this broker's image satisfies `reached`, or after a timeout. This only helps
-   * clients to see their own changes.
-   */
+  /** Waits until this broker's metadata satisfies `reached`, or a timeout, so that clients see their own changes. */
   untilImage(
     reached: (image: ClusterImage) => boolean,
     waitMs: number = IMAGE_WAIT_MS,

@@ -147,7 +147,7 @@ export class Backups {
     );
   }
 
-  /** Lists what a reset would give up. Topics that the caller may not describe are hidden. */
+  /** Lists the offset ranges that `relevo backup reset` would lose. Topics hidden from the caller are masked. */
   async planReset(caller: Caller): AnswerOf<'planReset'> {
     const { access } = this.#deps;
     access.check(caller, 'describeBackups', 'cluster');

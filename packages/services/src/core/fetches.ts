@@ -54,8 +54,9 @@ export const FETCH_BYTES_MAX: number = 8 * 1024 * 1024 - 64 * 1024;
 export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
 /**
- * The longest wait of a fetch with a partition that awaits a failover, whose end does not wake it.
- * An immediate response would put the client into a busy loop.
+ * The longest time that a follower holds a fetch while the partition's leader is being replaced. It
+ * is short because the election does not wake the fetch, but not 0, which would put the client into
+ * a busy loop.
  */
 const FAILOVER_POLL_MS = 250;
 /**

@@ -96,7 +96,7 @@ export class MetadataWatches {
     };
   }
 
-  /** Must be called after every change of the image, once the node has applied it. */
+  /** Sends a metadata change to the watchers. Must be called for every change, once this node has applied it. */
   imageChanged({ createdTopics, removedTopics, partitions, ...delta }: MetadataDelta): void {
     if (this.#watches.size === 0) return;
     const { topics } = this.#deps;

@@ -51,8 +51,8 @@ export class Offsets {
   }
 
   /**
-   * Returns the last stable offset of a partition that this broker leads, also if its topic is
-   * hidden. For other services: no right is checked.
+   * Returns the last stable offset of a partition that this broker leads, even if clients cannot
+   * see its topic, as after a deletion that can still be undone. It does no authorization.
    */
   hiddenEnd(at: PartitionAddress): number | undefined {
     const { partitions } = this.#deps;

@@ -26,8 +26,8 @@ export const OPERATIONS = {
   // Either right is enough: the one on the cluster, or the one on the topic.
   createTopic: { cluster: 'create', topic: 'create' },
   deleteTopic: { cluster: 'delete', topic: 'delete' },
-  // This right is needed on the topic's old name. The new name needs `createTopic`. An undo under
-  // another name also needs `deleteTopic` on the old one.
+  // This right is needed on the topic's old name, and `createTopic` on the new name. Undeleting a
+  // topic under a different name also needs `deleteTopic` on the old name.
   restoreTopic: { topic: 'read' },
   createPartitions: { topic: 'alter' },
 
@@ -56,7 +56,8 @@ export const OPERATIONS = {
   alterBackups: { cluster: 'alter' },
   describeMirrors: { cluster: 'describe' },
   alterMirrors: { cluster: 'alter' },
-  // At a source: the coordinators' logs, with all masked that the caller may not see.
+  // Lets a mirroring cluster read the coordinators' internal topics, with the entries that it may
+  // not see masked.
   readMaskedState: { cluster: 'clusterAction' },
 
   // Users, rights and quotas

@@ -9,18 +9,18 @@ import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClientLoad, ThreadLoad } from '@relevo/base/thread-usage';
 import type { Overload } from '@relevo/node/peers/calls/inspection';
 
-/** The thread is overloaded if clients have waited for this part of the time, and for at least this long in all. */
+/** For an overload, requests must have been queued for this fraction of the time, and this many ms in total. */
 const [BACKLOG_SHARE, BACKLOG_MS] = [0.5, 3_000];
-/** With shorter waits than this, a broker is only busy. */
+/** A broker does not count as overloaded while requests wait less than this on average. */
 const WAIT_MEAN_MS = 20;
-/** A budget of state is nearly full from this part on. */
+/** A memory budget, such as that for fetch sessions, is reported once this fraction of it is used. */
 const NEARLY_FULL = 0.9;
 const CLIENTS_MAX = 3;
-/** A client that costs less than this part of the costliest one is not named. */
+/** An overload report omits clients that use less than this fraction of the top client's processing time. */
 const BYSTANDER_SHARE = 0.1;
 const NAME_LENGTH_MAX = 100;
 
-/** What to do, by the request that costs most. The first row that fits counts. */
+/** Advice for an overload, by the kind of request that takes the most time. The first matching row is used. */
 const ADVICE: readonly (readonly [request: RegExp, advice: string])[] = [
   [/metadata/i, 'let these clients ask for metadata less often, and only for their own topics'],
   [

@@ -1,10 +1,10 @@
-/** With whose rights a queue writes dead letters, long after their topic was set. */
+/** Decides which user's ACLs apply when a queue (share group) writes to its dead-letter topic. */
 import type { Actor } from '@relevo/base/rights';
 import type { Access } from './access.ts';
 import { actorOf, callerFor } from './caller.ts';
 import type { Caller } from './caller.ts';
 
-/** The owner of an imported setting that nobody here has confirmed. No user has its name. */
+/** A placeholder user without rights, for a mirrored dead-letter setting whose author is unknown or not trusted. */
 const NOBODY: Actor = { user: '', roles: [], isAdmin: false, host: '' };
 
 /**
@@ -16,8 +16,9 @@ export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefin
   caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 
 /**
- * Returns the owner of a dead-letter topic that `user` has set at a mirror's source; empty means
- * unknown. The source cannot vouch for roles, so the name must be enough to configure the queue here.
+ * Returns the user whose ACLs apply to a mirrored queue's dead-letter writes. `user` configured the
+ * queue in the source cluster, and is empty if unknown. It is accepted only if it may configure the
+ * queue in this cluster too, without any roles that it had at the source.
  */
 export function importedOwner(access: Access, queue: string, user: string): Actor | undefined {
   if (user === '') return access.mode === 'enforce' ? NOBODY : undefined;
@@ -25,7 +26,7 @@ export function importedOwner(access: Access, queue: string, user: string): Acto
   return access.allows(callerFor(owner), 'alterSettings', 'group', queue) ? owner : NOBODY;
 }
 
-/** Whether the owner may write to the topic now. Nothing is audited. */
+/** Whether the user who configured a dead-letter topic may write to it now. A denial is not audited. */
 export const ownerMayWrite = (access: Access, owner: Actor, topic: string): boolean =>
   owner.user === NOBODY.user
     ? access.mode !== 'enforce'

@@ -1,46 +1,50 @@
 /**
- * How many unanswered bytes producers may have before the heavy ones are paused. All batches share the streams to
- * the followers and the disks, so a small write waits for every byte that is ahead of it.
+ * An adaptive limit (the window) on the produced bytes in flight. Above it, high-volume producers
+ * are paused. All batches share the replication streams and disks, so a small write waits for every
+ * byte ahead of it.
  *
- * As in TCP Vegas, delay sets the window. It shrinks while the writes of light producers take much longer than they
- * do behind a short queue, and grows otherwise. So distant followers and slow disks keep the window that they need.
- * Without light producers, nobody gains from a short queue, and the window is wide open.
+ * As in TCP Vegas, latency sets the limit. It shrinks while low-volume producers see much more than
+ * the baseline latency, measured when little is queued, and grows otherwise. So distant followers
+ * and slow disks do not shrink it. Without low-volume producers, nobody gains from a short queue,
+ * and the limit is at its maximum.
  */
 
 const WINDOW_BYTES_MIN = 256 * 1024;
-/** An unused window shrinks to about this size, because a burst would fill it before any delay shows. */
+/** Under low load, the limit on bytes in flight shrinks to about this, so that a burst cannot build a long queue. */
 const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
-/** Light producers may wait this many times as long as behind a short queue, and always `TARGET_MIN_MS`. */
+/** The target write latency is this multiple of the latency without queueing, but at least `TARGET_MIN_MS`. */
 const TARGET_FACTOR = 1.5;
 const TARGET_MIN_MS = 25;
-/** The window changes at most this often, by a factor between these two. */
+/** The limit on bytes in flight is adjusted at most this often, by a factor from `FACTOR_MIN` to `FACTOR_MAX`. */
 const PERIOD_MS = 100;
 const FACTOR_MIN = 0.25;
 const FACTOR_MAX = 1.25;
-/** The weight of a new write in the moving average of `#unqueuedMs`. */
+/** The weight of each new sample in the moving average of write latency. */
 const WEIGHT = 0.1;
 /**
- * The average counts only up to this much above the fastest recent write. It includes the queues of other leaders on
- * the same disks, so the brokers would otherwise raise each other's targets without end.
+ * The baseline write latency is capped at this much above the fastest recent write. Measured
+ * latency includes queueing caused by other leaders on the same disks. Without a cap, one broker's
+ * longer queue would raise the others' baselines, so they would allow longer queues too, without
+ * end.
  */
 const JITTER_MAX_MS = 30;
 const RECENT_MS = 30_000;
-/** The window opens when no light producer has been answered for this long. */
+/** The limit on bytes in flight returns to its maximum after this long without a write by a low-volume producer. */
 const FORGET_MS = 3_000;
 
 interface LightWrite {
   readonly fromMs: number;
   readonly nowMs: number;
-  /** The unanswered bytes at the write's arrival. */
+  /** The bytes of other writes that were in flight when this write arrived. */
   readonly aheadBytes: number;
 }
 
 export class ProduceWindow {
   readonly #bytesMax: number;
   #bytes: number;
-  /** How long a write takes behind a short queue. */
+  /** The moving average of the latency of writes that had few bytes queued ahead of them. */
   #unqueuedMs = 0;
-  /** The fastest writes behind a nearly short queue, in this period of `RECENT_MS` and in the last. */
+  /** The lowest latency of writes with little queued ahead, in the current and the previous `RECENT_MS` period. */
   #fastest = { sinceMs: -Infinity, currentMs: Infinity, lastMs: Infinity };
   #observedMs = -Infinity;
   #period = { fromMs: -Infinity, writes: 0, tookMs: 0 };
@@ -53,17 +57,18 @@ export class ProduceWindow {
     return nowMs >= this.opensMs ? this.#bytesMax : this.#bytes;
   }
 
-  /** When the window will be wide open, unless a light producer is answered before. */
+  /** When the limit on bytes in flight returns to its maximum, unless a low-volume producer writes before then. */
   get opensMs(): number {
     return this.#observedMs + FORGET_MS;
   }
 
-  /** Takes note of a light producer's write that all in-sync replicas have confirmed. */
+  /** Adjusts the limit on bytes in flight, using the latency of a low-volume producer's fully replicated write. */
   observe({ fromMs, nowMs, aheadBytes }: LightWrite): void {
     this.#bytes = this.bytesAt(nowMs);
     this.#observedMs = nowMs;
     const period = this.#period;
-    // A write from before the last change says nothing about the present window.
+    // Ignore a write that began before the limit was last adjusted: its latency reflects the old
+    // limit.
     if (fromMs < period.fromMs) return;
     const isUnqueued = aheadBytes <= WINDOW_BYTES_MIN;
     if (isUnqueued || this.#bytes === WINDOW_BYTES_MIN)
@@ -88,10 +93,14 @@ export class ProduceWindow {
     else this.#fastest = { sinceMs: nowMs, currentMs: tookMs, lastMs: currentMs };
   }
 
-  /** With distant followers, the average alone would take too long to reach the round trip. */
+  /**
+   * Estimates write latency without queueing. The moving average rises slowly from 0, so the
+   * fastest write is a floor.
+   */
   #usualMs(nowMs: number): number {
     const { sinceMs, currentMs, lastMs } = this.#fastest;
-    // If batches are so large that the queue is never short, only the average notices slower disks.
+    // An old minimum latency must not cap the estimate, because the disks may have become slower
+    // since.
     const isStale = nowMs > sinceMs + 2 * RECENT_MS;
     const fastestMs = Math.min(currentMs, lastMs);
     if (fastestMs === Infinity) return this.#unqueuedMs;

@@ -11,11 +11,11 @@ import { ProduceWindow } from './produce-window.ts';
 
 /** Memory overhead of a waiting batch. */
 const OVERHEAD_BYTES = 256;
-/** A connection becomes heavy with more unanswered bytes than this, or than its share of the window. */
+/** A producer with more bytes in flight than this, or than its fair share, counts as heavy and is paused first. */
 export const LIGHT_BYTES_MAX: number = 64 * 1024;
-/** A heavy connection is light again after it has kept below that for this long. */
+/** How long a producer still counts as heavy (first to be paused) after it last had many bytes in flight. */
 const HEAVY_MS = 1_000;
-/** The window leaves the rest of the memory to the light connections. */
+/** High-volume producers are paused at this fraction of the memory limit at the latest, to leave room for others. */
 const WINDOW_SHARE_MAX = 0.75;
 
 /**
@@ -32,10 +32,10 @@ export interface ProducerOutlet {
   release(): void;
 }
 
-/** The heavy writers of a protocol that has its own queue for them. Together, they count as one heavy producer. */
+/** A set of writes, such as all large HTTP uploads, that back-pressure treats as one high-volume producer. */
 export interface ProducerPool {
   readonly isHeld: boolean;
-  /** Changes the count of their unanswered bytes. */
+  /** Adds to the pool's bytes in flight. Pass a negative number when a write has finished. */
   add(bytes: number): void;
 }
 
@@ -53,17 +53,16 @@ export class ProducerGate {
   readonly #usage: ThreadUsage | undefined;
   readonly #window: ProduceWindow;
   readonly #senders = new Map<ProducerOutlet, Sender>();
-  /** The one that has sent last comes last. */
+  /** The high-volume producers, which are paused first. The least recently active comes first. */
   readonly #heavy = new Set<Sender>();
   #bytes = 0;
-  /** The part of `#bytes` that came from known connections, and how many of those have any. */
+  /** The bytes in flight from attached connections and pools. `#activeSenders` counts those with any in flight. */
   #windowBytes = 0;
   #activeSenders = 0;
   #paused: 'nobody' | 'heavy' | 'all' = 'nobody';
   #pausedMs = 0;
   #opening: TimerHandle | undefined;
 
-  /** Pauses are reported to `usage`. */
   constructor(
     bytesMax: number,
     { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
@@ -90,7 +89,7 @@ export class ProducerGate {
     };
   }
 
-  /** `onRelease` is called when the pool is no longer held. */
+  /** Creates a pool of writes that are paused together. `onRelease` is called when they may resume. */
   pool(onRelease: () => void): ProducerPool {
     const outlet = { hold: (): void => undefined, release: onRelease };
     const sender = { outlet, bytes: 0, heavyUntilMs: Infinity, isHeld: false };
@@ -110,7 +109,7 @@ export class ProducerGate {
     };
   }
 
-  /** Counts a batch as unanswered. Call the result once, when the batch is answered. */
+  /** Counts a batch as in flight. Call the returned function once, when the batch is answered. */
   take(batchBytes: number, from?: ProducerOutlet): (isReplicated?: boolean) => void {
     const bytes = batchBytes + OVERHEAD_BYTES;
     const sender = from && this.#senders.get(from);
@@ -138,7 +137,7 @@ export class ProducerGate {
     this.#windowBytes += bytes;
   }
 
-  /** Decides whether a connection that has just sent a batch is heavy. */
+  /** Decides whether a producer has so many bytes in flight that it is among the first to be paused. */
   #weigh(sender: Sender, nowMs: number): void {
     const shareBytes = this.#window.bytesAt(nowMs) / this.#activeSenders;
     if (sender.bytes > Math.min(LIGHT_BYTES_MAX, shareBytes))
@@ -159,12 +158,17 @@ export class ProducerGate {
       this.#usage?.waitBegan();
     } else if (this.#paused === 'nobody') this.#usage?.waitEnded(nowMs - this.#pausedMs);
     const concernsAll = before === 'all' || this.#paused === 'all';
-    // A resumed producer may fill the window again with its buffered batches. Those behind it then stay paused.
+    // Pause or resume each producer. A resumed one may reach the limit again at once, so that the
+    // rest stay paused.
     for (const sender of [...(concernsAll ? this.#senders.values() : this.#heavy)])
       this.#tell(sender);
   }
 
-  /** If a stuck partition fills the window, no answer comes that would resume the producers of the others. */
+  /**
+   * Sets a timer to resume paused producers when the limit on bytes in flight returns to its
+   * maximum. Normally a finished write resumes them, but none finishes if all bytes in flight are
+   * for a stuck partition.
+   */
   #watchOpening(nowMs: number): void {
     const leftMs = this.#window.opensMs - nowMs;
     if (this.#paused === 'heavy' && leftMs > 0) {
@@ -180,7 +184,7 @@ export class ProducerGate {
 
   #tell(sender: Sender): void {
     const { outlet } = sender;
-    // One connection whose partitions are stuck must not take the whole window.
+    // Also pause a producer that alone uses half of the memory, as when its partitions are stuck.
     const isHeld =
       sender.bytes > this.#bytesMax / 2 ||
       this.#paused === 'all' ||
@@ -188,7 +192,7 @@ export class ProducerGate {
     if (isHeld === sender.isHeld || !this.#senders.has(outlet)) return;
     sender.isHeld = isHeld;
     if (isHeld) return outlet.hold();
-    // A resumed producer moves to the end, so that those still paused come first next time.
+    // Move the resumed producer to the end of the map, so that others are resumed first next time.
     this.#senders.delete(outlet);
     this.#senders.set(outlet, sender);
     outlet.release();

@@ -67,7 +67,7 @@ export interface ProducesDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: Metrics;
-  /** Gets to know how long producers are paused. */
+  /** Records how long producers are paused, for overload reports. */
   readonly threadBudget?: Pick<ThreadBudget, 'usage'>;
   readonly access: Access;
   readonly topics: Pick<Topics, 'refusal'>;
@@ -147,7 +147,7 @@ export class Produces {
     return this.#inFlight.attach(outlet);
   }
 
-  /** Like `attach`, for writes that reach their leaders through the relay. */
+  /** Creates a pool of writes, such as HTTP uploads, that are paused together. `onRelease` is called to resume them. */
   pool(onRelease: () => void): ProducerPool {
     return this.#inFlight.pool(onRelease);
   }

@@ -15,7 +15,6 @@ import type { Caller } from './caller.ts';
 import type { Operation } from './operations.ts';
 import type { Topics } from './topics.ts';
 
-/** A request that is to be routed. */
 export interface Routed {
   readonly caller: Caller;
   readonly operation: Operation;

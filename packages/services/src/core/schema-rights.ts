@@ -1,4 +1,4 @@
-/** Rights on what is reached through a schema: its references, its context and the errors about it. */
+/** Authorizes indirect access to schemas: through references, a topic's schema context, or error messages. */
 import { CONTEXT_SETTING, contextOf, contextSetTo } from '@relevo/domain/schema-contexts';
 import { contextOfTopic } from '@relevo/controller/schemas/contexts';
 import { hasSubject, subjectNames } from '@relevo/controller/schemas/lookups';
@@ -13,8 +13,8 @@ export const subjectsOpenTo =
     access.allows(caller, 'readSchemas', 'subject', subject);
 
 /**
- * Throws unless the caller may read all imports of a schema, which come after their dependencies.
- * The refusal names only a subject that a readable schema refers to.
+ * Throws unless the caller may read all schemas that a schema references. Each is checked before
+ * its own dependencies, so that the error does not reveal what an unreadable schema refers to.
  */
 export function checkImports(
   access: Access,
@@ -26,8 +26,10 @@ export function checkImports(
 }
 
 /**
- * A topic's users may read its subjects in the context that its settings name. So whoever chooses
- * the context needs the right to read those that exist, and cannot enter one that only others use.
+ * Authorizes setting a topic's schema context. Access to a topic implies reading its key and value
+ * subjects in that context, so the change could expose schemas. The caller must therefore have the
+ * right to read those subjects if they exist, or if the context has only subjects that it may not
+ * read.
  */
 export function checkContextChoice(
   { access, image }: Known,

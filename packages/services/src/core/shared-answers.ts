@@ -1,22 +1,22 @@
 /**
- * Builds and encodes a large metadata answer once for all callers that would get the same one. Each caller is still
- * authorized by itself: an answer is found by the topics that the caller turned out to see.
+ * Caches large metadata responses, so that each is built and encoded once for many callers. Each
+ * caller is still authorized: the cache key has the topics that it may see.
  */
 import type { Metadata } from './topics.ts';
 
-/** An answer with fewer partitions is built about as fast as it is looked up. */
+/** Responses with fewer partitions are not cached: building them is about as fast as a cache lookup. */
 const PARTITIONS_MIN = 64;
-/** Limit for the partitions of all kept answers, which take a few megabytes. The newest answer is always kept. */
+/** Limit for the partitions in all cached responses, a few megabytes. The newest response is never evicted. */
 const PARTITIONS_MAX = 30_000;
 
 export class SharedAnswers<Answer extends object> {
-  /** The oldest comes first. */
+  /** The cached metadata responses, oldest first. */
   readonly #answers = new Map<string, { readonly answer: Answer; readonly partitions: number }>();
   #partitions = 0;
-  /** Each shared answer has an entry, which is undefined until the answer is first sent. */
+  /** The encoded bytes of each cached response, or undefined until it is first sent. */
   readonly #encoded = new WeakMap<Answer, Uint8Array | undefined>();
 
-  /** `variant` holds everything besides `metadata` that the answer or its encoding depends on. */
+  /** Returns the cached response, or builds it. `variant` must hold all else that affects it or its encoding. */
   get(metadata: Metadata, build: () => Answer, variant?: unknown): Answer {
     let partitions = 0;
     for (const topic of metadata.topics) {
@@ -24,7 +24,8 @@ export class SharedAnswers<Answer extends object> {
       partitions += topic.partitions.length;
     }
     if (partitions < PARTITIONS_MIN) return build();
-    // An id stands for the whole topic, because the key also has the version of the metadata.
+    // Topic ids are enough for the cache key: it includes the metadata version, which changes when
+    // a topic does.
     const key = JSON.stringify([
       variant,
       { ...metadata, topics: metadata.topics.map(({ id }) => id) },
@@ -43,7 +44,7 @@ export class SharedAnswers<Answer extends object> {
     return answer;
   }
 
-  /** The bytes of a shared answer, which must not be changed. Undefined if the answer is not shared. */
+  /** Returns the encoding of a cached response, which must not be modified, or undefined if it is not cached. */
   bytesOf(answer: Answer, encode: () => Uint8Array): Uint8Array | undefined {
     if (!this.#encoded.has(answer)) return undefined;
     const bytes = this.#encoded.get(answer) ?? encode();

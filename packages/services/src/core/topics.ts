@@ -56,7 +56,7 @@ export interface Broker {
   readonly hasListener: boolean;
   readonly rack: string;
   readonly fenced: boolean;
-  /** Its last registered start, by which clients notice a restore of the directories. */
+  /** Identifies the broker's data directory and latest start, so that clients can detect a restore from a disk copy. */
   readonly start: string;
 }
 

@@ -66,9 +66,7 @@ export interface FetchWaiter {
 interface Want {
   readonly at: FetchPosition;
   waiters: FetchWaiter[];
-  /**
-   * True if a consumer waits for its first try of this fetch, false if the fetch is only a repeat.
-   */
+  /** False if this fetch is only being repeated because it found no records, and no new consumer has joined it. */
   isNew: boolean;
 }
 

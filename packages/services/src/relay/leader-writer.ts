@@ -33,7 +33,7 @@ export interface LeaderWriterDeps {
   readonly crc32c: Crc32c;
   readonly image: () => ClusterImage;
   readonly leaders: Pick<Leaders, 'append'>;
-  /** See `PartitionIo.isIsolated`. Default: never. */
+  /** Whether this broker is cut off from the cluster, and has probably been fenced. Default: always false. */
   readonly isIsolated?: () => boolean;
 }
 
@@ -60,7 +60,7 @@ interface PlainBatch {
 
 type PendingBatch = Pending<PlainBatch, LeaderAnswer>;
 
-/** Why records are not written yet. */
+/** Why an attempt to write a batch has failed and must be retried. */
 type Reason = Pick<ApiError, 'code' | 'message'>;
 
 const NO_LEADER: Reason = {
@@ -149,7 +149,8 @@ export class LeaderWriter {
     for (const { call, reject } of parts) {
       if (call.endMs <= nowMs) reject(this.#outcome(pending, error));
     }
-    // A batch that may be in the log must not change.
+    // If an earlier attempt may have been written, retry the batch unchanged, so that the leader
+    // can deduplicate it.
     if (pending.isInDoubt) return pending;
     this.#producer.giveUp(pending);
     return this.#producer.add(batchOf(inTime));

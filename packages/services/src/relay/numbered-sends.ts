@@ -81,8 +81,8 @@ function checkRecords({ records }: SendRequest, partition: number): void {
   }
   const stamped = records.filter(({ timestampMs }) => timestampMs !== undefined).length;
   if (stamped === 0 || stamped === records.length) return;
-  // With timestamps on only some records, the response to a duplicate could not return the
-  // timestamps that were assigned first.
+  // The response to a retry carries one original timestamp for the whole batch. That cannot
+  // describe a mix of timestamps set by the client and by the broker.
   throw invalid(
     `${stamped} of ${records.length} records have a timestamp_ms: in a numbered call set it for all ` +
       'records or for none',
@@ -127,7 +127,8 @@ export class NumberedSends {
       });
     } finally {
       done();
-      // If this call has timed out in the queue, the next one must still wait for the earlier ones.
+      // Remove the entry only when all earlier sends are done too: this one may have timed out
+      // while waiting for them.
       void turn.then(() => {
         if (this.#turns.get(key) === turn) this.#turns.delete(key);
       });

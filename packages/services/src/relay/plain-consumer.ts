@@ -127,7 +127,6 @@ export class PlainConsumer {
   /** Called when the sink has room again, or the call has ended. */
   readonly #waiting: (() => void)[] = [];
   #ended = false;
-  /** Number of records sent. */
   #sentCount = 0;
   /** Responses that are not completely sent yet. */
   #sending = 0;
@@ -540,8 +539,9 @@ export class PlainConsumer {
   }
 
   /**
-   * Throws a retriable error if the leader has sent records that a rewind has removed. It may hear of
-   * the rewind after this broker, and these fetches name no leader epoch by which it could tell.
+   * Throws a retriable error if the fetched batches were removed by a rewind (a truncation of the
+   * topic to earlier offsets). The leader still serves them if its metadata is older than this
+   * broker's.
    */
   #checkNotRewound({ partition }: Position, batches: readonly DecodedBatch[]): void {
     const topic = this.#deps.image().topicsById.get(this.#topic.id);

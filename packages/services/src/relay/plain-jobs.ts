@@ -63,7 +63,6 @@ export interface Written extends Appended {
 export interface Job {
   readonly call: Call;
   readonly records: readonly JobRecord[];
-  /** Total size of the records. */
   readonly bytes: number;
   /** `max.message.bytes` of the topic. */
   readonly batchBytesMax: number;

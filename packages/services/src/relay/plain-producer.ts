@@ -40,7 +40,6 @@ export interface PlainProducerDeps extends LeaderWriterDeps {
   /** Cluster defaults for settings that a topic does not have. */
   readonly topicDefaults: TopicSettings;
   readonly payloadChecks: PayloadChecks;
-  /** Issues a new producer id. */
   readonly newProducer: () => Promise<NewProducer>;
 }
 

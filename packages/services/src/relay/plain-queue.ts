@@ -99,7 +99,8 @@ export class JobQueue {
     assert(job.state === 'queued', 'only a queued job can be withdrawn', { state: job.state });
     job.state = 'withdrawn';
     this.#withdrawn += 1;
-    // Clean up only when half of the queue is withdrawn, so that the cost per job stays constant.
+    // Remove cancelled writes only once they make up half of the queue, to amortize the cost of
+    // filtering it.
     if (this.#withdrawn * 2 < this.#queue.length) return;
     this.release(this.#queue.filter(({ state }) => state === 'withdrawn'));
     this.#queue = this.#queue.filter(({ state }) => state === 'queued');

@@ -84,8 +84,8 @@ export class Candidate {
   }
 
   /**
-   * Throws INVALID_SCHEMA if the parser has refused the schema, unless it is being imported or the
-   * subject has it already. Producers register their schema at each start.
+   * Throws INVALID_SCHEMA if the schema cannot be parsed, unless it is being imported or is already
+   * registered. The latter must pass, because producers register their schema again at each start.
    */
   checkUsable({ withDeleted }: Search): void {
     const { unchecked } = this.#schema;

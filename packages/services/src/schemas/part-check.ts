@@ -67,7 +67,7 @@ export class PartCheck {
   readonly #parsed: ParsedSchemas;
   readonly #mayRead: MayRead;
   readonly #subject: string;
-  /** The context of the schemas. If it is undefined, any context that has the subject will do. */
+  /** The registry context (namespace) in which schemas are looked up. Undefined means any that has the subject. */
   readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
   #latest: ReturnType<typeof versionsOf> | undefined;

@@ -75,11 +75,12 @@ export interface SchemaQuery {
   readonly serialized?: boolean;
   readonly resolved?: boolean;
   /**
-   * If this subject has the requested schema id, the response names the version in this subject.
-   * Clients choose their migration rules by that version. It also chooses the context.
+   * A schema id can be registered under several subjects. If this is one of them, the response
+   * gives its version, by which clients choose migration rules. It also selects the registry
+   * context (namespace) of the id.
    */
   readonly preferredSubject?: string;
-  /** The topic whose records are read or written. It decides the context, unless a subject names one. */
+  /** The topic being read or written. It selects the registry context (namespace), unless the subject names one. */
   readonly topic?: string;
 }
 
@@ -112,7 +113,7 @@ export class Schemas {
     return { subjects };
   }
 
-  /** Returns the request with its subject in the context of its topic. */
+  /** Returns the request with its subject qualified by the registry context (namespace) that its topic uses. */
   async inTopic<Request extends SchemaQuery>(request: Request): Promise<Request> {
     const { topic, subject } = request;
     if (!topic || !subject) return request;
@@ -128,9 +129,7 @@ export class Schemas {
     return existingVersions(state, subject, withDeleted).map((one) => versioned(state, one));
   }
 
-  /**
-   * Returns a schema without the texts of its references. Only the resolved form needs rights on them.
-   */
+  /** Returns one schema. Rights on the schemas that it references are needed only if the query asks to inline them. */
   async getText(caller: Caller, query: SchemaQuery): Promise<VersionedSchema> {
     const [state, found] = await this.#find(caller, query);
     return this.formatted(caller, found, query, state);
@@ -305,7 +304,8 @@ export class Schemas {
         .sort((a, b) => rank(a) - rank(b))
         .find((one) => this.#mayRead(caller, one.subject));
     const known = this.#deps.image();
-    // If contexts share the id, its meaning depends on the topic's settings, which may just have changed.
+    // If the id exists in several registry contexts, the topic's settings pick one, so up-to-date
+    // metadata is needed.
     const isShared = Boolean(query.topic) && schemasNamed(known, id).length > 1;
     const state = isShared || readable(known) === undefined ? await this.#current() : known;
     const context = contextFor(state, name, query, mayRead);
@@ -317,7 +317,8 @@ export class Schemas {
           : '';
       throw new RegistryError('noSchema', `Schema ${String(name).slice(0, 40)} not found${why}`);
     }
-    // The audit log gets the subject's name, but the caller knows only the id.
+    // Throw an error that names only the schema id, so that the subject's name is not revealed to
+    // the caller.
     if (access.refusal(caller, 'readSchemas', 'subject', use.subject))
       throw refusalOf('readSchemas', 'subject', `(that of schema ${name})`);
     return [state, versioned(state, use)];
@@ -367,7 +368,7 @@ export const versioned = (
   { id, subject, version, deleted }: SchemaVersion,
 ): VersionedSchema => ({ ...schemaOf(state, { id, subject }), subject, version, deleted });
 
-/** Returns the context in which a query's id or GUID is meant. Undefined means any. */
+/** Returns the registry context (namespace) in which to look up a schema id or GUID, or undefined for any. */
 function contextFor(
   image: ClusterImage,
   name: SchemaId,

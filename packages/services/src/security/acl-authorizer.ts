@@ -77,7 +77,8 @@ export class AclAuthorizer implements Authorizer {
         }
       }
     }
-    // A denial for the origin wins, except over a rule for a coordinators' topic, which mirrors have.
+    // A deny ACL on the original data also covers resources that hold copies of it. The exception
+    // is an explicit allow ACL on a coordinator's internal topic, which mirroring clusters need.
     if (inherited?.rule?.deny === true && !(allowing && readsAllState(right))) return inherited;
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
     allowing ??= inherited?.rule;
@@ -87,8 +88,9 @@ export class AclAuthorizer implements Authorizer {
   }
 
   /**
-   * Decides on the data from which a resource is derived. Returns undefined if the resource's own
-   * rules are all that counts.
+   * For a resource that holds data of other resources, such as the topic of committed offsets,
+   * checks the caller's access to those others. Returns undefined if only the resource's own ACLs
+   * matter.
    */
   #verdictOnOrigin(
     caller: Subject,
@@ -103,7 +105,8 @@ export class AclAuthorizer implements Authorizer {
       .flatMap((principal) => byPrincipal.get(principal) ?? [])
       .find((one) => one.deny && concernsState(one) && applies(one, one.action, caller));
     if (rule !== undefined) return { allowed: false, rule };
-    // Where all is open that has no rule, a grant to others is what closes a topic.
+    // If resources without ACLs are open to all, any ACL on a topic can shut this caller out, so
+    // check those topics.
     for (const one of this.#allowsUnnamed ? source.acls.values() : [])
       if (
         one.type === 'topic' &&
@@ -225,9 +228,9 @@ export class AclAuthorizer implements Authorizer {
 const NO_RULE: Verdict = { allowed: false, rule: undefined };
 
 /**
- * Whether only an ACL with the topic's own name allows the action. That holds for the audit log,
- * and for reading MQTT's internal topics, which have the wills and retained messages of all topics.
- * A mirror's stored state has those of its source.
+ * Whether the action needs an ACL with the topic's exact name, not a wildcard or prefix. That holds
+ * for the audit log, and for reading the internal topics of MQTT and of mirrors, which can contain
+ * the wills and retained messages of all MQTT topics.
  */
 const needsOwnRule = (action: Action, topic: string): boolean =>
   topic.startsWith(AUDIT_TOPIC) ||

@@ -15,9 +15,9 @@ type Repeating = 'login' | 'loginFailed' | 'denied' | 'wouldDeny';
 type Facts = Omit<AuditEvent, 'id' | 'timeMs' | 'node' | 'count'>;
 
 /**
- * For each kind of event, the window in which repeats are merged, and the limit for a user's
- * distinct events in it. Two kinds get more: each gRPC call is a `login`, and `acl suggest` needs a
- * `wouldDeny` for every right that was used.
+ * For each kind of audit event, the time window in which repeats are merged, and the limit for a
+ * user's distinct events in it. `login` has higher limits because each gRPC call logs in.
+ * `wouldDeny` has them because `relevo acl suggest` needs an event for every missing right.
  */
 const LIMITS: Readonly<Record<Repeating, { readonly windowMs: number; readonly perUser: number }>> =
   {

@@ -1,4 +1,4 @@
-/** The resources that hold data of others, and so have the rights of their origin. */
+/** Identifies resources that hold data from other resources, and so are also subject to the ACLs of those. */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -10,7 +10,7 @@ import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 
 const STATE_TOPICS = new Set([GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, KEYS_TOPIC]);
 
-/** For a topic of saved records, or its subject, returns the name of the original one. */
+/** For a `stranded.*` topic (records saved from another topic) or its subject, returns the original's name. */
 export function originOf(
   { type, name }: Right,
   image: () => Pick<ClusterImage, 'topicsByName'>,
@@ -24,15 +24,15 @@ export function originOf(
   return [...image().topicsByName.values()].find(({ id }) => id === origin)?.name ?? origin;
 }
 
-/** Whether the right reads the offsets, results or transactions of all topics and groups. */
+/** Whether this is the right to read a coordinator's internal topic, which has data about all topics and groups. */
 export const readsAllState = ({ action, type, name }: Right): boolean =>
   action === 'read' && type === 'topic' && STATE_TOPICS.has(name);
 
-/** Whether the rule is about seeing something of which the coordinators' topics have state. */
+/** Whether the ACL is about reading or describing a non-internal topic, group or transactional id. */
 export const concernsState = (rule: Acl): boolean =>
   ['topic', 'group', 'transactionalId'].includes(rule.type) &&
   !rule.name.startsWith('__') &&
   (coversAction(rule, 'read') || coversAction(rule, 'describe'));
 
-/** Whether a rule that covers derived data was written for it, unlike `*` or the prefix `s`. */
+/** Whether an ACL explicitly targets internal (`__`) or `stranded` names, unlike a wildcard or a shorter prefix. */
 export const namesDerived = ({ name }: Acl): boolean => /^(__|stranded)/.test(unqualified(name));

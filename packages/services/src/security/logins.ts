@@ -86,7 +86,7 @@ export class Logins {
     return mechanism !== 'OAUTHBEARER' && this.#deps.passwords.isAdmin(ADMIN);
   }
 
-  /** Rejects with LOGIN_UNAVAILABLE if a user's login that begins now may find this node unable to check it. */
+  /** Rejects with LOGIN_UNAVAILABLE if this node cannot verify logins now, or may be unable to before one completes. */
   async checkAvailable(mechanism: string): Promise<void> {
     const { tokens, sessions } = this.#deps;
     if (mechanism === 'OAUTHBEARER') await tokens?.prepare();
@@ -218,7 +218,8 @@ export class Logins {
       loginRefusal('wrong user name or password'),
       exists ? user : undefined,
     );
-    // A restore may yet bring the user back, so the client must not give up.
+    // If the cluster awaits a restore from backup, which may bring this user back, throw a
+    // retriable error instead.
     if (!passwords.isAdmin(user)) this.#deps.sessions.checkServesClients('LOGIN_UNAVAILABLE');
     throw refusal;
   }

@@ -25,7 +25,7 @@ const CONNECTION_DELAY_MAX_MS = 1000;
  * forgotten.
  */
 const ACCOUNTS_MAX = 100_000;
-/** About the heap of an account without its key. */
+/** The estimated heap memory for tracking one client's quota usage, excluding the map key. */
 const ACCOUNT_BYTES = 150;
 /** Client ids that agree in this many leading characters share one default quota. */
 const CLIENT_ID_MAX = 256;

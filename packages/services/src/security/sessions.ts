@@ -24,7 +24,7 @@ const SWEEP_MS = 250;
  * `security.stale.metadata.max.ms`.
  */
 const RENEWAL_PART = 0.1;
-/** The fraction of that time that is set aside for the messages of one login. */
+/** The time allowed for one login exchange, as a fraction of `security.stale.metadata.max.ms`. */
 const LOGIN_PART = 0.1;
 
 /**
@@ -103,8 +103,8 @@ export class Sessions {
   }
 
   /**
-   * Throws a retriable error while the cluster waits for its restore. Doors call this before the
-   * login, which would fail for good until the users are restored.
+   * Throws a retriable error while the cluster waits to be restored from a backup. Call it before a
+   * login: the users are not restored yet, and clients give up after an authentication error.
    */
   checkServesClients(code: ErrorCode = 'LEADER_NOT_AVAILABLE'): void {
     if (this.#deps.awaitsRestore?.() !== true) return;
@@ -127,7 +127,7 @@ export class Sessions {
     return this.#stalenessAfter(this.#staleMs);
   }
 
-  /** The `staleness` that a login which begins now may meet before it ends. */
+  /** The error for a new login if this node's metadata may count as stale before the login completes, or undefined. */
   get comingStaleness(): ApiError | undefined {
     return this.#stalenessAfter((1 - LOGIN_PART) * this.#staleMs);
   }

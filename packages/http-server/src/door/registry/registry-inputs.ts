@@ -117,7 +117,7 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
   readonly version: number;
   readonly id: number;
   readonly guid: string;
-  /** It begins with a context, and is undefined if the request has neither a prefix nor a context. */
+  /** The prefix by which to filter subjects, including the schema context. Undefined if there is no filter. */
   readonly subjectPrefix: string | undefined;
   readonly referenceFormat: string;
   readonly offset: number;
@@ -154,7 +154,7 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
   const context = contextNamed(named ?? '.');
   if (contextOf(context) !== context)
     throw new HttpError(400, 'the name of a context cannot have a colon');
-  // A context without a subject may lack its second colon.
+  // Accept `:.name` as a short form of the schema context `:.name:`.
   const inContext = (name: string): string =>
     withoutDefaultContext(qualified(context, name.replace(/^:\.[^:]*$/, '$&:')));
   return {
