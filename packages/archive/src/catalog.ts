@@ -27,18 +27,22 @@ import { inParallel, isLost, unavailable, unlessLost } from './objects.ts';
 import type { NewObject, Objects } from './objects.ts';
 
 const FORMAT = 1;
-/** The same format. Its number keeps earlier versions from taking a partial point for a whole one. */
+/**
+ * The format version of a restore point in which some partitions are out of date. The encoding
+ * equals `FORMAT`, but older Relevo versions reject this number, so they cannot mistake such a
+ * restore point for a complete backup.
+ */
 const PARTIAL_FORMAT = 2;
 /** Size of the prefix of a stored head or heartbeat: the format version and the checksum. */
 const PREFIX_BYTES = 5;
 const PIN_LISTINGS_MAX = 5;
 
-/** Tells whether the store has a mark for a topic. */
+/** Tells whether the object store has a marker object, such as `erased/TOPIC`, for this topic. */
 export type TopicMarks = (topicId: string) => boolean;
 
 export type PointSummary = RestorePoint;
 
-/** The summary of a point whose head cannot be read. */
+/** A placeholder summary, with only the id, for a restore point whose root object is unreadable. */
 export const unreadablePoint = (id: string): PointSummary => restorePoint({ id });
 
 export interface Head extends PointHead {
@@ -78,7 +82,7 @@ export class Catalog {
     return this.#objects.put(this.#publication(head));
   }
 
-  /** Publishes a point that a former controller may have published already. */
+  /** Writes a restore point's root object, unless it exists: a former controller may have written it. */
   publishOnce(head: Head): Promise<void> {
     return this.#objects.putOnce(this.#publication(head));
   }
@@ -133,18 +137,25 @@ export class Catalog {
    * point is published. So at least one side sees the other's change.
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
-    // There are two copies, because the loss of the only one would cost the restored records.
+    // Write the pin twice. If a single copy were lost, the source cluster could garbage-collect
+    // records that this cluster has restored and still reads from the source's objects.
     await Promise.all([this.putPin(scope, head, random), this.putPin(scope, head, random)]);
     return (await this.published(head.point.generation, head.point.id)) !== undefined;
   }
 
-  /** Writes one copy of a pin. Earlier versions can read it, also if its point is partial. */
+  /**
+   * Writes one copy of a pin, an object that protects a restore point from garbage collection. Pins
+   * always use format version 1, so that older Relevo versions can read them.
+   */
   putPin(scope: Scope, head: Head, random: Random): Promise<void> {
     const key = uniqueKey(PINS + scope.generation, scope, random);
     return this.#objects.put({ key, parts: this.#prefixed(PointHeadCodec.encode(head)) });
   }
 
-  /** Returns the heads of all pinned restore points, by the key of the pin. A damaged pin has its error. */
+  /**
+   * Reads all pins, the objects that protect restore points from garbage collection. Maps each
+   * pin's key to the root of its restore point, or to an error if the pin is damaged.
+   */
   async pins(): Promise<Map<string, Head | StoreError>> {
     for (let tries = 0; tries < PIN_LISTINGS_MAX; tries++) {
       const pins = await this.#readPins();
@@ -180,7 +191,7 @@ export class Catalog {
     return this.#topicMarks(erasedFolder(generation));
   }
 
-  /** Says for good that a cluster needs nothing of this topic in the point that it has pinned. */
+  /** Permanently records that a restored cluster no longer needs this topic's data in its source backup. */
   markUnpinned(generation: string, topicId: string): Promise<void> {
     return this.#markTopic(unpinnedFolder(generation), topicId);
   }
@@ -189,7 +200,7 @@ export class Catalog {
     return this.#topicMarks(unpinnedFolder(generation));
   }
 
-  /** Hands the folder of a cluster that is gone to the garbage collection of all other clusters. */
+  /** Marks a decommissioned cluster's folder in the object store, so that other clusters garbage-collect it. */
   markReleased(generation: string, clusterId: string): Promise<void> {
     return this.#objects.putOnce({
       key: RELEASED + generation,
@@ -209,7 +220,10 @@ export class Catalog {
     });
   }
 
-  /** The keys of a cluster's heartbeats, newest first. Rounds count before clocks, which may be wrong. */
+  /**
+   * Lists the keys of a cluster's heartbeat objects, newest first. They are sorted by garbage
+   * collection round first and by timestamp second, because clocks may be wrong.
+   */
   async heartbeatKeys(generation: string): Promise<string[]> {
     const folder = heartbeatsFolder(generation);
     const roundOf = (name: string): number => stampOf(name)?.round ?? -1;

@@ -10,7 +10,8 @@
  *   - A partition's new pointer inherits objects only from its current pointer.
  *   - Making a restore point, or restoring from one, must end in the round in which it began.
  *
- * A round also empties the folders that an operator has released, as far as pins allow.
+ * A round also empties the folders of clusters that an operator has declared gone (released), except
+ * for objects that restored clusters still use.
  */
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
@@ -39,9 +40,9 @@ import { Reachable } from './reachable.ts';
 import type { Pointer } from './reachable.ts';
 import { eraseBlocks } from './tails.ts';
 
-/** After so many objects in a row without an answer, the store counts as down, and the round fails. */
+/** Garbage collection gives up after this many consecutive operations find the object store unavailable. */
 const UNANSWERED_MAX = 50;
-/** An erasure loads whole objects into memory, so it handles only so many at a time. */
+/** How many objects are processed concurrently when topics are erased. Each is loaded fully into memory. */
 const ERASED_AT_ONCE = 4;
 
 /**
@@ -62,9 +63,12 @@ export interface Roots extends Scope {
   readonly strays: readonly Head[];
   /** The ids of topics that are permanently deleted from the cluster. */
   readonly purged: Iterable<string>;
-  /** Whether the cluster has a topic, also as a hidden one. */
+  /** Whether the cluster has this topic. A deleted topic counts while it can still be restored. */
   readonly hasTopic: (topicId: string) => boolean;
-  /** Whether an erasure overwrites shared objects, because earlier versions may read them. */
+  /**
+   * Whether erasing a topic overwrites objects that it shares with other topics, instead of writing
+   * cleaned copies under new keys. Older Relevo versions would not find such copies.
+   */
   readonly erasesInPlace: boolean;
 }
 
@@ -142,8 +146,9 @@ class Collection {
   }
 
   /**
-   * Withdraws the points of a released cluster, and then its pins. This comes before the marking,
-   * for the reason that `Catalog.pin` gives.
+   * Deletes a decommissioned cluster's restore points, and then its pins (which protect other
+   * clusters' restore points). Call it before the mark phase lists the pins. A concurrent restore
+   * then either finds its restore point gone, or has its pin seen; see `Catalog.pin`.
    */
   async #unregister(folder: string): Promise<void> {
     const objects = this.#objects;
@@ -155,8 +160,9 @@ class Collection {
   }
 
   /**
-   * Returns this cluster's pins that it no longer needs. Its pins keep nothing in its own folder,
-   * so they are marked only if released folders are swept too.
+   * The mark phase: finds all objects in use. Returns the keys of this cluster's obsolete pins (a
+   * pin protects another cluster's restore point). This cluster's pins protect nothing in its own
+   * folder, so they are followed only if other clusters' folders (`released`) will be swept too.
    */
   async #mark(
     isErased: (topicId: string) => boolean,
@@ -180,8 +186,9 @@ class Collection {
     const unpinned = new Map<string, TopicMarks>();
     for (const owner of new Set([...pins.keys()].map(ownerOfPin)))
       unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
-    // A cluster may have been restored from a pin's owner just before that unpinned a topic. Only a
-    // listing after the marks is sure to have its pin.
+    // List the pins (which protect restore points from collection) again. Cluster B may have been
+    // restored from cluster A just before A declared a topic unneeded. B still needs that topic,
+    // and only a listing made after reading A's declaration is sure to include B's pin.
     if (pins.size > 0) pins = await this.#catalog.pins();
     for (const [key, head] of pins) {
       const isOwn = ownerOfPin(key) === generation;
@@ -192,15 +199,16 @@ class Collection {
     return borrows ? this.#renewPins(own) : [...own.keys()];
   }
 
-  /** Whether a pin is of the point that this cluster was restored from. */
+  /** Whether `pin` is readable and names the restore point that this cluster was restored from. */
   #isSource(pin: Head | StoreError): pin is Head {
     return !(pin instanceof StoreError) && pin.point.id === this.#roots.restoredFrom;
   }
 
   /**
-   * Takes the topics out of this cluster's pin that it has deleted, and whose records none of its
-   * roots uses, also not under another name. Other clusters cannot know that. Call it before any
-   * pin is marked.
+   * Tells other clusters which topics this cluster no longer needs from `source`, the restore point
+   * that it was restored from. These are deleted topics whose records none of its partitions or
+   * restore points use. Call it before `Reachable.addPin`, which would mark those records as in
+   * use.
    */
   async #unpinTopics(
     source: Head,
@@ -218,16 +226,20 @@ class Collection {
           continue;
         await this.#catalog.markUnpinned(generation, topicId);
       }
-      // A cluster that is gone cannot erase the topic itself. This mark also keeps earlier versions
-      // from taking the missing objects for damage.
+      // A decommissioned source cluster cannot mark the topic as erased, so do that on its behalf.
+      // The marker also stops older Relevo versions from reporting the deleted objects as damage.
       if (released.includes(folder)) await this.#catalog.markErased(folder, topicId);
     }
   }
 
-  /** Replaces lost copies of the pin that this cluster needs. Returns the keys of its other pins. */
+  /**
+   * Keeps two copies of the pin that protects this cluster's source restore point from garbage
+   * collection. Returns the keys of this cluster's other pins, which can be deleted.
+   */
   async #renewPins(own: ReadonlyMap<string, Head | StoreError>): Promise<string[]> {
     const [head, ...copies] = [...own.values()].filter((pin) => this.#isSource(pin));
-    // Without an intact copy, a damaged one still warns the other clusters.
+    // No intact pin protects the restore point that this cluster came from. Keep the damaged pins:
+    // other clusters that see one do not delete any object that it might protect.
     if (head === undefined)
       return [...own].flatMap(([key, pin]) => (pin instanceof StoreError ? [] : key));
     if (copies.length === 0)
@@ -257,7 +269,8 @@ class Collection {
       );
     const sweep = async ({ key }: { readonly key: string }): Promise<void> => {
       const original = originalKey(key);
-      // Published points and the marks of erased topics have no stamp.
+      // Keep the newest heartbeat, and all objects whose key has no garbage collection round, such
+      // as the roots of restore points and the markers of erased topics.
       if (key === lastHeartbeat || stampOf(original) === undefined) return;
       const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
       const isGone = goneTopic !== undefined;
@@ -275,7 +288,8 @@ class Collection {
   }
 
   async #sweepReleased(folder: string): Promise<void> {
-    // The marks of erased topics explain why a pinned point lacks objects.
+    // While any object in this folder is in use, keep the folder's `erased/` markers. They show
+    // that a topic's objects were deleted on purpose, and not lost.
     const isPinned = this.#reachable.generations.has(folder);
     let isEmpty = true;
     for await (const page of this.#objects.list(`${folder}/`)) {
@@ -289,13 +303,14 @@ class Collection {
     if (isEmpty) await this.#attempt(this.#delete(RELEASED + folder));
   }
 
-  /** Erases unpinned topics from an object that stays in a released folder for other topics. */
+  /** Zeroes the unneeded records of erased topics in a decommissioned cluster's object that is still in use. */
   async #redactReleased(key: string): Promise<void> {
     const reachable = this.#reachable;
     const original = originalKey(key);
     if (reachable.unpinned.size === 0 || !reachable.has(original)) return;
     if (reachable.mayHave(original, false)) return;
-    // The rounds of different clusters are unrelated, so the copies are numbered on from the last.
+    // The cleaned copy of an object is normally numbered by the garbage collection round. But any
+    // cluster may clean this object, and each counts its own rounds. So use the last number plus 1.
     const round = key === original ? 0 : Number(key.slice(redactedFolder(original).length)) + 1;
     const isErased = ({ topicId, position }: TailBlock): boolean =>
       reachable.unpinned.has(topicId) && !reachable.borrowed.has(idOf({ key: original, position }));
@@ -315,7 +330,10 @@ class Collection {
     return this.#reachable.has(original) || this.#reachable.mayHave(original, isErased);
   }
 
-  /** Undefined if an unreadable object, or a point that is being made, may use further parts. */
+  /**
+   * Returns the byte ranges of an object that are in use, as a map from position to length. Returns
+   * undefined if an unreadable object or an unfinished restore point may use further ranges.
+   */
   #partsInUse(key: string): ReadonlyMap<number, number> | undefined {
     const isNew = (stampOf(key)?.round ?? Infinity) >= this.#roots.round;
     if (isNew || this.#reachable.mayHave(key, false)) return undefined;
@@ -332,7 +350,7 @@ class Collection {
     this.#deleted++;
   }
 
-  /** Whether a change of the store has worked. If not, the round goes on, and the next one tries again. */
+  /** Awaits a write or delete, and returns whether it succeeded. The next garbage collection retries failures. */
   async #attempt(change: Promise<void>): Promise<boolean> {
     try {
       await change;

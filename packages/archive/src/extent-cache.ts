@@ -11,7 +11,7 @@ import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { Loading, untilLoaded } from './loading.ts';
 
 const UNREAD_MS = 2000;
-/** A failed load is not repeated for this long, and its readers get the error. */
+/** How long a failed download stays cached. Until then, readers get its error instead of a new attempt. */
 const FAILED_MS = 500;
 const ROOM_RETRY_MS = 20;
 /** The memory overhead that is counted for each cache entry, on top of its data. */
@@ -70,8 +70,8 @@ export class ExtentCache<Value extends object> {
   }
 
   /**
-   * Starts to load an extent ahead of its use. Returns false if there is no room: half of the cache
-   * is kept for extents that a reader waits for.
+   * Starts to download a byte range before it is needed. Returns false if there is no room.
+   * Prefetching may fill only half of the cache; the rest is for data that a reader is waiting for.
    */
   prefetch(extent: Extent): boolean {
     return this.has(extent) || this.#load(extent, this.#bytesMax / 2) !== undefined;

@@ -1,4 +1,4 @@
-/** Describes the clusters that have a folder or a pin in the store, and what a release would cost. */
+/** Lists the clusters that share the object store, and checks whether a cluster's folder may be deleted. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
@@ -11,10 +11,10 @@ import { CLUSTERS, PINS, RELEASED, ownerOfPin, pointsFolder } from './keys.ts';
 import { unlessLost } from './objects.ts';
 import type { Objects } from './objects.ts';
 
-/** Older versions write no heartbeats. Such a cluster shows life for this long after a point. */
+/** A cluster of an older version writes no heartbeats. It counts as alive this long after its last restore point. */
 const POINT_LIFE_MS = 24 * 3_600_000;
 
-/** The cluster that asks. */
+/** The cluster that is inspecting the object store: the name of its own folder, and its current time. */
 export interface Viewer {
   readonly generation: string;
   readonly nowMs: number;
@@ -24,9 +24,9 @@ interface Survey {
   readonly folder: ClusterFolder;
   readonly hasHeartbeat: boolean;
   readonly aliveUntilMs: number;
-  /** Its last point, and the points that it has pinned. */
+  /** The cluster's newest restore point, and those of other clusters that it protects from garbage collection. */
   readonly heads: readonly Head[];
-  /** The generations of the clusters that have pinned one of its points. */
+  /** The folder names of the clusters that protect one of this cluster's restore points from deletion. */
   readonly pinnedBy: readonly string[];
 }
 
@@ -34,12 +34,12 @@ export async function listFolders(objects: Objects, viewer: Viewer): Promise<Clu
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
     folders.push((await survey(objects, generation, viewer)).folder);
-  // A released folder may have gone during the survey.
+  // List again: garbage collection may have deleted a decommissioned cluster's folder meanwhile.
   const present = await generationsIn(objects);
   return folders.filter(({ generation }) => present.includes(generation));
 }
 
-/** Tells what is at risk. Rejects if the folder must not be released. */
+/** Lists the topics that deleting a cluster's folder would affect. Rejects if that cluster seems to be alive. */
 export async function planRelease(
   objects: Objects,
   generation: string,
@@ -80,8 +80,9 @@ export async function planRelease(
 }
 
 /**
- * The other folders that may have a cluster's records, or pin them: those of the clusters that it was
- * restored from or into, and its own from before a reset. They have its id, or some of its topics.
+ * Finds the other folders in the object store that may hold or use this cluster's records. They
+ * belong to clusters that it was restored from or into, or to itself before a reset. They are
+ * recognised by having the same cluster id, or some of the same topic ids.
  */
 export async function relatedFolders(
   objects: Objects,
@@ -98,7 +99,7 @@ export async function relatedFolders(
       .filter(({ owner, head }) => owner === other || head.point.generation === other)
       .map(({ head }) => head);
     const ids = await objects.names(pointsFolder(other));
-    // The oldest point may have a topic that was deleted there since.
+    // Check the oldest restore point as well as the newest: it may have a topic deleted since.
     for (const id of new Set([...ids.slice(0, 1), ...ids.slice(-1)])) {
       const head = await catalog.published(other, id);
       if (head !== undefined) heads.push(head);
@@ -115,7 +116,7 @@ export async function relatedFolders(
   return related;
 }
 
-/** Each pin once, although it has two copies. */
+/** Lists which cluster protects (pins) which restore point. Skips damaged pins and duplicate copies. */
 async function intactPins(catalog: Catalog): Promise<{ owner: string; head: Head }[]> {
   const pins = [...(await catalog.pins())].flatMap(([key, head]) =>
     head instanceof StoreError ? [] : { owner: ownerOfPin(key), head },
@@ -142,7 +143,8 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
   const last = await unlessLost(catalog.published(generation, ids.at(-1) ?? 'none'));
   const lastPointMs = last?.point.timeMs ?? 0;
   const heartbeat = await catalog.lastHeartbeat(generation);
-  // A later point than the heartbeat allows comes from a controller that writes no heartbeats.
+  // Ignore a heartbeat that expired before the newest restore point was made. The cluster was still
+  // running then, under a controller that writes no heartbeats.
   const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
   const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
   const released = await objects.find(RELEASED + generation);

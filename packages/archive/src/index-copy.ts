@@ -1,8 +1,9 @@
 /**
- * The manifest pages in a range's object are the only way to all earlier ranges. So that a lost
- * object costs only its own records, everything after its blocks is stored a second time:
+ * Each uploaded object holds records, followed by index pages that also locate the partition's earlier
+ * uploads. Losing the object would make those unreachable too. So everything after the records is
+ * also stored in a second object, with this layout:
  *
- *     the position of these bytes in the range's object, int32 │ the bytes
+ *     the position of these bytes in the original object, int32 │ the bytes
  */
 import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -14,7 +15,7 @@ export const encodeIndexCopy = (position: number, parts: readonly Uint8Array[]):
   ...parts,
 ];
 
-/** The unchecked bytes of an extent. Undefined if it lies before the copied part, as blocks do. */
+/** Cuts `extent` out of the copy of an object's index, without a CRC check. Undefined if it precedes the index. */
 export function partOfIndexCopy(copy: Uint8Array, extent: Extent): Uint8Array | undefined {
   if (copy.length < PREFIX_BYTES) return undefined;
   const from = PREFIX_BYTES + extent.position - new ByteReader(copy).int32();

@@ -27,23 +27,23 @@ export const metadataFolder = (generation: string): string => `${generation}/met
 const rangesFolder = (generation: string): string => `${generation}/ranges/`;
 export const heartbeatsFolder = (generation: string): string => `${generation}/heartbeats/`;
 
-/** The generation in whose folder an object is. */
+/** Returns the top-level folder of an object key. Each cluster has one, named by a random id (its generation). */
 export const generationOf = (key: string): string => key.slice(0, key.indexOf('/'));
 
-/** The generation of the cluster that has written a pin. */
+/** Given the key of an object in `pins/`, returns the folder name of the cluster that wrote it. */
 export const ownerOfPin = (key: string): string => key.slice(PINS.length, key.indexOf('-'));
 
-/** The key of the second copy of the manifest pages in a range's object. */
+/** Given the key of an object with uploaded records, returns the key of the backup copy of its index pages. */
 export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
 
-/** The folder for further copies of the page at this position, which replace lost ones. */
+/** The folder for extra copies of the index page at byte `position` of an object, written if a copy is lost. */
 export const sparesFolder = (key: string, position: number): string =>
   `${indexCopyKey(key)}-spare-${position}/`;
 
-/** The folder for the copies of an object in `tails/` from which topics were erased. */
+/** The folder for cleaned copies of a multi-topic object, in which the records of erased topics are zeroed. */
 export const redactedFolder = (key: string): string => `${key.replace('/tails/', '/redacted/')}/`;
 
-/** For a copy in `indexes/` or `redacted/`, the key that extents name. Other keys stay as they are. */
+/** Maps the key of a copy in `indexes/` or `redacted/` to the original object's key. Other keys are unchanged. */
 export const originalKey = (key: string): string =>
   key
     .replace('/indexes/', '/ranges/')

@@ -1,4 +1,4 @@
-/** Replaces a part of a manifest for a repair, its first range to drop deleted records, or its end after a rewind. */
+/** Edits a manifest (the index of a partition's uploaded records) to repair it, or to trim its start or end. */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { fillerUpTo } from '@relevo/log/partition/log-rewind';
@@ -19,8 +19,9 @@ import { sliceBatches } from './remote-logs.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
 /**
- * Returns a root that lists only the records below `upTo`, for uploads to continue there. It knows
- * no producers. A page that cannot be read stays listed, so it works again if somebody puts it back.
+ * Returns the root of a manifest (index of uploaded records) cut off at offset `upTo`, so that
+ * uploads can resume there. It has no producer snapshot. An unreadable index page stays listed, in
+ * case an operator restores its object.
  */
 export async function truncatedRoot(
   objects: Objects,
@@ -54,14 +55,14 @@ export async function truncatedRoot(
   };
 }
 
-/** The end of a manifest, from the beginning of a range on. */
+/** The part of a manifest (index of uploaded records) from `startOffset` on, with its producer snapshot. */
 export interface ManifestRest {
   readonly startOffset: number;
   readonly root: Manifest;
   readonly producers: Uint8Array;
 }
 
-/** The ranges that begin at `from` or later. Undefined if there are none. */
+/** Returns the index of the partition's uploads that start at or after offset `from`; undefined if none do. */
 export async function restOf(
   objects: Objects,
   { manifest }: RemoteLog,
@@ -83,7 +84,7 @@ export async function restOf(
   return { startOffset: entries[0].startOffset, root: { ...root, entries }, producers };
 }
 
-/** Builds an object without records, whose root lists the ranges of a log and then those of `rest`. */
+/** Concatenates two indexes of uploaded records, the log's and then `rest`, into a new object without records. */
 export async function joinedWith(
   objects: Objects,
   { manifest }: RemoteLog,
@@ -100,8 +101,9 @@ export async function joinedWith(
 }
 
 /**
- * If the producer snapshot of a manifest is lost, no point with it can be restored. This builds a
- * root without one, whose producers begin anew after a restore. Undefined if there is no such need.
+ * If a partition's uploaded producer snapshot is missing or damaged, builds a new manifest root
+ * without it; otherwise returns undefined. A restore would fail on the lost snapshot. With the new
+ * root, it starts with empty producer state instead.
  */
 export async function withoutLostProducers(
   objects: Objects,
@@ -114,8 +116,8 @@ export async function withoutLostProducers(
 }
 
 /**
- * Copies `first`, the oldest range of a log, to a new object with this key, without the batches
- * below the log's start. Nothing in the new manifest refers to the range's old object.
+ * Copies `first`, a partition's oldest upload, to a new object, leaving out the batches below the
+ * log start offset. The new manifest (index of uploads) no longer refers to the old object.
  */
 export async function trimFirstRange(
   objects: Objects,
@@ -147,11 +149,14 @@ export async function trimFirstRange(
 export interface RewoundManifest extends FinishedRange {
   readonly lastEpoch: number;
   readonly bytes: number;
-  /** False if the last block is lost, or was uploaded from a log that was compacted beyond the rewind. */
+  /** False if the truncated log may lack records: its last batches are lost, or it was compacted past its new end. */
   readonly isWhole: boolean;
 }
 
-/** Builds a manifest that ends at `endOffset`. Readers get whole blocks, so the last one is copied up to there. */
+/**
+ * Truncates a partition's uploaded records at `endOffset`, by building a new manifest (index).
+ * Readers always get whole blocks of batches, so the last block is replaced by a shortened copy.
+ */
 export async function rewoundManifest(
   objects: Objects,
   log: RemoteLog & { readonly endOffset: number },

@@ -98,7 +98,7 @@ export class Objects {
     return this.#request('get', (store) => unlessMissing(this.#get(store, key)));
   }
 
-  /** Reads and checks an extent. If its object is lost, a copy of it may still have the bytes. */
+  /** Reads a byte range of an object and verifies its CRC. Falls back to a copy if it is missing or damaged. */
   async read(extent: Extent | undefined, into?: Uint8Array): Promise<Uint8Array> {
     if (extent === undefined || extent.length === 0) return new Uint8Array(0);
     try {
@@ -115,7 +115,7 @@ export class Objects {
     return codec.decode(await this.read(extent));
   }
 
-  /** Returns the bytes of a manifest page if exactly one of its copies is intact. */
+  /** Index pages are stored redundantly. Returns the page's bytes if only one intact copy is left, else undefined. */
   async onlyCopyOf(page: Extent): Promise<Uint8Array | undefined> {
     let only = await unlessLost(this.#readExtent(page));
     for await (const bytes of this.#copiesOfPage(page)) {
@@ -177,7 +177,7 @@ export class Objects {
     return undefined;
   }
 
-  /** Yields the intact copies of a manifest page outside of its own object. */
+  /** Yields the backup copies of an index page that match its CRC. The original is not included. */
   async *#copiesOfPage(page: Extent): AsyncGenerator<Uint8Array> {
     const copy = await this.find(indexCopyKey(page.key));
     const bytes = copy && partOfIndexCopy(copy, page);
@@ -208,7 +208,7 @@ export class Objects {
       this.#requests[operation].add(1);
       return await send(this.#store);
     } catch (error) {
-      // `read` counts a missing object, once it knows that there is no copy.
+      // Leave NOT_FOUND out of the error metric here: `read` counts it if no backup copy exists.
       if (error instanceof StoreError && error.code !== 'NOT_FOUND')
         this.#errors[error.code].add(1);
       throw error;

@@ -27,19 +27,19 @@ export interface Pointer extends RemoteLog {
   readonly seed: Extent | undefined;
 }
 
-/** The objects that an unreadable one may refer to. */
+/** Describes an unreadable object, so that garbage collection can keep everything that it might refer to. */
 interface Doubt {
   readonly generation: string;
   readonly round: number;
   /**
-   * For a manifest page, the number of its partition. The topic is not known, because a restored
-   * topic refers to the objects of another.
+   * The partition number, if the unreadable object is part of a partition's index. The topic is not
+   * recorded, because a restored topic uses objects that are stored under another topic's id.
    */
   readonly partition: string | undefined;
   readonly owner: Owner;
 }
 
-/** What leads to an object: a partition or a point of this cluster, or a pin. */
+/** Why an object is in use: by a live partition, by a restore point, or by a restored cluster (`pin`). */
 type Owner = 'pointer' | 'point' | 'pin';
 
 export class Reachable {
@@ -53,14 +53,14 @@ export class Reachable {
   readonly borrowed: Set<string> = new Set();
   /** The ids of the topics that restore points hold. */
   readonly topics: Set<string> = new Set();
-  /** The ids of the erased topics that a pin no longer holds. Another pin still may. */
+  /** The ids of erased topics that at least one restored cluster has declared it no longer needs. */
   readonly unpinned: Set<string> = new Set();
   /**
    * The error of an object that could not be read. If it is set, some objects count as
    * reachable that may not be.
    */
   problem: string | undefined;
-  /** If set, it collects the parts in use of each object in `tails/`, as lengths by position. */
+  /** If set, collects the byte ranges in use in multi-topic objects: object key → byte position → length. */
   tailParts: Map<string, Map<number, number>> | undefined;
   readonly #objects: Objects;
   readonly #catalog: Catalog;
@@ -70,7 +70,7 @@ export class Reachable {
    * 6 million objects.
    */
   readonly #found = new Map<string, Set<number>>();
-  /** What the unreadable objects may refer to, by their keys. */
+  /** The objects that could not be read, by key. Anything that they might refer to must not be deleted. */
   readonly #doubts = new Map<string, Doubt>();
   /**
    * For each manifest page that was already traversed, the lowest offset from which its entries
@@ -89,16 +89,18 @@ export class Reachable {
   }
 
   /**
-   * Whether an unreadable object may refer to this one. This cluster's points hold no erased
-   * topics, so they do not count for an object that `isErased`.
+   * Whether the object `key` must be kept because an unreadable object might refer to it. If it
+   * belongs to an erased topic (`isErased`), this cluster's unreadable restore points are ignored,
+   * because they would not keep it even if they were readable.
    */
   mayHave(key: string, isErased: boolean): boolean {
     const folder = generationOf(key);
     for (const { generation, round, partition, owner } of this.#doubts.values()) {
       if (isErased && owner === 'point' && partition === undefined) continue;
       if (partition !== undefined && partition !== partitionOf(key)) continue;
-      // Objects in other folders refer to this cluster's only if their cluster was restored from
-      // it. A lost list of partitions there must not end the collections of unrelated clusters.
+      // Another cluster's objects refer to this cluster's only if it was restored from this
+      // cluster. Assume that its unreadable list of partitions does not. Otherwise one lost list
+      // would block garbage collection in all unrelated clusters.
       const isList = partition === undefined && `${generation}/` !== PINS;
       const mayCross = folder !== this.#generation || (owner === 'pin' && !isList);
       if (folder === generation ? roundOf(key) <= round : mayCross) return true;
@@ -132,7 +134,7 @@ export class Reachable {
     });
   }
 
-  /** Like `addPoint`, for the head that is stored at `extent`. */
+  /** Reads the restore point stored at `extent`, and marks its objects as in use, except for erased topics. */
   async addPointAt(
     extent: Extent | undefined,
     isErased: (topicId: string) => boolean,
@@ -141,12 +143,13 @@ export class Reachable {
     if (head !== undefined) await this.addPoint(head, isErased);
   }
 
-  /** Whether any records of these partitions of another cluster may be among those marked so far. */
+  /** Whether these partition backups of another cluster may share records with the objects marked as in use. */
   async usesAnyOf(backups: readonly PartitionBackup[]): Promise<boolean> {
     const theirs = new Reachable(this.#objects, this.#generation);
     await inParallel(backups, (backup) => theirs.#addBackup(backup, 'pin'));
     if ((this.problem ?? theirs.problem) !== undefined) return true;
-    // Topics share the objects in `tails/`, so there only the blocks count.
+    // An object in `tails/` holds several topics, so sharing it does not mean sharing records. For
+    // those objects, compare individual blocks of batches (`borrowed`) instead.
     const ranges = [...theirs.#found].filter(([folder]) => !folder.endsWith('/tails'));
     return (
       [...theirs.borrowed].some((id) => this.borrowed.has(id)) ||
@@ -155,8 +158,8 @@ export class Reachable {
   }
 
   /**
-   * Marks the objects of a pinned point. A topic that was erased after the pin stays in use, until
-   * the pin's owner has unpinned it.
+   * Marks the objects of a restore point that a restored cluster depends on (has pinned). Even an
+   * erased topic counts as in use, until that cluster declares it unneeded (`isUnpinned`).
    */
   async addPin(key: string, head: Head | StoreError, isUnpinned?: TopicMarks): Promise<void> {
     if (head instanceof StoreError) return this.#doubt(key, head, 'pin');
@@ -201,7 +204,7 @@ export class Reachable {
     }
   }
 
-  /** Marks and reads an extent. Returns undefined if it is lost. */
+  /** Marks an object as in use, and decodes a byte range of it. Undefined if it is missing or damaged. */
   async #decode<Message>(
     extent: Extent | undefined,
     codec: Codec<Message>,

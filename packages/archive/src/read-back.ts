@@ -1,4 +1,4 @@
-/** Downloads a partition's uploads past all caches, to learn whether the store still has them. */
+/** Downloads a partition's uploaded records, bypassing the caches, to verify that they are still intact. */
 import { StoreError } from '@relevo/base/object-store';
 import type { Ports } from '@relevo/base/ports';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -13,7 +13,7 @@ const TRIES = 3;
 
 export interface ReadBackDeps extends Partial<Pick<Ports, 'memory'>> {
   readonly objects: Objects;
-  /** It is called for each page that leads to other objects than its own. */
+  /** Called for each index page that refers to other objects, which would be unreachable if it were lost. */
   readonly onIndex?: (page: Extent) => Promise<void>;
 }
 
@@ -22,7 +22,7 @@ export interface Span {
   readonly endOffset: number;
 }
 
-/** A block that was read back, or the offsets of a page that cannot be read. */
+/** The result of verifying an offset range: one block of batches, or all offsets under an unreadable index page. */
 export interface CheckedSpan extends Span {
   readonly bytes: number;
   /** Empty if the span is intact. */
@@ -77,7 +77,7 @@ export async function problemOf(
   const outcome = await readWithRetries(async () => {
     const into = memory?.take(extent.length);
     await objects.read(extent, into);
-    // After a failure the memory is not given back, because the store may still write to it.
+    // Recycle the buffer only after success: a failed download may still be writing into it.
     if (into !== undefined) memory?.give(into);
   });
   return outcome instanceof StoreError ? outcome.message : '';

@@ -121,7 +121,7 @@ export class RemoteLogs {
     return { startOffset: entry.startOffset, batches, aborted: entry.aborted };
   }
 
-  /** Yields the uploaded ranges of a log, oldest first. */
+  /** Yields one index entry for each of the partition's uploads to the object store, oldest first. */
   ranges({ manifest, startOffset }: RemoteLog): AsyncGenerator<ManifestEntry> {
     return walk(this.page, manifest, startOffset, ({ height }) => height > RANGE);
   }

@@ -85,11 +85,13 @@ export function reusedBlocks(
 }
 
 /**
- * Replaces an object with a copy in which some blocks are zeros. All other bytes keep their place,
- * so extents stay valid. No key is written twice: the copy is named after the `round` of garbage
- * collection, and readers look for it when the object is missing. While nodes of earlier versions
- * may read it, which look for no copy, the object is overwritten instead (`erasesInPlace`).
- * If the object's directory is damaged, only the parts `inUse` (lengths by position) are kept.
+ * Zeroes the records of erased topics in an object that several topics share. All other bytes keep
+ * their positions, so references to them stay valid. If the object's list of blocks is damaged,
+ * everything except the byte ranges `inUse` (position → length) is zeroed.
+ *
+ * The result gets a new key, numbered by the garbage collection `round`, where readers look when
+ * the original is missing. Older Relevo versions do not, so `erasesInPlace` overwrites the
+ * original.
  */
 export async function eraseBlocks(
   objects: Objects,
@@ -99,7 +101,8 @@ export async function eraseBlocks(
   inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
   const folder = redactedFolder(originalKey(key));
-  // Copies move only to later rounds, so two controllers cannot delete each other's last one.
+  // Replace a cleaned copy only with one from a later garbage collection round. Otherwise two
+  // controllers could each delete the copy that the other has just written, leaving none.
   if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;
   const bytes = await objects.find(key);
   if (bytes === undefined) return;
@@ -124,7 +127,11 @@ function directoryOf({ crc32c }: Objects, bytes: Uint8Array): readonly TailBlock
   return TailDirectoryCodec.decode(directory).blocks;
 }
 
-/** All bytes outside the given parts. The suffix stays, so that the directory still counts as damaged. */
+/**
+ * Returns the byte ranges of an object that `parts` (position → length) does not cover. The
+ * trailing length and CRC are excluded: if they were zeroed, a damaged list of blocks would look
+ * valid.
+ */
 function gapsOf(parts: ReadonlyMap<number, number>, { length: size }: Uint8Array): ByteRange[] {
   const gaps: ByteRange[] = [];
   let position = 0;

@@ -23,7 +23,7 @@ export interface VerifiedStep {
   readonly cursor: string;
   readonly checkedBytes: number;
   readonly problems: readonly string[];
-  /** The offsets with a damaged or missing object. Of a lost page, only the first is known. */
+  /** The offset ranges whose objects are damaged or missing. For a lost index page, only the start is known. */
   readonly damaged: readonly DamagedSpan[];
 }
 
@@ -86,7 +86,7 @@ class Step {
     this.#objects = objects;
   }
 
-  /** Notes a problem if `read` meets a lost object. `place` then tells which offsets it was reading. */
+  /** Runs `read`. If an object is missing or damaged, records the problem, with the offsets that `place` returns. */
   async check<Result>(
     name: string,
     read: () => Promise<Result>,

@@ -51,7 +51,7 @@ export class ConfigurationHistory {
     this.#versions = kept;
   }
 
-  /** Drops versions that only entries below `index` need. */
+  /** Drops the membership configurations that had already been superseded at log index `index`. */
   compactTo(index: LogIndex): void {
     const first = this.#versions.findLastIndex((version) => version.index <= index);
     if (first > 0) this.#versions.splice(0, first);

@@ -11,7 +11,7 @@ import { MEMBERS_MAX } from './limits.ts';
 import { UNPINNED, type DirectoryId, type ReplicaKey } from './replica-key.ts';
 
 export interface Member extends ReplicaKey {
-  /** host:port. Used by the driver, not by the core. */
+  /** `host:port`. Only the networking code uses it, not the Raft algorithm. */
   readonly address: string;
 }
 
@@ -25,15 +25,15 @@ export interface Configuration {
 }
 
 /**
- * Which nodes should vote. The driver uses the intents, and the core does not. They change in the
- * same entry as the members, so a new leader can finish a change that takes several steps.
+ * Planned changes to the set of voters. The Raft algorithm only stores them; its caller acts on
+ * them. They are replicated with the member list, so a new leader can finish a multi-step change.
  */
 export interface Intents {
   /** The nodes that were removed from the voters on request. */
   readonly removed: readonly BrokerId[];
-  /** Voters whose disks are being replaced: they get their votes back. */
+  /** Nodes that become voters again once their disks have been replaced. */
   readonly returning: readonly BrokerId[];
-  /** Removed voters that had no successor: spare nodes get their votes. Absent if there are none. */
+  /** Voters that were removed without a replacement. A spare node will be promoted for each. Absent if empty. */
   readonly vacant?: readonly BrokerId[];
 }
 

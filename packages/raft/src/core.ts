@@ -69,7 +69,7 @@ export interface LeaderRole {
   /** Size of the data above the commit index. */
   uncommittedBytes: number;
   transfer: Transfer | undefined;
-  /** The committed configuration no longer has us as a voter. We step down once the others know. */
+  /** True once this leader's removal from the voters is committed. It steps down when the others know that. */
   leaving: boolean;
 }
 
@@ -204,7 +204,7 @@ export class Core {
     return this.changePending && isVoter(this.configurations.at(this.commit), this.self);
   }
 
-  /** A replica without a vote also waits for its leader, but only to notice that it has none. */
+  /** Whether the election timer runs. A non-voter uses it too, but only to detect that its leader is gone. */
   get hasElectionTimeout(): boolean {
     if (this.electable) return true;
     return this.leaderId !== undefined && !isVoter(this.configuration, this.self);
@@ -228,7 +228,7 @@ export class Core {
     return findMember(this.configuration, id)?.member;
   }
 
-  /** True if the sender is a member with the directory that we know. */
+  /** Whether `key` matches a member of the quorum, by node id and, if that is known, by data directory id. */
   isMember(key: ReplicaKey): boolean {
     const member = this.replicaOf(key.id);
     return member !== undefined && isReplica(member, key);
@@ -254,7 +254,7 @@ export class Core {
     return { from: this.self, to: { id, directoryId }, term: this.term, body };
   }
 
-  /** The term never decreases, and a new term starts without a vote. */
+  /** Moves to a higher term, and forgets the vote and the leader of the old term. */
   adoptTerm(term: Term): void {
     assert(term > this.term, 'the term never decreases', { term, before: this.term });
     this.term = term;
@@ -310,7 +310,7 @@ export class Core {
     this.electionDueMs = this.#timeoutEndMs();
   }
 
-  /** Scales the timeouts by `factor`, including a running election timeout unless a shorter wait replaced it. */
+  /** Scales the timeouts by `factor`. Also moves the current election deadline, unless it was brought forward. */
   stretchTimeouts(factor: number): void {
     const isRunning = this.electionDueMs === this.#timeoutEndMs();
     this.timeoutFactor = factor;

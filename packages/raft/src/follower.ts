@@ -30,7 +30,8 @@ export function followLeader(core: Core, leader: ReplicaKey, nowMs: number): voi
 export function onAppend(core: Core, message: Message, body: Append): void {
   const { log, commit } = core;
   if (body.prevIndex < commit) {
-    // Committed entries are the same everywhere, so the leader can continue after them.
+    // The append starts within our committed entries, which always match the leader's. Acknowledge
+    // up to our commit index, so that the leader continues from there.
     accept(core, message.from, commit);
     return;
   }

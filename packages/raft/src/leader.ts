@@ -38,10 +38,7 @@ export function becomeLeader(core: Core, nowMs: number): void {
 
 // --------------------------------------------------------------------------------------------- Answers
 
-/**
- * The progress of the member that sent the message. Undefined if it is not a member, or has another
- * disk.
- */
+/** The replication progress of a message's sender. Undefined unless its node and directory ids match a member. */
 export function progressOf(core: Core, role: LeaderRole, from: ReplicaKey): Progress | undefined {
   const member = core.replicaOf(from.id);
   if (member === undefined || !isReplica(member, from)) return undefined;
@@ -127,7 +124,7 @@ const matchOf = (role: LeaderRole, id: BrokerId): LogIndex =>
 
 // ------------------------------------------------------------------------------------------------ Reads
 
-/** Answers reads whose round a majority has confirmed. */
+/** Releases the linearizable reads for which a majority has since confirmed, by heartbeat, that we still lead. */
 function confirmReads(core: Core, role: LeaderRole): void {
   if (role.reads.size === 0) return;
   const acked = reachedByMajority(core.configuration, (id) =>
@@ -144,7 +141,7 @@ function confirmReads(core: Core, role: LeaderRole): void {
 
 // --------------------------------------------------------------------------------------------- Sending
 
-/** Sends heartbeats to all peers. If reads are waiting, the heartbeats start a round that confirms them. */
+/** Sends heartbeats to all peers. Their replies also confirm our leadership for any waiting linearizable reads. */
 function sendHeartbeats(core: Core, role: LeaderRole, nowMs: number): void {
   const startsRound = role.reads.hasWaiting && leadsForSure(core, role);
   if (startsRound) role.reads.startRound(core.commit);

@@ -99,7 +99,7 @@ export interface Heartbeat {
   readonly kind: 'heartbeat';
   /** The leader's commit index, capped at the follower's known match index. */
   readonly commit: LogIndex;
-  /** The leader's newest read round, copied into the reply. Unique within the term. */
+  /** A counter that the follower echoes, so that the leader knows which pending reads the reply confirms. */
   readonly round: number;
 }
 

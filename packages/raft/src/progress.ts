@@ -44,7 +44,7 @@ export class Progress {
   directoryId: DirectoryId = UNPINNED;
   /** The newest commit index that was sent to the follower in an append. */
   commitSent: LogIndex = logIndex(0);
-  /** The newest read round that the follower has acknowledged in a heartbeat reply. */
+  /** The highest heartbeat `round` that the follower has echoed. It confirms leadership for linearizable reads. */
   roundAcked = 0;
   /** Send an append even if there is nothing new, because one may have been lost. */
   nudged = false;

@@ -24,7 +24,7 @@ export class RaftLog {
   #persistedIndex: LogIndex;
   #offeredIndex: LogIndex;
   #truncateFrom: LogIndex | undefined;
-  /** The writes in flight, one per Ready, oldest first. Each makes the log durable up to its `lastIndex`. */
+  /** The pending disk writes, oldest first. Each makes the log durable up to its `lastIndex`. */
   #writes: { lastIndex: number }[] = [];
 
   /** `entries` follow `base` without gaps and are durable. */
@@ -126,8 +126,8 @@ export class RaftLog {
   }
 
   /**
-   * The last position up to `index` where this log can match one that has `term` at `index`.
-   * Entries with a later term cannot match. Use term 0 if it is unknown.
+   * Finds the last entry up to `index` that could match another replica's log, whose entry at
+   * `index` has `term` (0 if unknown). Entries with a higher term cannot match.
    */
   mayAgreeAt(index: LogIndex, term: Term): EntryId {
     let at = Math.min(index, this.lastIndex);

@@ -108,7 +108,7 @@ export class RaftNode {
   #lastReadyId = 0;
   #offered: { readonly term: Term; readonly vote: ReplicaKey | undefined };
   #reported: SoftState | undefined;
-  /** A received snapshot that is already in a Ready. */
+  /** The leader's snapshot that `ready()` has already returned for writing, so that it is not returned twice. */
   #offeredSnapshot: Snapshot | undefined;
 
   constructor(options: RaftNodeOptions, deps: { readonly random: Random; readonly nowMs: number }) {
@@ -170,8 +170,8 @@ export class RaftNode {
   }
 
   /**
-   * A wiped disk is a different replica, so messages for the old disk are not for us. Messages by
-   * address only are for the founding members, not for a disk that has not joined yet.
+   * Whether the message names this node and its current data directory; a wiped disk makes a new
+   * replica. A message without a directory id is accepted only if this replica is already a member.
    */
   #isForUs({ to, from }: Message): boolean {
     const { self } = this.#core;
@@ -283,8 +283,8 @@ export class RaftNode {
   }
 
   /**
-   * Sets the first members of a new cluster. Has no effect once members are known. The first leader
-   * must put them into the log: an `update` without members does that.
+   * Sets the initial members of a new cluster. Has no effect once members are known. The first
+   * leader must write them to the log, by calling `changeMembership` with an empty `update`.
    */
   found(members: Configuration, nowMs: number): void {
     const core = this.#core;
@@ -427,7 +427,7 @@ export class RaftNode {
     return { term, vote, commit: this.#durableCommit() };
   }
 
-  /** The committed index that is certainly durable when the hard state is written. */
+  /** The commit index that is safe to persist: it covers only entries that are already on this replica's disk. */
   #durableCommit(): LogIndex {
     const core = this.#core;
     const { commit, log, installing } = core;

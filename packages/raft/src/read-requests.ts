@@ -22,7 +22,7 @@ export class ReadRequests {
   #rounds: Round[] = [];
   readonly #contexts = new Set<number>();
 
-  /** The newest round, sent with every heartbeat. */
+  /** The number of the latest group of reads. Heartbeats carry it, and a majority's replies confirm those reads. */
   get round(): number {
     return this.#round;
   }
@@ -35,7 +35,7 @@ export class ReadRequests {
     return this.#waiting.length > 0;
   }
 
-  /** True if a waiting read needs a round at once, instead of at the next regular heartbeat. */
+  /** Whether a waiting read needs heartbeats to be sent now to confirm leadership, not at the next interval. */
   get hasUrgent(): boolean {
     return this.#hasUrgent;
   }
@@ -47,7 +47,7 @@ export class ReadRequests {
     this.#hasUrgent ||= !awaitsHeartbeat;
   }
 
-  /** Starts a round for all waiting reads. They will see everything up to `commit`. */
+  /** Groups the waiting reads, to be confirmed by the next heartbeats. They will see all entries up to `commit`. */
   startRound(commit: LogIndex): void {
     this.#round++;
     this.#rounds.push({ number: this.#round, index: commit, contexts: this.#waiting });
@@ -55,7 +55,7 @@ export class ReadRequests {
     this.#hasUrgent = false;
   }
 
-  /** `ackedRound` is the newest round that a majority has answered. */
+  /** Removes and returns the reads confirmed by `ackedRound`, the highest heartbeat number a majority has echoed. */
   confirmed(ackedRound: number): ReadState[] {
     const states: ReadState[] = [];
     let last = logIndex(0);

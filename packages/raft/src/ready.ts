@@ -1,6 +1,7 @@
 /**
- * The work that the core wants done. Each field says what must be durable first. Raft's safety
- * depends on nothing else in the driver.
+ * The output of the Raft algorithm, which does no I/O itself: what its caller must write, send and
+ * apply. Each field says what must be durable first. Those rules are all that Raft's safety
+ * requires.
  */
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { Entry, Message, Snapshot } from './messages.ts';
@@ -76,7 +77,7 @@ export interface Ready {
    */
   readonly committed: readonly Entry[];
 
-  /** Set if it changed since the last Ready. Can be used before anything is durable. */
+  /** The replica's role, term and known leader, if any has changed. Usable without waiting for disk writes. */
   readonly softState: SoftState | undefined;
 
   /** Reads for which a majority has confirmed that we lead. */

@@ -168,7 +168,8 @@ export class BatchBuilder {
       headers.length === 0 ? 1 : headersSize(headers),
       timestampMs,
     );
-    // The size is too low for non-ASCII text. That is noticed below, and the record is rewritten.
+    // `body` assumes one byte per character. If a string turns out not to be ASCII, the code below
+    // encodes it as UTF-8 and writes the record again.
     if (this.#length + lengthSize(body) + body > maxBytes) return false;
     this.#reserve(body + RECORD_OVERHEAD_MAX);
     const bytes = this.#bytes;

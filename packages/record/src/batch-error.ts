@@ -67,7 +67,6 @@ export class BatchError extends Error {
     this.records = options?.records ?? [];
   }
 
-  /** The error code that a broker returns to the producer. */
   get wireCode(): ErrorCode {
     return BATCH_ERRORS[this.code].wireCode;
   }

@@ -179,7 +179,7 @@ export const tooSmall = (batchLength: number): BatchError =>
     `the length field is ${batchLength}, the minimum is ${BATCH_OVERHEAD - LOG_OVERHEAD}`,
   );
 
-/** Whether a stored header may have this timestamp. Released brokers and SDKs treat any other as corruption. */
+/** Whether a stored batch header may have this timestamp. Existing Relevo versions treat others as corruption. */
 export const isHeaderTimestamp = (value: number): boolean =>
   value >= NO_TIMESTAMP && value <= TIMESTAMP_MAX_MS;
 

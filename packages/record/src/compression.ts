@@ -1,5 +1,5 @@
 /**
- * Compression of a batch's records section: the port, which `runtime` implements, and the snappy
+ * Compression of a batch's records section: the interface that `runtime` implements, and the snappy
  * framing, which no library has.
  *
  * Kafka's Java client does not write plain snappy but the format of the xerial library: the magic
@@ -56,7 +56,10 @@ export interface DecompressOptions {
   readonly onProblem?: (problem: StreamProblem) => void;
 }
 
-/** Reserves the memory of decompressed records until `end`. Do not wait for another decompression meanwhile. */
+/**
+ * Keeps decompressed records counted against the broker's memory budget until `end` is called. Do
+ * not await another decompression meanwhile: it may be waiting for this memory.
+ */
 export class Hold {
   hasEnded = false;
   #onEnd: (() => void) | undefined;

@@ -1,10 +1,10 @@
 /**
- * The memory that one broker spends on decompressed records, whoever needs them. Nobody knows how
- * large a batch becomes, so it first gets a small place, and a larger one if it does not fit:
+ * Limits a broker's total memory for decompressed records. A batch's decompressed size is unknown in
+ * advance, so it first gets a small memory slot, and a larger one if it does not fit:
  *
- *     8 places of 4 MiB ──too large──> 2 of 16 MiB ──too large──> 1 of 64 MiB ──too large──> refused
+ *     8 slots of 4 MiB ──too large──> 2 of 16 MiB ──too large──> 1 of 64 MiB ──too large──> refused
  *
- * Each size has a line of its own, so ordinary batches do not wait for huge ones.
+ * Each slot size has its own queue, so ordinary batches do not wait for huge ones.
  */
 import { Semaphore } from '@relevo/base/semaphore';
 import { BatchError } from './batch-error.ts';

@@ -18,7 +18,7 @@ const TOKEN =
 export const INVALID_TOKEN =
   'this is not a receipt token, or it was changed: copy the whole token, which starts with "r1:"';
 
-/** What a token says about its record. */
+/** The content of a receipt token: where a record was written, and the checksums to verify it with. */
 export interface ReceiptClaim {
   readonly topic: string;
   readonly topicId: string;

@@ -98,7 +98,6 @@ export class RecordCursor implements RecordView {
     return true;
   }
 
-  /** Turns a BytesError into a BatchError. */
   #withBatchError<Result>(read: () => Result): Result {
     try {
       return read();

@@ -54,7 +54,7 @@ export interface BatchLimits {
 }
 
 export interface CheckedHeader extends BatchHeader {
-  /** The batch can only be stored after its records are written again with this base timestamp. */
+  /** If set, the records must be re-encoded with this base timestamp before the batch can be stored. */
   readonly newBaseTimestamp?: number;
 }
 
@@ -278,7 +278,7 @@ function walk(
   found.count = to;
 }
 
-/** The checks that need all records. */
+/** Finishes validating a batch after all its records were read, by comparing the findings with its header. */
 function checkWalked(end: number, header: BatchHeader, limits: BatchLimits, found: Findings): void {
   const { recordCount, lastOffsetDelta, maxTimestamp } = header;
   const { previousDelta, latestMs, refused, badTimestamp } = found;
@@ -308,7 +308,8 @@ function checkWalked(end: number, header: BatchHeader, limits: BatchLimits, foun
     throw new BatchError('BAD_TIMESTAMP', 'a timestamp delta is beyond 2^52');
   }
   if (limits.records === 'whole') return;
-  // With log append time the deltas are meaningless.
+  // Check record timestamps against the header's maximum, unless the batch has a delete horizon or
+  // uses log append time, which overrides the records' own timestamps.
   const hasCreateTimes =
     header.timestampType === 'createTime' && (header.attributes & DELETE_HORIZON_BIT) === 0;
   if (hasCreateTimes && latestMs > maxTimestamp) {

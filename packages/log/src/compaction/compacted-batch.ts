@@ -42,7 +42,7 @@ import type { OffsetMap } from './offset-map.ts';
  */
 export const RECORDS_PER_STEP = 250;
 
-/** Computes in steps: the caller may do something else after each. */
+/** A long computation that yields now and then, so that the caller can let the event loop run. */
 export type Work<Result> = Generator<undefined, Result, void>;
 
 /** A record batch with its parsed header and, if it is compressed, its decompressed records. */

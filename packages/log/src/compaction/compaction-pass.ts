@@ -63,7 +63,6 @@ export interface CompactionHost extends ScrubHost {
   readonly config: () => LogConfig;
   /** Makes all changes of the log durable. */
   sync(): Promise<void>;
-  /** Starts a new segment. */
   roll(): void;
   /** Tells the log that compaction has replaced segments, so that reads in progress start again. */
   replaced(): void;
@@ -94,8 +93,8 @@ export interface CompactedPiece {
 
 export type PassEnd =
   /**
-   * The pass is complete. `upTo` is the end of the compacted part, which is lower than planned if
-   * the keys did not all fit into the map.
+   * Compaction is complete up to offset `upTo`. That is lower than planned if the in-memory map
+   * from keys to their latest offsets ran out of space.
    */
   | { readonly kind: 'done'; readonly upTo: Offset; readonly bytes: number; readonly left: number }
   /**
@@ -133,7 +132,7 @@ type Pieces<Result> = AsyncGenerator<CompactedPiece, Result, void>;
 
 const NOTHING: CompactedPiece = { bytesRead: 0, bytesWritten: 0 };
 
-/** Thrown to leave a pass whose log has changed. */
+/** Thrown to abort a compaction if the log was truncated, closed or otherwise changed meanwhile. */
 class Interruption extends Error {}
 
 export class CompactionPass {
@@ -164,7 +163,7 @@ export class CompactionPass {
     this.#generation = host.generation();
   }
 
-  /** The share of the map of keys that is in use, from 0 to 1. */
+  /** How full the map from record keys to their latest offsets is, from 0 to 1. */
   get mapShare(): number {
     return this.#map.size / this.#map.capacity;
   }
@@ -237,7 +236,7 @@ export class CompactionPass {
     return { kind: 'done', upTo, bytes, left };
   }
 
-  /** Whether the log is as it was when the pass began, except for what the pass did. */
+  /** Whether the log is still online, and nobody else has truncated it or replaced segments during compaction. */
   #isCurrent(): boolean {
     const { health } = this.#host;
     return health.state === 'online' && this.#host.generation() === this.#generation;
@@ -300,7 +299,7 @@ export class CompactionPass {
 
   // -------------------------------------------------------------------------- the segments
 
-  /** Replaces the segments with one. Returns its size. */
+  /** Compacts a group of adjacent segments into one new segment, and returns its size in bytes. */
   async *#rewrite(group: readonly Segment[], rules: CompactionRules): Pieces<number> {
     const first = defined(group[0], 'a segment to compact');
     const { deps } = this.#host;

@@ -44,7 +44,7 @@ export interface CompactionLimits {
   /** The earliest time at which a tombstone in the compacted part may be removed. */
   readonly horizonMs: number;
   readonly nowMs: number;
-  /** Records below this offset are overdue whatever their age. */
+  /** Records below this offset are treated as older than `max.compaction.lag.ms`, which forces their compaction. */
   readonly overdueBelow: number;
 }
 

@@ -33,17 +33,18 @@ export class GapsFile {
     this.#wanted = higherLimits(host.gaps, {});
   }
 
-  /** Compaction, here or on a leader, may have removed records for their successors below this offset. */
+  /** The offset up to which the log may have been compacted, by this replica or by a leader that it copied. */
   get reach(): number {
     return Math.max(this.#wanted.below, this.gaps.statedBelow);
   }
 
-  /** Durably lowers all limits to `offset`, after a rewind has removed the gaps above it. Rejects like `allow`. */
+  /** After a truncation, durably records that the log has no compaction gaps from `offset` on. */
   async limitTo(offset: Offset): Promise<void> {
     if (this.reach <= offset) return;
     await this.#commit.idle();
     this.#host.health.assertOnline();
-    // The reach stays above `offset` until the write succeeds, so that a failed one is repeated.
+    // Keep `this.reach` at its old value until the file is written. Otherwise, after a failed
+    // write, a retry would return early at the check above.
     this.gaps.statedBelow = this.reach;
     this.gaps.limitTo(offset);
     this.#wanted = higherLimits(this.gaps, {});

@@ -37,7 +37,7 @@ export class LogCompaction {
   #horizonMs: number | undefined;
   #firstLookMs: number | undefined;
   #isReplacing = false;
-  /** Where the last pass was to end. */
+  /** The offset up to which the latest compaction pass planned to compact the log. */
   #plannedTo = 0;
 
   constructor(host: CompactionHost) {
@@ -52,7 +52,7 @@ export class LogCompaction {
     return this.#host.gapsFile.gaps.markersRemovedBelow;
   }
 
-  /** Records below this offset may have replaced earlier ones, or may do so in the running pass. */
+  /** The offset up to which the log may have been compacted, including by a pass that is still running. */
   get reach(): number {
     return Math.max(this.#host.gapsFile.reach, this.#plannedTo);
   }
@@ -102,8 +102,9 @@ export class LogCompaction {
   }
 
   /**
-   * How long neither `rollIfOld` nor a pass can come due if the log does not change. Limits that
-   * move by themselves, such as the recovery point, are ignored. Throws a LogError.
+   * How long until the log needs a compaction, or a segment roll for one, if nothing is appended.
+   * It may be too short, because it assumes that all records are committed and synced. Throws a
+   * LogError.
    */
   dueInMs(nowMs: number): number {
     const { segments, health } = this.#host;
@@ -126,8 +127,9 @@ export class LogCompaction {
   }
 
   /**
-   * The earliest time at which a tombstone may be removed. Those that passes have left before the
-   * log was opened have all expired `delete.retention.ms` after the first call.
+   * The time at which the log should be compacted to remove expired tombstones. That is unknown
+   * until the first compaction after the log was opened. Until then, use the time of the first call
+   * plus `delete.retention.ms`, when all tombstones kept by earlier compactions have expired.
    */
   #tombstonesExpireMs(nowMs: number): number {
     this.#firstLookMs ??= nowMs;

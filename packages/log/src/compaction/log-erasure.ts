@@ -31,7 +31,7 @@ export interface ErasureTools {
 export class LogErasure {
   readonly #host: CompactionHost;
   readonly #compaction: LogCompaction;
-  /** The segment that was last erased, and the offset below which it has no records. */
+  /** The segment last rewritten to remove deleted records, and the offset below which they are gone. */
   #erased: { readonly segment: Segment; readonly below: Offset } | undefined;
 
   constructor(host: CompactionHost, compaction: LogCompaction) {
@@ -46,8 +46,8 @@ export class LogErasure {
   }
 
   /**
-   * Ends the appends to the segments with records below `offset`. They can be rewritten once a
-   * checkpoint has passed their end. Rejects with a LogError.
+   * Rolls the active segment if it has records below `offset`, and syncs the log. Those records can
+   * be erased once the recovery point has passed their segment. Rejects with a LogError.
    */
   async sealBelow(offset: Offset): Promise<void> {
     this.#host.health.assertOnline();
@@ -57,9 +57,9 @@ export class LogErasure {
   }
 
   /**
-   * Erases the records below `savedStart`, a log start that no crash can undo. Does nothing if the
-   * first segment may not be rewritten yet, or if the log changes meanwhile: see `erasedBelow`. One
-   * call at a time. Rejects with a LogError or a DiskError.
+   * Rewrites the first segment without the records below `savedStart`, the durably saved log start
+   * offset. Does nothing if that segment may not be rewritten yet or the log changes meanwhile, so
+   * check `erasedBelow` afterwards. One call at a time. Rejects with a LogError or a DiskError.
    */
   async run(savedStart: Offset, nowMs: number, tools: ErasureTools): Promise<void> {
     const host = this.#host;
@@ -92,14 +92,14 @@ export class LogErasure {
       if (first.baseOffset === segment.baseOffset) this.#erased = { segment: first, below };
     } catch (error) {
       if (!(error instanceof ReadFault)) throw error;
-      // A segment that was truncated during the copy only looks damaged.
+      // Report damage only if the log is unchanged: a concurrent truncation also fails the read.
       if (isCurrent()) throw host.damaged('the log is damaged', error, segment);
     } finally {
       file.discard();
     }
   }
 
-  /** Fills `file`. Stops early, and returns false, if the segment has nothing to erase. */
+  /** Copies the segment to `file` without the records before offset `below`. Returns false if there are none. */
   async #copy(
     segment: Segment,
     file: CompactedFile,

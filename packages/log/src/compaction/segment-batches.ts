@@ -92,7 +92,7 @@ export class SegmentBatches {
     return this.#piece;
   }
 
-  /** Gives the memory of the opened batches back to the broker's budget. */
+  /** Returns the memory of the decompressed batches to the broker's decompression budget. */
   release(): void {
     this.#opened?.hold.end();
     this.#ahead?.hold.end();

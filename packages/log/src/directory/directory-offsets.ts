@@ -17,7 +17,6 @@ export class DirectoryOffsets {
   readonly highWatermarks: OffsetCheckpoint;
   readonly logStarts: OffsetCheckpoint;
 
-  /** Reads the three offset checkpoints. */
   constructor(disk: Disk, root: string, logger: Logger) {
     const stored = (file: string): OffsetCheckpoint =>
       new OffsetCheckpoint(disk, `${root}/${file}`, logger);
@@ -41,7 +40,7 @@ export class DirectoryOffsets {
     return noted;
   }
 
-  /** Discards the offsets of all logs but those that the data directory has or had. */
+  /** Discards the checkpointed offsets of every log for which `isKnown` returns false. */
   keepOnly(isKnown: (name: string) => boolean): void {
     for (const file of [this.recoveryPoints, this.highWatermarks, this.logStarts])
       for (const name of file.names()) if (!isKnown(name)) file.discard(name);

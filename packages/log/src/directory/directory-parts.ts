@@ -17,7 +17,7 @@ export interface DirectoryParts {
   readonly offsets: DirectoryOffsets;
   readonly logs: Map<string, PartitionLog>;
   readonly opening: ReadonlyMap<string, Promise<PartitionLog>>;
-  /** Logs that were not opened or closed properly: the next start must recover them. */
+  /** The names of logs that were not opened or closed properly, and need recovery at the next broker start. */
   readonly unclean: Set<string>;
   readonly pathOf: (name: string) => string;
 }

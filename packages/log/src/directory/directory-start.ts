@@ -111,7 +111,8 @@ export function findPartitions(
   summary: DirectorySummary,
   journal: JournalReader,
 ): PartitionDirectory[] {
-  // A log that may get a line in `failed-logs` now must get it with the topic id in its own files.
+  // If the journal or the file `failed-logs` is damaged, any log may soon be marked as failed. The
+  // mark must have the right topic id, so read each id from the log's own directory in that case.
   const mayMarkAny = journal.isDamaged || readFailedLogs(summary.disk, summary.root) === undefined;
   const found = listPartitions(summary, (name) => mayMarkAny || journal.logs.has(name));
   for (const log of journal.logs.values()) {

@@ -125,10 +125,7 @@ export class DurableLogs {
     return note !== undefined && (note.topicId === undefined || note.topicId === topicId);
   }
 
-  /**
-   * Whether the file `durable-logs` exists, so that a log that it does not list has no durable
-   * records.
-   */
+  /** Whether the file `durable-logs` exists. If so, a log that it does not list has no durable records. */
   get isWritten(): boolean {
     return this.#isWritten;
   }
@@ -235,7 +232,7 @@ function lineOf(name: string, topicId: Uuid | undefined): string {
   return `${parsed.topic} ${parsed.partition} ${topicId ?? UNKNOWN_ID}`;
 }
 
-/** What a data directory says about its logs without a look into their directories. */
+/** What is known about the logs from the data directory's top-level files, without reading partition directories. */
 export interface DirectorySummary {
   readonly disk: Disk;
   readonly root: string;

@@ -220,9 +220,9 @@ export class FailedLogs {
   }
 
   /**
-   * Call it when the log is healthy and the cluster metadata agree. Removes the log from
-   * `failed-logs`, unless it is listed for a failed write or sync (`failed`), or for a truncation
-   * by recovery (`cut`).
+   * Removes the log from the file `failed-logs`, unless it is listed for a failed write or sync
+   * (`failed`) or a truncation by recovery (`cut`). Call it when the log is healthy, and the
+   * cluster metadata no longer list it as offline.
    */
   settled(name: string): void {
     const why = this.#logs.get(name)?.why;

@@ -24,7 +24,7 @@ const FILES = ['incarnations', 'incarnations.copy'] as const;
 /** How many of the latest broker starts the `incarnations` files keep. */
 const NAMED_MAX = 200;
 
-/** Records a new start durably and returns the latest starts, this one last. */
+/** Durably adds this broker start-up to the data directory's history, and returns that history, oldest first. */
 export function beginIncarnation(disk: Disk, root: string, id: Uuid): readonly Incarnation[] {
   const [first = [], second = []] = FILES.map((name) => readIncarnations(disk, `${root}/${name}`));
   const before = lastNumber(second) > lastNumber(first) ? second : first;
@@ -45,7 +45,7 @@ export function beginIncarnation(disk: Disk, root: string, id: Uuid): readonly I
 const lastNumber = (starts: readonly Incarnation[]): number =>
   numberOfStart(starts.at(-1) ?? '') ?? 0;
 
-/** Reads the recorded starts. Empty if the file is missing or damaged. */
+/** Reads the history of broker start-ups on this data directory. Empty if the file is missing or damaged. */
 function readIncarnations(disk: Disk, path: string): Incarnation[] {
   const bytes = readHint(disk, path);
   if (bytes === undefined) return [];

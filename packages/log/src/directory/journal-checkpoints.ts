@@ -17,8 +17,9 @@ import type { DirectoryParts } from './directory-parts.ts';
 const PER_STEP = 5;
 const AT_ONCE = 100;
 /**
- * The rate while more than `MANY_LOGS` wait and nothing is written. The journal does not fill then,
- * and the full rate would be most of an idle broker's work.
+ * How many new logs per second move from the shared journal to their own files, if the broker is
+ * idle and more than `MANY_LOGS` are waiting. There is no hurry, because the journal is not
+ * growing, and the normal rate would cause most of an idle broker's load.
  */
 const PER_IDLE_STEP = 0.25;
 const MANY_LOGS = 1_000;
@@ -30,8 +31,8 @@ const MANY_LOGS = 1_000;
 const FIRST_WAIT = 2;
 const RETRY_WAIT = 100;
 /**
- * A log without new journal entries for this many steps (seconds) is synced, so that a start need
- * not replay it. The caller of `step` may shorten the wait.
+ * After this many seconds without appends to the shared journal, a log syncs its own files, so that
+ * a restart need not replay its journal entries. The caller of `step` may shorten the wait.
  */
 const IDLE_WAIT = 30;
 /**
@@ -81,8 +82,8 @@ export class JournalCheckpoints {
   }
 
   /**
-   * Replays the journal entries of up to `max` logs that are due and that nobody has opened,
-   * blocking. A log whose replay fails comes last in later calls.
+   * Synchronously replays the journal into the segment files of up to `max` unopened logs that
+   * `isDue` selects. A log whose replay fails is tried last in later calls.
    */
   replayUnopened(max: number, isDue: (log: FoundLog) => boolean): void {
     const { journal, opening, names } = this.#parts;
@@ -115,8 +116,9 @@ export class JournalCheckpoints {
     this.#idleWait = Math.min(idleWait, IDLE_WAIT);
     const watched = [...journal.watched];
     this.#materializeSome(watched.some(({ idleSteps }) => idleSteps === 0));
-    // If more than `MANY_LOGS` logs wait for their own files, the journal may be their only copy on
-    // this disk for hours. A scrub of such a log reads its memory, so the journal needs its own check.
+    // If many new logs are waiting for their own files, the shared journal may be their only copy
+    // on this disk for hours. The usual background check reads such logs from memory, and would
+    // miss damage on disk. So verify the journal files themselves.
     const mayWaitLong = this.#journalBacked.size > MANY_LOGS && journal.files.overdueBelow === 0;
     if (mayWaitLong && !this.#isFlushing) void journal.files.check();
     const { overdueBelow } = journal.files;
@@ -130,7 +132,7 @@ export class JournalCheckpoints {
     void this.#flush([...new Set([...overdue, ...idle])], overdueBelow > 0 || isSpaceLow);
   }
 
-  /** Counts a step for the account, and returns whether its log should sync its own files now. */
+  /** Adds one second to a log's idle time, and returns whether to sync its journaled records to its own files now. */
   #visit(account: JournalAccount, isSpaceLow: boolean): boolean {
     const log = this.#parts.logs.get(account.log.name);
     if (!account.isLive || log?.isInJournal === true) {

@@ -69,9 +69,9 @@ import type { DirectoryParts } from './directory-parts.ts';
  */
 const NEW_LOGS_AT_A_TIME = 6;
 
-/** Up to this many logs keep their files open after a start, and are all closed with their indexes, however long that takes. */
+/** With more logs than this, further logs close their files after loading, and shutdown may skip writing indexes. */
 const FEW_LOGS = 256;
-/** With more logs, a stop writes indexes only for this long, and leaves the rest to recovery. */
+/** The time limit for writing indexes at shutdown, with more than `FEW_LOGS` logs. Recovery rebuilds the rest. */
 const CLOSING_FILES_MS = 10_000;
 
 const FIRST_SEGMENT = offsetFileName(0, LOG_SUFFIX);
@@ -251,7 +251,8 @@ export class LogDirectory {
   #rewriteJournalBacked(): void {
     if (this.space.isLow || this.#journal.found.size === 0) return;
     try {
-      // The copies do not show which logs a torn journal file may have shortened.
+      // First save the list of logs that may have lost records in a torn journal write. Once their
+      // entries are copied to a new journal file, nothing else shows the possible loss.
       this.#failedLogs.writeNow();
       this.#journal.rewriteJournalBacked();
     } catch (error) {
@@ -314,7 +315,9 @@ export class LogDirectory {
   /** The topic id of the log that was found under this name at start-up, unless it is `topicId`. */
   foreignId(name: string, topicId: Uuid): Uuid | undefined {
     if ((this.#found.get(name)?.topicId ?? topicId) === topicId) return undefined;
-    // A damaged `durable-logs` may name an earlier topic, so only the log itself can tell.
+    // The id found at start-up may come from the file `durable-logs`, which, if damaged, may name a
+    // deleted topic of the same name. So confirm the mismatch with the id that the log itself
+    // stores.
     const storedId =
       this.#journal.journalBackedId(name) ?? metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
     return storedId === topicId ? undefined : storedId;
@@ -431,10 +434,7 @@ export class LogDirectory {
     this.#failedLogs.note(name, topicId, 'other');
   }
 
-  /**
-   * Resolves when the changes to `failed-logs` so far are durable; see `mustWrite`. Rejects with a
-   * DiskError.
-   */
+  /** Resolves when all changes so far to the file `failed-logs` are durable. Rejects with a DiskError. */
   writeNotes(): Promise<void> {
     return this.#failedLogs.write();
   }
@@ -534,8 +534,9 @@ export class LogDirectory {
   }
 
   /**
-   * Switches the directory to layout 3: the journal then accepts small appends of all logs, and
-   * older versions of Relevo refuse the directory. If the disk fails, nothing changes.
+   * Lets all logs make small appends durable through the shared write-ahead journal. This upgrades
+   * the data directory to layout version 3, which older Relevo versions refuse to open. After a
+   * disk error, nothing changes.
    */
   journalAppends(): void {
     if (this.#properties.layout === JOURNAL_LAYOUT) return;
@@ -582,8 +583,9 @@ export class LogDirectory {
   }
 
   /**
-   * Partition directories whose logs are not open, and directories that were set aside. To save
-   * reads, logs that are known to belong to a wanted topic are left out.
+   * Lists the partition directories whose logs are not open, and those kept for an operator to
+   * inspect. To save disk reads, it skips logs whose topic id is already known and passes
+   * `isWanted`.
    */
   leftovers(isWanted: (topicId: Uuid) => boolean = () => false): Leftover[] {
     return this.#removal.leftovers(isWanted);

@@ -29,7 +29,7 @@ export class OffsetCheckpoint {
   /** The line of each partition. It is kept as text, so that a write only has to join the lines. */
   #lines: Map<string, string>;
   #isSorted = true;
-  /** For each partition whose line is not durable yet, the line that is, if any. */
+  /** For each partition with an unsaved change, its old line in the file on disk; undefined if it had none. */
   readonly #durableLines: Map<string, string | undefined> = new Map();
   /** Partitions that have no line any more, but may still be in the file. */
   readonly #discarded: Set<string> = new Set();
@@ -107,7 +107,8 @@ export class OffsetCheckpoint {
 
   /** Reads the file. If it is damaged or lost, returns its path, and the next `write` replaces it. */
   check(): string | undefined {
-    // A matching CRC spares the parsing, which would delay heartbeats on a broker with many logs.
+    // If the CRC matches, skip parsing the offsets. With many logs, that would block the event
+    // loop.
     const bytes = readHint(this.#disk, this.#path);
     if (bytes && isOurCheckpoint(bytes) && decodeCheckpoint(bytes)?.[0] !== undefined)
       return undefined;

@@ -22,7 +22,7 @@ import type { OffsetAge } from '../producers/producer-history.ts';
 
 const SAVES_PER_MIN_AGE = 15;
 const SAVE_INTERVAL_MAX_MS = 60_000;
-/** A broker with less producer state has nothing that is worth a file. */
+/** The file `producer-ages` is not worth writing while the broker's producer state is smaller than this. */
 const STATE_BYTES_MIN = 256 * 1024;
 
 interface ProducerAgesDeps {
@@ -54,7 +54,7 @@ export class ProducerAges {
     }
   }
 
-  /** Notes where the logs end now and writes the file, if that is due. Call it every second. */
+  /** Periodically saves each log's end offset with its age, to tell how long producers are idle. Call every second. */
   step(logs: ReadonlyMap<string, PartitionLog>, isStored: (name: string) => boolean): void {
     const { disk, clock, logger } = this.#deps;
     const { forgotten, minAgeMs, usedBytes } = this.budget;
@@ -71,7 +71,8 @@ export class ProducerAges {
     }
     const gone = [...this.histories.keys()].filter((name) => !logs.has(name) && !isStored(name));
     try {
-      // A new log of the same name must not find these ages after a power cut.
+      // Durably delete the old file if it lists deleted logs. Otherwise a power cut could bring it
+      // back, and a new log with the same name would inherit the old log's producer ages.
       if (gone.length > 0) this.discardFile();
       for (const name of gone) this.histories.delete(name);
       const lines = [...this.histories].map(([name, one]) =>
@@ -85,7 +86,7 @@ export class ProducerAges {
     }
   }
 
-  /** Removes the file durably, until the next step. Throws a DiskError. */
+  /** Durably deletes the file `producer-ages`. A later call of `step` writes it again. Throws a DiskError. */
   discardFile(): void {
     if (this.#isDiscarded) return;
     this.#deps.disk.remove(this.#path);

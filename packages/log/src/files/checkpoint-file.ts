@@ -18,7 +18,6 @@ const VERSION_WITHOUT_CRC = '0';
 
 export const parentOf = (path: string): string => path.slice(0, path.lastIndexOf('/'));
 
-/** Writes a new file. */
 export function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   const file = disk.open(path, 'create');
   try {
@@ -84,9 +83,10 @@ export const replaceFileOffLoop = (
   disk.replaceOffLoop?.({ from: path + TEMPORARY_SUFFIX, to: path }, bytes, isCurrent) ??
   replaceFileDurably(disk, path, bytes, isCurrent);
 
-/** Like `replaceFileNow`, while a `replaceFileOffLoop` that is no longer current may be running. */
+/** Replaces a file durably and synchronously, so that a running `replaceFileOffLoop` cannot overwrite the result. */
 export function overtakeFileNow(disk: Disk, path: string, bytes: Uint8Array): void {
-  // A rename that is on its way has either happened after this, or fails.
+  // Delete the temporary file of any background write to this path. Its pending rename then fails,
+  // instead of replacing the new content with older content.
   if (disk.replaceOffLoop !== undefined) disk.remove(path + TEMPORARY_SUFFIX);
   replaceFileNow(disk, path, bytes);
 }

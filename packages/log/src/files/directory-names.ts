@@ -27,7 +27,7 @@ export class DirectoryNames {
   /** How many of the taken names have capital letters, by their lower-case form. */
   readonly #withCapitals: Map<string, number> = new Map();
   readonly #ignoresCase: boolean;
-  /** Whether any name may have a digest. Computing one for each log would slow a start down. */
+  /** Whether any directory name may contain a hash of its topic name. If not, most look-ups skip the slow hashing. */
   #hasDigests = false;
   #isUsualNeeded: () => boolean = () => false;
 
@@ -37,10 +37,7 @@ export class DirectoryNames {
     this.#ignoresCase = disk.exists(`${root}/${META_PROPERTIES_FILE.toUpperCase()}`);
   }
 
-  /**
-   * The name that the partition's directory has, or would get now. It is never that of another
-   * partition.
-   */
+  /** Returns the name of the partition's existing directory, or else the unique name that it would get now. */
   of({ topic, partition }: TopicPartition): string {
     const usual = partitionDirectory(topic, partition);
     if (this.#taken.has(usual)) return usual;

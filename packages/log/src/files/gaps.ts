@@ -53,8 +53,8 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
 export class Gaps implements GapLimits {
   #below: Offset;
   /**
-   * The value of `below` in the file when it was read, or 0 if that was damaged. It exceeds the end
-   * of a log that has copied only a part of what its leader had compacted.
+   * The offset up to which `compaction-checkpoint` allowed gaps when it was read; 0 if the file was
+   * damaged. It can exceed the log end offset on a follower that is still copying a compacted log.
    */
   statedBelow: number;
   /** The offset up to which the last compaction has cleaned the log. */

@@ -32,7 +32,7 @@ export interface LogConfig {
   readonly isCompacted: boolean;
   /** `delete.retention.ms`: how long compaction keeps records without a value. */
   readonly deleteRetentionMs: number;
-  /** `min.cleanable.dirty.ratio`: compaction waits until this share of the log is new. */
+  /** `min.cleanable.dirty.ratio`: compaction waits until this fraction of the log is uncompacted. */
   readonly minCleanableDirtyRatio: number;
   /** `min.compaction.lag.ms`: younger records are not compacted. */
   readonly minCompactionLagMs: number;

@@ -43,7 +43,7 @@ export class RecentWrites {
     this.#count.bytes += bytes;
   }
 
-  /** Whether everything from `offset` on is recent. */
+  /** Whether all records from `offset` on were written so recently that they are still in the page cache. */
   covers(offset: Offset): boolean {
     this.#forgetOld();
     const first = this.#marks[0];

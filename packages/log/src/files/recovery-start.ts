@@ -43,7 +43,7 @@ export interface RecoveryStart {
   readonly timeIndex: Uint8Array;
 }
 
-/** The epoch of the last batch below `offset`. */
+/** The leader epoch of the last batch that a `.recovery` file covers. */
 export const lastEpochOf = ({ epochs }: RecoveryStart): LeaderEpoch =>
   epochs.at(-1)?.epoch ?? NO_LEADER_EPOCH;
 

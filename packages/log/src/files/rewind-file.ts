@@ -1,6 +1,7 @@
 /**
- * `rewind-checkpoint` says which rewinds a log has obeyed, and what a crash must not make it forget
- * about the one in progress. The last two lines are optional:
+ * A rewind removes committed records from the end of a log, and ends the current leader epoch. The
+ * file `rewind-checkpoint` records the completed rewinds, and how to resume an unfinished one after
+ * a crash. The last two lines are optional:
  *
  *     obeyed 7        the rewinds that ended leader epoch 7 or an earlier one are complete
  *     emptying        all segments are being removed, so a log without any is not lost
@@ -23,7 +24,7 @@ export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress
     ...(filler ? [`filler ${filler.join(' ')}`] : []),
   ]);
 
-/** Reads the file. If it is missing or damaged, no rewind is known to be complete. */
+/** Reads the log's progress in rewinds (removals of committed records). A missing or damaged file means none. */
 export function readRewind(disk: Disk, directory: string): RewindProgress {
   const bytes = readHint(disk, `${directory}/${REWIND_FILE}`);
   const lines = ((bytes && decodeCheckpoint(bytes)) ?? []).map((line) => line.split(' '));

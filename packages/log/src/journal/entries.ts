@@ -176,7 +176,7 @@ export function intactBytes(piece: Uint8Array, crc32c: Crc32c): number {
   return at;
 }
 
-/** The length that the entry at the start of `piece` states, unchecked. */
+/** Reads the length field of the journal entry at the start of `piece`, without validating it. */
 export const statedBytes = (piece: Uint8Array): number => uint32At(piece, LENGTH_AT);
 
 interface FoundEntry {

@@ -17,7 +17,7 @@ import type { AppendEnd, FoundLog } from './journal-reader.ts';
 export interface Accounts {
   /** The accounts with entries that a restart would replay, by partition name. */
   readonly byName: Map<string, JournalAccount>;
-  /** The accounts that `JournalCheckpoints` visits each second, to see whether they fall idle. */
+  /** The journal state of the logs that are checked every second, so that idle logs can be flushed. */
   readonly watched: Set<JournalAccount>;
 }
 
@@ -88,20 +88,20 @@ export class JournalAccount {
     this.watch();
   }
 
-  /** Has the log's entries released once it is idle. Call it when the log gets its own files. */
+  /** Starts a periodic check that cancels the log's journal entries once it is idle. Call it when it gets files. */
   watch(): void {
     this.#accounts.watched.add(this);
   }
 
-  /** Takes the account out of the periodic visits until its next entry. */
+  /** Stops checking every second whether this log is idle, until it writes to the journal again. */
   unwatch(): void {
     this.#accounts.watched.delete(this);
     this.#key = undefined;
   }
 
   /**
-   * Writes a whole journal-backed log again, and returns the journal file that has the copy. Sync
-   * that file, and then call `rewritten`. Throws a DiskError.
+   * Copies all records of a log that has no files of its own to the current journal file, and
+   * returns that file. Sync it, and then call `rewritten`. Throws a DiskError.
    */
   rewrite(records: Uint8Array): JournalFile {
     return this.#add({ kind: 'journalBacked', position: 0, records }, false);

@@ -22,7 +22,7 @@ export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
  * for its own files to be created.
  */
 const LOG_BYTES_MAX = 2 ** 20;
-/** The factor by which a buffer grows. It is small, because most of these logs stay small. */
+/** The growth factor of a new log's in-memory buffer. It is low, because most new logs stay small. */
 const GROWTH = 1.25;
 const NOTHING = new Uint8Array(0);
 
@@ -51,7 +51,7 @@ export class JournalBackedMemory {
     return bytes <= FIRST_BYTES_MAX && this.usedBytes + bytes <= this.#bytesMax;
   }
 
-  /** Whether the logs that are journal-backed already may take `bytes` more in all. */
+  /** Whether the existing logs that are stored only in memory and the journal may together grow by `bytes`. */
   hasRoomFor(bytes: number): boolean {
     return this.#files.hasRoom && this.usedBytes + bytes <= 2 * this.#bytesMax;
   }
@@ -67,7 +67,7 @@ export class JournalBackedFile implements DiskFile {
   #cuts = 0;
   #real: DiskFile | undefined;
 
-  /** `content`: the bytes that the journal has already. The file takes them over. */
+  /** `content`: the log's bytes that are already in the journal. The array is used directly, not copied. */
   constructor(
     path: string,
     account: JournalAccount,

@@ -26,7 +26,7 @@ export class JournalFile {
   readonly #entries: EntryWriter;
   readonly #commit: GroupCommit = new GroupCommit(() => (this.#lastSync = this.#sync()));
   #writtenBytes = 0;
-  /** The entries after `#writtenBytes` that the running sync is writing. */
+  /** The bytes that the running sync is writing to the file, starting at position `#writtenBytes`. */
   #inFlight: Uint8Array | undefined;
   #syncedBytes = 0;
   /** The running or most recent sync. It covers the first `#lastSyncBytes` bytes of the file. */
@@ -109,7 +109,8 @@ export class JournalFile {
   }
 
   async #sync(): Promise<void> {
-    // A durable write covers only its own bytes, so all earlier ones must be synced.
+    // `writeDurably` writes and syncs in one call, but syncs only the bytes that it writes. So it
+    // can be used only if everything written earlier is already synced.
     const isAllSynced = this.#syncedBytes > 0 && this.#syncedBytes === this.#writtenBytes;
     if (isAllSynced && this.#failure === undefined && this.#file.writeDurably)
       return this.#writeDurably();

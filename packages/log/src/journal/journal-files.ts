@@ -108,8 +108,9 @@ export class JournalFiles {
   }
 
   /**
-   * Checks the sizes of all files, and the bytes of one piece. A fault retires all files, so that the
-   * logs save their records from memory. Do not call it during a `trim`.
+   * Verifies the sizes of all journal files, and the CRCs in the next chunk of one file. On damage,
+   * it schedules all journal files for deletion, which makes the logs write their records from
+   * memory to their own files. Do not call it during a `trim`.
    */
   async check(): Promise<void> {
     const files = [...this.#sealed, this.#active];

@@ -37,7 +37,7 @@ export interface FoundLog extends LogKey {
   entries: Entry[];
   /** Whether the log has no directory, so that its journal entries are its whole content. */
   isJournalBacked: boolean;
-  /** Whether this start has made a synced copy of the journal-backed log, its only entry. */
+  /** Whether the whole log was copied into a single, synced entry of a new journal file at start-up. */
   isRewritten: boolean;
   /**
    * Whether the log has lost records to damage in the journal: entries are missing for another
@@ -279,7 +279,7 @@ export class JournalReader {
 export const endOf = (entry: Entry | undefined): number =>
   entry === undefined ? 0 : entry.position + entry.records.length;
 
-/** The offset after the batches of the log's last entry, unchecked. 0 if that entry has none. */
+/** The offset after the last batch in the log's last journal entry, or 0 if there is none. CRCs are not checked. */
 export function endOffsetOf({ entries }: FoundLog): number {
   const records = entries.at(-1)?.records ?? new Uint8Array(0);
   let end = 0;

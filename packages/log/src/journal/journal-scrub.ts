@@ -24,7 +24,7 @@ export class JournalScrub {
     this.#crc32c = crc32c;
   }
 
-  /** Checks the next piece of `files`, which are oldest first. Returns its file if it is damaged. */
+  /** Verifies the next chunk of the journal (`files`, oldest first). Returns the chunk's file if it is damaged. */
   async next(files: readonly JournalFile[]): Promise<JournalFile | undefined> {
     const file = files.find(({ number }) => number >= this.#number) ?? files[0];
     if (file === undefined || this.#isReading) return undefined;

@@ -91,7 +91,7 @@ export class Journal {
     return this.#accounts.watched;
   }
 
-  /** The number of the oldest file that a log needs. The search ends when none can be deleted. */
+  /** Returns the number of the oldest journal file that any log still needs. */
   #neededFrom(): number {
     const { byName } = this.#accounts;
     let oldest = Infinity;
@@ -104,9 +104,9 @@ export class Journal {
   }
 
   /**
-   * Copies the journal-backed logs that were found at start-up into a new journal file, durably and
-   * blocking, so that they can be opened without files of their own. After a DiskError, they still
-   * have their old entries.
+   * Copies the logs that exist only in journal files of an earlier run to a new journal file,
+   * durably and synchronously. They can then be opened without creating their directories. After a
+   * DiskError, their old entries remain valid.
    */
   rewriteJournalBacked(): void {
     const copies = new Map<FoundLog, Uint8Array>();
@@ -130,8 +130,9 @@ export class Journal {
   }
 
   /**
-   * The segment of a log that `rewriteJournalBacked` has copied. Undefined for any other log, which
-   * needs `replay`. Call `opened` once the log is open, or close the file.
+   * Returns an in-memory segment file for a log that exists only in the journal and was copied by
+   * `rewriteJournalBacked`. Returns undefined for other logs, which need `replay`. Call `opened`
+   * once the log is open, or else close the file.
    */
   rewrittenFile(account: JournalAccount, path: string): JournalBackedFile | undefined {
     const log = this.#found.get(account.log.name);
@@ -163,7 +164,8 @@ export class Journal {
           'again from there',
       );
     }
-    // Even a failed replay may leave a directory, and then a restart ignores the log's entries.
+    // From now on the log must not be opened from the journal alone. Even a failed replay may
+    // create its directory, and a restart that finds the directory ignores such journal entries.
     log.isRewritten = false;
     account?.watch();
     yield* replay(log, this.#deps);

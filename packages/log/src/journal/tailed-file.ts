@@ -65,7 +65,7 @@ export class TailedFile implements DiskFile, Tail {
     this.ageSteps = 0;
   }
 
-  /** Writes the tail off the event loop, and frees its memory. No append or truncation may come between. */
+  /** Writes the buffered appends asynchronously and frees the buffer. Do not append or truncate until it resolves. */
   async writeTailOffLoop(): Promise<void> {
     const length = this.#length;
     if (length === 0) return;

@@ -88,7 +88,7 @@ export class LogCheckpoints {
     this.prune();
   }
 
-  /** Syncs the records, and writes what the next start trusts after a clean shutdown. Throws a LogError. */
+  /** For closing the log: syncs it, and writes its indexes, producer snapshot and leader epochs. Throws a LogError. */
   async writeAll(writes: ClosingFiles): Promise<void> {
     const { segments, health, durability, commit, epochFile } = this.#log;
     const segment = segments.active;
@@ -105,14 +105,16 @@ export class LogCheckpoints {
     durability.flushJournaled();
     if (durability.hasWork) await commit.request();
     await commit.idle();
-    // The recovery point rises to the end, so recovery needs the epochs of the earlier segments.
+    // Closing moves the recovery point to the log end. A later recovery then skips the earlier
+    // segments, so their leader epochs must be in the epoch file.
     const rises = this.#log.recoveryPoint.offset < this.#log.endOffset;
     if (!isLeftToRecovery || (rises && segments.all.length > 1)) await epochFile.write();
   }
 
   /**
-   * Whether the active segment is small and has no index file. Even a start after a clean shutdown
-   * then recovers the log, and does not trust an outdated epoch file.
+   * Whether the active segment is small and has no index file. Without that file, the log is
+   * scanned when it is next opened, even after a clean shutdown, so its epoch file may be left
+   * outdated.
    */
   #isScannedAnyway(): boolean {
     const { active } = this.#log.segments;

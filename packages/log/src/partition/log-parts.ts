@@ -37,7 +37,7 @@ export class LogParts implements DurabilityDeps {
   endOffset: Offset;
   /** Counts truncations and compactions, so that running reads notice them. */
   generation = 0;
-  /** Is told after each successful sync. */
+  /** A listener that is called after each successful sync of the log. */
   syncWatcher: { synced(): void } | undefined;
   readonly directory: string;
   readonly gaps: Gaps;
@@ -54,7 +54,7 @@ export class LogParts implements DurabilityDeps {
   readonly files: LogFiles;
   readonly topicId: Uuid;
   readonly topic: string | undefined;
-  // These parts are made at first use, because most logs of a large broker are quiet.
+  // These fields are created lazily to save memory, because most logs of a large broker are idle.
   #recent: RecentWrites | undefined;
   #journalChoice: JournalChoice | undefined;
   #commit: GroupCommit | undefined;
@@ -108,7 +108,7 @@ export class LogParts implements DurabilityDeps {
     this.files.named();
   }
 
-  /** Frees the memory that only a log with appends needs. */
+  /** Frees the memory that is only needed for appends. Call it when the log becomes idle. */
   quiesce(): void {
     this.#recent = this.#journalChoice = undefined;
     if (this.#commit?.isIdle === true) this.#commit = undefined;

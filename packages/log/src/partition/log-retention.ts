@@ -139,7 +139,8 @@ export class LogRetention {
     this.#isWaiting = true;
     try {
       await this.#log.commit.request();
-      // A deletion of records may have saved a later start meanwhile, which must not be undone.
+      // Save the current log start offset, not `start`: a DeleteRecords request may have saved a
+      // higher offset during the await, which must not be overwritten with a lower one.
       await deps.beginsAt?.(this.#log.startOffset);
       if (health.state === 'online' && generation === this.#log.generation) {
         this.#remove(Math.min(start, durable) as Offset);

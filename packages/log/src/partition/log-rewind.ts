@@ -1,7 +1,8 @@
 /**
- * Removes committed records from the end of a log. The owner calls `cut`, writes the checkpoints of
- * the data directory, and calls `finish`. It appends nothing in between, so after a crash it can
- * begin again. Leader epochs alone cannot tell whether that is needed: an empty log has none.
+ * Rewinds a log: removes committed records from its end. The caller runs `cut`, writes the data
+ * directory's checkpoints, and calls `finish`. It appends nothing in between, so it can repeat
+ * these steps after a crash. `finish` records the completion in a file, because an empty log has no
+ * leader epochs that could show it.
  */
 import { setInt32 } from '@relevo/record/ints';
 import type { Offset } from '@relevo/base/ids';
@@ -20,7 +21,6 @@ import { encodeRewind, readRewind } from '../files/rewind-file.ts';
 import type { RewindProgress } from '../files/rewind-file.ts';
 import type { LogParts } from './log-parts.ts';
 
-/** The members of `PartitionLog` that a rewind uses. */
 interface Owner {
   readonly acceptsLoss: boolean;
   read(
@@ -44,14 +44,15 @@ export class LogRewind {
     this.#owner = owner;
   }
 
-  /** The leader epoch that the last complete rewind has ended; -1 if there was none. */
+  /** The last leader epoch before the log's latest completed rewind (removal of committed records); -1 if none. */
   get obeyedEpoch(): number {
     return this.#progress.obeyedEpoch;
   }
 
   /**
-   * Durably removes the records from `offset` on. Rejects with a DiskError or a LogError, which is
-   * `corrupt` if compaction may have removed records in favour of those.
+   * Durably removes the records from `offset` on. Rejects with a DiskError or a LogError. The error
+   * is `corrupt` if the log was compacted beyond `offset`, because the older values of some keys,
+   * which would become current again, may be gone.
    */
   async cut(offset: Offset, nowMs: number): Promise<void> {
     const [log, owner] = [this.#log, this.#owner];
@@ -61,7 +62,8 @@ export class LogRewind {
     const keepsNothing = batch ? baseOffsetAt(batch) < log.startOffset : offset <= log.startOffset;
     const isEmptying = keepsNothing || this.#progress.isEmptying === true;
     const filler = batch && !isEmptying ? fillerUpTo(batch, offset, log.deps.crc32c) : undefined;
-    // The journal must not be replayed into segments that recovery has removed.
+    // Cancel the log's journal entries before emptying it. After a crash, recovery finishes
+    // deleting the segments, and the old entries must not be replayed into their replacements.
     if (isEmptying) log.durability.releaseJournaledNow();
     if (isEmptying || filler) await this.#store({ ...this.#progress, isEmptying, filler });
     if (isEmptying) owner.truncateFullyAndStartAt(offset);
@@ -75,7 +77,7 @@ export class LogRewind {
     await log.gapsFile.limitTo(isEmptying ? (0 as Offset) : offset);
   }
 
-  /** Notes durably that the rewinds up to this leader epoch are complete. Rejects like `cut`. */
+  /** Durably records that the log has completed all rewinds (removals of committed records) up to this epoch. */
   finish(obeyedEpoch: number): Promise<void> {
     return this.#store({ obeyedEpoch });
   }
@@ -120,8 +122,8 @@ export class LogRewind {
 }
 
 /**
- * If the first of `batches` is empty and begins below `offset`, returns a copy that ends there. A
- * mirror fills the gaps of its source with such batches.
+ * If the first batch has no records and starts below `offset`, returns a copy shortened to end just
+ * before `offset`. A mirrored topic uses such empty batches to cover offsets that its source lacks.
  */
 export function fillerUpTo(
   batches: Uint8Array,

@@ -88,7 +88,7 @@ export class PartitionLog {
   readonly #retention: LogRetention;
   readonly #checkpoints: LogCheckpoints;
   readonly #quietFiles: QuietFiles;
-  // Most logs of a large broker are neither read nor rewritten, so these are made at first use.
+  // These fields are created lazily, because most logs of a large broker are not read or compacted.
   #madeReads: LogReads | undefined;
   #madeRewrites: Rewrites | undefined;
 
@@ -231,8 +231,8 @@ export class PartitionLog {
     return this.#parts.recoveryPoint.offset;
   }
   /**
-   * Where the log would start after a crash, if it was emptied since the last checkpoint. Recovery
-   * then ignores the saved start, which may be from before that.
+   * If the log was emptied since the last checkpoint, the start offset that it would have after a
+   * crash; otherwise undefined. Recovery ignores the checkpointed start offset of such a log.
    */
   get startSinceEmptied(): Offset | undefined {
     const { recoveryPoint, segments } = this.#parts;
@@ -317,33 +317,35 @@ export class PartitionLog {
   }
 
   /**
-   * Whether `bytes` can be appended without blocking to create the files of a new log, or to check
-   * those of a quiet one. If not, call `make` first, which does so asynchronously.
+   * Whether `bytes` can be appended right away. False if a new log must first create its files, or
+   * an idle log must verify the files that it has closed. Then await `make`, or the append will
+   * block.
    */
   acceptsNow(bytes: number): boolean {
     return !this.needsCheck && this.#parts.files.acceptsNow(bytes);
   }
 
   /**
-   * Creates the files of a new log, or checks those of a quiet one, asynchronously. Concurrent calls
-   * share one run. Rejects with a LogError; it can be called again unless the log is offline.
-   * `priority`: `urgent` if somebody already waits for the result, like a leader for its follower.
+   * Prepares the log for appends: creates a new log's files, or verifies those that an idle log has
+   * closed. Concurrent calls share one run. Rejects with a LogError; it can be retried unless the
+   * log is offline. Pass `urgent` if somebody is already waiting, such as a leader for this
+   * follower.
    */
   make(priority: Priority = 'normal'): Promise<void> {
     return this.needsCheck ? this.#quietFiles.check(priority) : this.#parts.files.make(priority);
   }
 
-  /** Whether the log has closed its files, and has not checked them since: see `QuietFiles`. */
+  /** Whether the log closed its files while it was idle, and must verify them before the next append. */
   get needsCheck(): boolean {
     return this.#quietFiles.needsCheck;
   }
 
-  /** How many segments the running check has begun to read: 0 while it waits for other logs. */
+  /** While an idle log's closed files are being verified, the number of segments begun so far; 0 while queued. */
   get checkProgress(): number | undefined {
     return this.#quietFiles.checkProgress;
   }
 
-  /** Frees the file descriptors of a log that was just opened. Unlike `quiesce`, this calls for no new check. */
+  /** Closes the file descriptors of a log that was just loaded. The next append reopens them without verification. */
   releaseFiles(): void {
     this.#quietFiles.releaseFiles();
   }
@@ -542,7 +544,7 @@ export class PartitionLog {
     return this.#reads.offsetForTimestamp(timestampMs, upTo);
   }
 
-  /** Where the last batch ends that lies wholly below `offset`. Blocking. Throws a LogError. */
+  /** Rounds `offset` down to the nearest offset at which a batch ends. Blocking. Throws a LogError. */
   boundaryBelow(offset: Offset): Offset {
     const { health, segments, deps } = this.#parts;
     return health.reading(() => segments.endBelow(offset, deps.crc32c));
@@ -608,8 +610,9 @@ export class PartitionLog {
   // -------------------------------------------------------------------------- closing and deleting
 
   /**
-   * Syncs everything and closes the files. True if the log was closed cleanly. If that is so for
-   * all logs, and `writes` was never `none`, the shutdown is clean.
+   * Syncs the log and closes its files. Returns true if that succeeded. The broker's shutdown
+   * counts as clean only if it succeeded for all logs, and no log was closed with `writes` set to
+   * `none`.
    */
   async close(writes: ClosingFiles = 'all'): Promise<boolean> {
     const { segments, health, durability, commit, recoveryPoint, files } = this.#parts;

@@ -1,11 +1,11 @@
 /**
- * Closes the files of a quiet log, and checks them before the log is relied on again (invariant L7).
+ * Closes the files of an idle log, and checks them before the log is relied on again (invariant L7).
  *
  *     open ──`quiesce`──> closing ──all is durable in the log's own files──> closed
  *       ↑────── an append ───┘                                                 │
  *       └────────────────────────────── `check` ───────────────────────────────┘
  *
- * The log's state stays in memory, so the check knows more than a start does: the exact size and end
+ * The log's state stays in memory, so the check can compare the exact size and end offset
  * of every segment. Reads need no check, because they verify each batch that they return.
  *
  * After a check, only an append keeps a file open. A failover checks more logs at once than a process
@@ -25,7 +25,6 @@ import type { Segment } from '../segment/segment.ts';
 import type { LogParts } from './log-parts.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
-/** The members of `PartitionLog` that the check uses. */
 interface QuietFilesOwner {
   readonly repair: { note(segment: Segment): void };
 }
@@ -53,10 +52,11 @@ export class QuietFiles {
     return this.#checking && this.#segmentsBegun;
   }
 
-  /** Closes the files, now or after the sync that makes them independent of the journal. */
+  /** Closes an idle log's files. If they have unsynced changes, they are closed after the sync. */
   quiesce(): void {
     if (this.#state === 'open') this.#state = 'closing';
-    // Snapshots and indexes usually wait for the sync of the next append.
+    // Changed snapshots and indexes are normally synced along with the next append. An idle log may
+    // get no append, so start that sync now.
     if (this.#log.durability.hasWork) this.#log.syncLater();
     else this.synced();
   }
@@ -75,7 +75,7 @@ export class QuietFiles {
     segments.quiesce();
   }
 
-  /** Checks closed files off the event loop, a few logs at a time. Rejects like `wakeNow`. */
+  /** Asynchronously verifies the files that the log closed while idle. Only a few logs do this at a time. */
   check(priority: Priority): Promise<void> {
     if (!this.needsCheck) return Promise.resolve();
     if (this.#checking === undefined) this.#segmentsBegun = 0;
@@ -87,8 +87,8 @@ export class QuietFiles {
   }
 
   /**
-   * Call it before an append. Checks closed files, blocking. Throws a LogError if the log goes
-   * offline, or if the process has no file descriptor left.
+   * Synchronously verifies and reopens the files that the log closed while idle. Call it before an
+   * append. Throws a LogError if the log goes offline, or if no file descriptor is available.
    */
   wakeNow(): void {
     if (this.needsCheck) runBlocking(this.#checkSteps());
@@ -108,7 +108,7 @@ export class QuietFiles {
       this.#segmentsBegun++;
       const fault = yield* this.#faultIn(segment);
       if (fault === undefined || segment.isRemoved) continue;
-      // A segment that was truncated during the read only looks damaged.
+      // If the log was truncated during the read, the error may be false: check the segment again.
       if (generation !== log.generation) unchecked.push(segment);
       else if (log.deps.disk.exists(directory)) this.#damaged(segment, fault);
       else health.fail('it was lost', new LogError('corrupt', 'its directory is missing'), 'read');
@@ -120,7 +120,7 @@ export class QuietFiles {
     this.#state = 'open';
   }
 
-  /** Reads the end of a segment by its name. As at a start, only the last one has its CRCs checked. */
+  /** Reopens a segment and checks its size and last batches (their CRCs only if it is active). Returns any error. */
   *#faultIn(segment: Segment): Steps<Error | undefined> {
     const { disk, crc32c } = this.#log.deps;
     const { baseOffset, nextOffset, sizeBytes: to, lastIndexedPosition: from, isActive } = segment;
@@ -148,7 +148,7 @@ export class QuietFiles {
     }
   }
 
-  /** Hands the segment to the repair, as a read does. New records go to a new file meanwhile. */
+  /** Marks a damaged segment for repair from other replicas. If it is the active one, rolls a new segment. */
   #damaged(segment: Segment, fault: Error): void {
     const { health, durability, startOffset } = this.#log;
     health.assertOnline();
@@ -166,7 +166,7 @@ export class QuietFiles {
   }
 }
 
-/** Unlike `runNow`, this hands the error of a step to the generator, which counts it as damage. */
+/** Runs a generator's disk operations synchronously. Unlike `runNow`, it throws their errors into the generator. */
 function runBlocking(steps: Steps<void>): void {
   for (let next = steps.next(); next.done !== true;) {
     try {

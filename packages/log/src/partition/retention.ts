@@ -31,7 +31,7 @@ export type RetentionConfig = Pick<LogConfig, 'retentionMs' | 'retentionBytes'>;
 export interface RetentionHold {
   /** Records from this offset on are needed. */
   readonly from: Offset;
-  /** The hold keeps at most this many bytes beyond the retention limits. */
+  /** At most this many bytes are kept beyond the retention limits for readers that still need them. */
   readonly bytesMax: number;
   /** Records older than this are deleted even if they still have to be read. */
   readonly ageMaxMs: number;
@@ -108,7 +108,7 @@ export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLi
   return due - segmentsOnHold(segments.slice(first, due), limits);
 }
 
-/** Whether retention has a segment to roll or delete for another reason than its age. */
+/** Whether a segment must be rolled or deleted because of `retention.bytes` or the log start offset. */
 export function isDueBySizeOrStart(segments: readonly Segment[], limits: RetentionLimits): boolean {
   const ageless = withoutAgeLimit(limits);
   const active = segments.at(-1);

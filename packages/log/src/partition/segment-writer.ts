@@ -32,7 +32,7 @@ export class SegmentWriter {
     this.#checkpoints = checkpoints;
   }
 
-  /** Frees what only appends need. */
+  /** Frees the state for buffering appends. Call it when the log becomes idle. */
   quiesce(): void {
     this.#tailOwner = undefined;
   }
@@ -173,7 +173,8 @@ export class SegmentWriter {
 function tailOwnerOf(log: LogParts): TailOwner {
   const { journal } = log.deps;
   return {
-    // Without a journal there is one tail, which has a limit of its own.
+    // A log without a journal needs no shared memory limit: its one append buffer has its own
+    // limit.
     tails: journal?.tails ?? new Tails(Infinity),
     expired: () => log.tryWriteTail(),
     leftOver: (position, records) => {

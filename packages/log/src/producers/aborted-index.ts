@@ -44,7 +44,7 @@ export class AbortedPart {
     return this.#count;
   }
 
-  /** The offset of the last marker. The part must not be empty. */
+  /** The offset of the segment's last abort marker. There must be at least one. */
   get lastOffset(): number {
     return this.#field(this.#count - 1, LAST_AT);
   }

@@ -141,8 +141,9 @@ export function decideBatch(
   if (batch.isControl || !hasSequence(batch)) return NEW;
   if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
   if (isForgotten(batch, producer)) {
-    // With version 2 each transaction starts at sequence 0, and an open one never expires. So its
-    // earlier batches are missing.
+    // The producer is unknown, but its sequence is above 0. With `transaction.version` 2, every
+    // transaction starts at sequence 0, and a producer with an open transaction never expires. So
+    // the transaction's earlier batches must be missing, and this batch is refused.
     return kind === 'kafka' && batch.isTransactional ? refused('transactionNotAtZero') : RESUMED;
   }
   const usual = isAdmitted ? NEW : decideBySequence(batch, entry);

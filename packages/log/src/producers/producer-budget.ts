@@ -18,26 +18,26 @@ import type { StateBudgets } from '@relevo/base/state-budgets';
 import { ENTRY_BYTES } from './producer-entry.ts';
 import type { ProducerEntry } from './producer-entry.ts';
 
-/** The multiple of the budget at which producers are shed. */
+/** Above this multiple of the memory budget for producer state, even recently active producers are evicted. */
 const CEILING = 1.5;
-/** A log with few producers has not filled the budget, so it takes new ones up to this multiple. */
+/** A log with fewer than `FEW_PRODUCERS` accepts new producers until memory use is this multiple of the budget. */
 const FEW_CEILING = 1.2;
 export const FEW_PRODUCERS = 8;
-/** The part of the budget that stays in use when overfilled logs have been opened. */
+/** If loading logs overflows the memory budget, producers are evicted until this fraction of it is in use. */
 const FILL_AFTER_OPENING = 0.75;
-/** A search visits every log, so it frees this much more than is needed. */
+/** Evicting producers scans all logs. To do that rarely, each scan frees this extra fraction of the budget. */
 const SLICE_SHARE = 1 / 32;
 const SLICE_BYTES_MAX = 2 * 2 ** 20;
-/** The pause after a search that has found too little. */
+/** How long to wait before scanning for idle producers again, after a scan has freed too little memory. */
 const SEARCH_PAUSE_MS = 250;
 
-/** The producers of one log. */
+/** One log's producer state, from which the broker can evict producers to save memory. */
 export interface BudgetMember {
   readonly size: number;
   /** The producers that may be forgotten, oldest first. */
   forgettable(): Iterator<ProducerEntry, undefined>;
   idleSinceMs(entry: ProducerEntry): number;
-  /** `isShed`: the producer may not have reached the minimum age. */
+  /** Evicts a producer. `isShed` is true if it may have been idle for less than `producer.id.min.age.ms`. */
   forget(entry: ProducerEntry, isShed: boolean): void;
 }
 
@@ -65,7 +65,7 @@ export class ProducerBudget {
   readonly #deps: ProducerBudgetDeps;
   readonly #logger: Logger;
   readonly #members = new Set<BudgetMember>();
-  /** The next search waits until this time, or until the state has grown to this size. */
+  /** The next scan for producers to evict waits until `untilMs`, or until their memory use reaches `bytes`. */
   #pause = { untilMs: -Infinity, bytes: 0 };
   #shedMs = -Infinity;
 
@@ -86,7 +86,7 @@ export class ProducerBudget {
     return this.#deps.stateBudgets.usedBytes('producers');
   }
 
-  /** Notes that a log's state has grown or shrunk. Growth may make any log forget producers. */
+  /** Records that a log's producer state has changed by `bytes`. Growth may evict producers from any log. */
   add(member: BudgetMember, bytes: number): void {
     this.#deps.stateBudgets.add('producers', bytes);
     if (member.size === 0) this.#members.delete(member);
@@ -99,7 +99,7 @@ export class ProducerBudget {
     this.#members.delete(member);
   }
 
-  /** Says why a leader cannot take an unknown producer now, if it cannot. */
+  /** Returns an error message if there is no memory for a new producer in this log, and otherwise undefined. */
   refusal({ size }: BudgetMember): string | undefined {
     const { stateBudgets } = this.#deps;
     this.#makeRoom();
@@ -108,7 +108,7 @@ export class ProducerBudget {
     return stateBudgets.refusal('producers', ENTRY_BYTES);
   }
 
-  /** Call it after a log was opened. Overfilled logs would otherwise leave no room for new producers. */
+  /** Call it after loading a log. If the memory budget overflowed recently, evicts producers to admit new ones. */
   opened(): void {
     const { clock, stateBudgets } = this.#deps;
     if (clock.monotonicMs() < this.#shedMs + this.minAgeMs)
@@ -132,8 +132,10 @@ export class ProducerBudget {
   }
 
   /**
-   * Forgets producers until the state takes `targetBytes`. An overflow takes them from the fullest
-   * logs, because its ages are often unknown, and the logs that were opened first would lose all.
+   * Evicts producers until their state takes at most `targetBytes`. For `idle`, the longest idle go
+   * first. For `overflow`, the logs with the most producers go first. Idle times are often unknown
+   * then and count from when a log was loaded, so by idle time the first logs would lose all
+   * producers.
    */
   #shrink(reason: Reason, targetBytes: number): void {
     if (this.usedBytes <= targetBytes) return;

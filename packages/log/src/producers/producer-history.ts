@@ -10,7 +10,7 @@ export interface OffsetAge {
 }
 
 export class ProducerHistory {
-  /** Both offsets and times ascend. */
+  /** Each entry says that all batches below `offset` were written by `atMs`. Both fields ascend. */
   #marks: { readonly offset: number; readonly atMs: number }[] = [];
 
   ages(nowMs: number): OffsetAge[] {
@@ -37,7 +37,7 @@ export class ProducerHistory {
     ];
   }
 
-  /** Keeps a few dozen marks. That makes a batch look up to a third younger, but never older. */
+  /** Thins the (offset, time) samples to a few dozen. A batch may then look up to a third younger, but never older. */
   thin(nowMs: number): void {
     let keptMs = -Infinity;
     this.#marks = this.#marks.filter(({ atMs }, at, all) => {
@@ -48,7 +48,7 @@ export class ProducerHistory {
     });
   }
 
-  /** Returns whether a mark covered offsets from `end` on, which new batches will get. */
+  /** Forgets the write times of the offsets from `end` on, after a truncation. Returns whether any were known. */
   truncateTo(end: number): boolean {
     const atMs = this.writtenMs(end);
     if (atMs === Infinity) return false;

@@ -60,7 +60,7 @@ export interface Snapshot {
   readonly indexes: readonly ListedIndex[];
 }
 
-/** A checked snapshot. Its entries are decoded one by one, because they may not all fit into the heap. */
+/** A producer snapshot with a verified CRC. Its entries are decoded lazily, since they may not all fit in memory. */
 export interface StoredSnapshot extends Omit<Snapshot, 'entries'> {
   readonly entries: Iterable<SnapshotEntry>;
 }
@@ -192,7 +192,7 @@ function* writeTransactions(
 
 // The casts below are safe, because the CRC was checked.
 
-/** Each producer has a part in three sections of the file, and each section has its own reader. */
+/** One reader for each section of a snapshot file: the producers' last batches, older batches, and markers. */
 interface Sections extends Record<'last' | 'older' | 'markers', ByteReader> {
   readonly count: number;
   readonly timeBytes: number;

@@ -30,7 +30,6 @@ export interface SnapshotFiles {
   readonly indexes: readonly Offset[];
 }
 
-/** The first segment of the log. It shows what retention and compaction have removed. */
 type FirstSegment = Pick<Segment, 'baseOffset' | 'gaps'>;
 
 export class ProducerSnapshots {

@@ -80,7 +80,7 @@ export interface ProducerLimits {
   discardFile(): void;
 }
 
-/** From which offsets on the batches must be replayed after a snapshot was restored. */
+/** The offsets from which the log must be replayed to bring a loaded producer snapshot up to date. */
 export interface ReplayStart {
   readonly producers: Offset;
   /**
@@ -94,7 +94,7 @@ export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 
 
 export class ProducerState implements BudgetMember {
   readonly transactions: TransactionState = new TransactionState();
-  /** Only a log with many producers has a history. */
+  /** When the log's batches were written, which gives producers' idle times. Only kept if there are many producers. */
   history: ProducerHistory | undefined;
   readonly #expirationMs: number;
   readonly #clock: Pick<Clock, 'monotonicMs'> | undefined;
@@ -106,9 +106,9 @@ export class ProducerState implements BudgetMember {
   /** No producer expires before this time. */
   #expiryDueMs = -Infinity;
   readonly #minAgeMs: number;
-  /** The summary of the producers that were forgotten before their minimum age. */
+  /** The highest id, epoch and sequence of producers evicted early to save memory; used to detect their retries. */
   #shed: ProducerEntry | undefined;
-  /** The producers with an open transaction in the snapshot. `transactions` lacks them while it is rebuilt. */
+  /** Producers with an open transaction in the loaded snapshot. Needed while `transactions` is being rebuilt. */
   #openAtSnapshot: Set<ProducerId> | undefined;
 
   /** Without a clock, producers never expire. */
@@ -129,7 +129,7 @@ export class ProducerState implements BudgetMember {
     return this.#clock?.monotonicMs() ?? 0;
   }
 
-  /** Stores the producers without spare room, until their next use. */
+  /** Saves memory in an idle log by moving the producers from a map to an array, until they are next used. */
   quiesce(): void {
     this.#stored = [...this.#entries.values()];
     for (const entry of this.#stored) entry.batches = entry.batches.slice();
@@ -220,23 +220,23 @@ export class ProducerState implements BudgetMember {
     this.#count(-this.#bytes);
   }
 
-  /** Gives the memory of a closed log back to the budget. */
+  /** Stops counting this log against the broker's memory budget for producer state. Call it when the log closes. */
   release(): void {
     this.#limits?.budget.leave(this, this.#bytes);
     this.#limits = undefined;
   }
 
-  /** Call it before new batches get the offsets from `end` on. Throws a DiskError. */
+  /** Call it when the log is truncated to `end`. Forgets when the removed batches were written. Throws a DiskError. */
   endsAt(end: Offset): void {
     if (this.history?.truncateTo(end) === true) this.#limits?.discardFile();
   }
 
-  /** The known ages of the log's batches, for a follower that catches up. */
+  /** How long ago sampled offsets were written. A follower uses this to tell how long producers have been idle. */
   ages(): readonly OffsetAge[] {
     return this.history?.ages(this.#monotonicMs()) ?? [];
   }
 
-  /** Takes the leader's `ages` for the batches that are about to be appended. */
+  /** On a follower, records how long ago the leader wrote the batches that are about to be replicated. */
   learnAges(ages: readonly OffsetAge[]): void {
     if (ages.length > 0) (this.history ??= new ProducerHistory()).learn(ages, this.#monotonicMs());
   }
@@ -422,7 +422,7 @@ export class ProducerState implements BudgetMember {
       if (last !== undefined && !isSequenceBefore(last.lastSequence, firstSequence))
         entry.batches.length = 0;
       const added = { firstSequence, lastSequence, firstOffset: baseOffset, lastOffset, timestamp };
-      // An array that grows by `push` reserves room for 17 batches.
+      // Use `concat` to save memory: `push` would make V8 reserve room for 17 elements.
       if (entry.batches.length < REMEMBERED_BATCHES) entry.batches = entry.batches.concat(added);
       else {
         entry.batches.shift();
@@ -433,7 +433,8 @@ export class ProducerState implements BudgetMember {
     if (entry !== known || this.#entries.size > 1) {
       this.#entries.delete(producerId);
       this.#entries.set(producerId, entry);
-      // To find a map's first entry, V8 steps over all that were deleted before it.
+      // Evict only when necessary. Even finding the map's first entry can be slow, because V8 has
+      // to skip all deleted entries before it.
       if (receivedMs > this.#expiryDueMs || this.size > PRODUCERS_MAX) this.#evict(receivedMs);
     }
     this.#count(bytesOf(entry) - bytesBefore);

@@ -1,14 +1,15 @@
 /**
- * What a log keeps of the producers that it had to forget before their minimum age: the highest of
- * their numbers. A batch with any higher number cannot be a repeat of theirs.
+ * Summarises the producers that a log had to evict early, for lack of memory: their highest
+ * producer id, epoch and sequence number. A batch that exceeds any of these cannot be a retry of
+ * theirs.
  *
- * The summary has the form of a producer, whose one batch has the highest id as its timestamp. So
- * it ages like one, and each snapshot that lacks those producers has it, in a form that all versions read.
+ * The summary is stored as a fake producer with one batch, whose timestamp field holds the highest
+ * id. So it expires like a producer, and is saved in snapshots in a format that all versions read.
  */
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 
-/** No batch has this id. */
+/** The id of the fake producer entry that summarises evicted producers. No real producer has it. */
 export const SUMMARY_ID = -2 as ProducerId;
 
 export function summaryWith(

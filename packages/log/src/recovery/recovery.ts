@@ -128,7 +128,7 @@ class Recovery {
   #gaps: Gaps = new Gaps();
   /** Whether `.recovery` files were deleted, so that the directory must be synced. */
   #hasDropped = false;
-  /** Whether a rewind was emptying the log, so that it may lack any file. */
+  /** Whether the broker stopped while it was deliberately emptying this log, so that missing files are not damage. */
   #isEmptied = false;
   /** The offsets in the names of `N.synced` files, ascending. */
   #syncedSegments: Offset[] = [];
@@ -196,7 +196,7 @@ class Recovery {
     return recovered;
   }
 
-  /** Removes what is left of a log that a rewind was emptying: any mix of old and new files. */
+  /** If a crash interrupted the emptying of this log (see `rewind-file.ts`), deletes its remaining data files. */
   #resumeEmptying(): void {
     const { directory, topicId } = this.#options;
     const { disk } = this.#deps;
@@ -209,8 +209,9 @@ class Recovery {
   }
 
   /**
-   * Records that the log is about to be truncated, unless an operator has accepted data loss. The
-   * note would replace that consent in `failed-logs`, which must stay until the log is open.
+   * Records in the file `failed-logs` that recovery is about to truncate the log. Skipped if an
+   * operator has accepted data loss: that is recorded in the same entry, and must stay until the
+   * log is open.
    */
   *#noteTruncation(): Steps<void> {
     if (this.#deps.beforeTruncation !== undefined && this.#options.acceptsLoss !== true)

@@ -43,7 +43,7 @@ export type RepairOutcome =
   | { readonly kind: 'incomplete' }
   /** The log has changed in the meantime. Try again. */
   | { readonly kind: 'interrupted' }
-  /** Only a new copy of the whole log helps. */
+  /** The segment cannot be repaired. The whole log must be copied again from another replica. */
   | { readonly kind: 'impossible'; readonly why: string };
 
 const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
@@ -82,7 +82,7 @@ export class LogRepair {
     if (!this.#damaged.has(segment)) this.#damaged.set(segment, undefined);
   }
 
-  /** The offsets of the damaged segments, in order. If none is left, the log is intact again. */
+  /** Returns the offset ranges of the segments that are still damaged. If there are none, marks the log healthy. */
   review(): OffsetRange[] {
     for (const segment of this.#damaged?.keys() ?? []) {
       if (segment.isRemoved || segment.sizeBytes === 0) this.#damaged?.delete(segment);
@@ -100,8 +100,8 @@ export class LogRepair {
   }
 
   /**
-   * Throws if `offset` is within a damaged segment, because a truncation takes the new end and the
-   * producer state from unchecked headers.
+   * Refuses a truncation into the middle of a damaged segment. It would derive the new log end
+   * offset and the producer state from batch headers that may be corrupt.
    */
   beforeTruncatingTo(offset: Offset): void {
     const segment = this.#host.segments.of(offset);
@@ -244,8 +244,9 @@ export class LogRepair {
       if (writtenMs !== undefined) file.backdate(writtenMs);
       await file.sync();
       if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
-      // If a compaction has ended meanwhile, the peers' batches would count as compacted although
-      // it never saw them. Then the repair must start again.
+      // Restart the repair if a compaction has finished meanwhile. Otherwise the batches fetched
+      // from other replicas would land in a range that is recorded as compacted, without being
+      // compacted.
       const isStale = range !== undefined && segment.gaps.compactedTo > range.compactedToMax;
       if (!isCurrent() || isStale) return INTERRUPTED;
       if ((await this.#compaction.replace([segment], file)) === undefined) return INTERRUPTED;

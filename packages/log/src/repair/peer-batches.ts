@@ -96,7 +96,7 @@ export class PeerBatches {
     return differs ? 'differs' : 'none';
   }
 
-  /** The parts of the range that no peer returns. */
+  /** Returns the offset ranges within `from` to `to` for which no other replica can supply intact batches. */
   async missing({ from, to }: OffsetRange): Promise<OffsetRange[]> {
     const missing: OffsetRange[] = [];
     for (let at = from; at < to;) {

@@ -24,7 +24,6 @@ export interface CompactedFileOptions {
   readonly path: string;
   readonly baseOffset: Offset;
   readonly indexIntervalBytes: number;
-  /** The size of the segments that the new file replaces. */
   readonly replacedBytes: number;
 }
 

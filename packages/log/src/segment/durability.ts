@@ -37,7 +37,7 @@ export interface DurabilityDeps {
   readonly newLogSlots?: Semaphore | undefined;
 }
 
-/** Pending changes are few, and most logs have none. So their sets are arrays, which share this one. */
+/** The empty list of unsynced changes. All logs share it to save memory, because most have no such changes. */
 const NONE: readonly never[] = [];
 
 const including = <Item>(items: readonly Item[], item: Item): readonly Item[] =>

@@ -45,7 +45,6 @@ export class LogHealth {
     return this.#state;
   }
 
-  /** Why the log is offline. */
   get reason(): LogError | undefined {
     return this.#reason;
   }

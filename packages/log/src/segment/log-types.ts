@@ -130,8 +130,8 @@ export interface LogJournal {
 }
 
 /**
- * What closing a log writes besides its records: `all` that spares the next start a recovery, only
- * what is `needed` for the shutdown to count as clean, or `none` of it.
+ * Which helper files (indexes, producer snapshot, leader epochs) to write when a log is closed:
+ * `all`, so that it reopens without recovery; those `needed` for a clean shutdown; or `none`.
  */
 export type ClosingFiles = 'all' | 'needed' | 'none';
 

@@ -15,7 +15,7 @@ export type BatchFacts = Pick<
   'sizeInBytes' | 'lastOffset' | 'nextOffset' | 'maxTimestamp'
 >;
 
-/** The position of a batch, and what is known about it. */
+/** A byte position in a segment at which a batch starts, with the offsets that are expected there. */
 export interface BatchPlace {
   readonly position: number;
   /** True if the wanted batch is at `position`; false if the search must continue from there. */

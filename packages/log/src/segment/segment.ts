@@ -79,7 +79,7 @@ export class Segment {
   #indexesChanged = false;
   /** Whether the segment has unsynced writes, so that its file must stay open. */
   #pinned = false;
-  /** Whether the log is quiet, so that the cache may close the file although the segment is active. */
+  /** Whether the log is idle, so that this segment's file may be closed even if it is the active segment. */
   #isQuiet = false;
   /** The value of `lastIndexedPosition` while the indexes are not loaded. */
   #lastIndexedPosition = 0;
@@ -122,7 +122,7 @@ export class Segment {
     if (this.#state === 'sealed') this.#cache.touch(this);
     return defined(this.#indexes, 'the indexes of a segment');
   }
-  /** The byte position of a batch near the end of the segment. It needs no read. */
+  /** The byte position of the last batch in the offset index. Getting it needs no disk access. */
   get lastIndexedPosition(): number {
     return this.#indexes?.placeOf(this.#nextOffset - 1).position ?? this.#lastIndexedPosition;
   }
@@ -195,13 +195,12 @@ export class Segment {
 
   // --------------------------------------------------------------------------------------- opening
 
-  /** Creates the file of a new segment. */
   create(): void {
     this.#disk.open(this.path(LOG_SUFFIX), 'create').close();
     this.begin();
   }
 
-  /** Starts a new segment whose file is created elsewhere, before its first use. */
+  /** Initialises a new, empty segment without creating its file. The caller must create that before using it. */
   begin(): void {
     this.#indexes = this.emptyIndexes();
   }
@@ -531,7 +530,7 @@ export class Segment {
     this.#indexes = undefined;
   }
 
-  /** Closes the file of a quiet log. A read opens it again, within the limit of the cache. */
+  /** Closes the segment's file because the log is idle. A read reopens it, subject to the limit on open segments. */
   quiesce(): void {
     this.#isQuiet = true;
     this.#cache.evict(this);
