@@ -186,7 +186,7 @@ function plan(
   const byKey = new Map(wanted.map((rule) => [aclKey(rule), rule]));
   const revoked = copied.filter((rule) => !byKey.has(aclKey(rule)));
   const absent = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
-  // A later user of the same name must not inherit a deleted user's rights.
+  // Copy no grants for a user that was deleted here: a new user with that name would inherit them.
   const isOfDeleted = ({ deny, principal }: Acl): boolean =>
     !deny &&
     principal.startsWith('User:') &&
@@ -201,7 +201,8 @@ function plan(
     ...missing.map((rule) => acls.recordOf(rule, link.name)),
   ].filter((rule) => !isFrozen(rule));
   changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed));
-  // A topic that has rejoined keeps its old rights, also those that the new site has revoked since.
+  // A former primary topic that is now a mirror copy keeps its old ACLs. Find those that its source
+  // lacks, because they may have been revoked there.
   const rejoined = new Set(
     topicsOfMirror(image, link.name).flatMap((one) =>
       followsSource(one) && one.cut ? one.name : [],

@@ -183,7 +183,7 @@ export interface Leaders {
   readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
 }
 
-/** The coordinator that stores the state of mirrors' sources. */
+/** Calls that store and load chunks of a source cluster's group, queue and MQTT session state. */
 export type Chunks = {
   readonly [Kind in keyof ChunkCalls]: (request: ChunkCalls[Kind][0]) => Promise<Uint8Array>;
 };

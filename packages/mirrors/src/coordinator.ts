@@ -52,7 +52,7 @@ import type { ClusterProgress } from './status.ts';
  */
 const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, SESSIONS_TOPIC, RETAINED_TOPIC];
 const REFRESH_MS = 5_000;
-/** The status must not show a state that has passed until the next regular refresh. */
+/** The sync interval after a transient error. It is short, so that the status soon stops showing the error. */
 const PASSING_REFRESH_MS = 1_000;
 const PROMOTION_POLL_MS = 100;
 const PROBLEMS_MAX = 20;
@@ -80,7 +80,7 @@ export class Coordinator {
   readonly #link: Link;
   readonly #deps: CoordinatorDeps;
   readonly #rewinder: Rewinder;
-  /** It exists only while topics follow the source, since it has the source's state in memory. */
+  /** Tracks the points to fail over to. Dropped when no topic is mirrored, to free its copy of group state. */
   #moments: MomentKeeper | undefined;
   #layout: string | undefined;
   #outcome: Outcome = {
@@ -131,7 +131,7 @@ export class Coordinator {
     return mirror?.isPaused === false && (!mirror.isClosed || this.#topics().some(followsSource));
   }
 
-  /** Frees what only the acting coordinator needs. */
+  /** Frees the in-memory copy of the source's group state, when this broker has nothing to coordinate. */
   resign(): void {
     this.#moments = undefined;
   }
@@ -142,7 +142,8 @@ export class Coordinator {
    */
   async run(mirror: MirrorEntry): Promise<void> {
     const { clock, logger } = this.#deps;
-    // These two do not wait for the work below, which a silent source holds up.
+    // Start these two tasks first and do not await them: the code below blocks if the source is
+    // down.
     void this.#rewinder.run(mirror);
     if (this.#topics().some(followsSource)) this.#keeper.run(mirror);
     else this.resign();
@@ -191,7 +192,7 @@ export class Coordinator {
     });
     const settings = await settingsOf(source, followed);
     const described = await describeAtSource(source, followed);
-    /** Returns undefined for a source without topic ids: the copy then has a timeline of its own. */
+    /** Returns the source topic's timeline (the identity of its record history); undefined without topic ids. */
     const timelineAtSource = (name: string, id: string): Timeline | undefined => {
       if (described === undefined) return id === ZERO_UUID ? undefined : firstTimeline(id);
       const topic = described.get(name);
@@ -236,8 +237,9 @@ export class Coordinator {
   }
 
   /**
-   * Returns the timeline that a copy must change to, if any. It follows a source that was itself
-   * promoted, restored or rejoined, unless it has records that the source has lost by that.
+   * Returns the new timeline (identity of the record history) for a mirrored topic, or undefined to
+   * keep it. A source topic gets a new timeline after a failover or restore, for example. The copy
+   * adopts it only if all its partitions still match the source's logs.
    */
   async #timelineFor(
     copy: LiveTopic | undefined,
@@ -306,7 +308,7 @@ export class Coordinator {
     };
   }
 
-  /** Reads the source's metadata, and names the mirrored topics that are frozen there. */
+  /** Reads the source's metadata, and lists the mirrored topics that are frozen (closed to writes) there. */
   async #look(): Promise<{ readonly metadata: SourceMetadata; readonly frozen: string[] }> {
     const { source } = this.#link;
     const all = await source.metadata();

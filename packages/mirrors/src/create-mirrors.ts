@@ -34,7 +34,7 @@ export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
 export interface MirrorServices {
   /** The operations of administrators on mirrors. */
   readonly mirrors: Mirrors;
-  /** Answers the mirrors of other clusters. */
+  /** Tells other clusters that mirror this one its offsets at one instant, as points to fail over to. */
   readonly sourceMoments: SourceMoments;
   /**
    * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop

@@ -303,7 +303,8 @@ export class Fetcher {
     // successful fetch does not show that the source's registry works again.
     if (position.offset >= limit) copy.problem = problem;
     const next = copy.position()?.offset ?? -1;
-    // An answer without batches, as while the source loads them from its store, needs no schemas.
+    // If missing schemas have stopped the append, wait for them. An empty response is no sign of
+    // that: the source may still be loading the records from its object store.
     if (next >= limit || (next === position.offset && read.batches.length > 0))
       void this.#awaitSchemas(fetched, read.highWatermark);
   }

@@ -79,8 +79,8 @@ export class GroupOffsets {
         return { name: round.mirror };
       }),
       route(methods.copyOffsets, async ({ copies, ...round }) => {
-        // The group coordinators need current metadata, to know if a topic no longer follows its
-        // source.
+        // The group coordinators need current metadata, to know whether each topic is still
+        // mirrored.
         await freshness.untilCurrent();
         const [warnings, failures]: [string[], string[]] = [[], []];
         const write = async (copy: OffsetCopy): Promise<number> =>
@@ -246,7 +246,8 @@ export class GroupOffsets {
     fromMs: number,
   ): Promise<SourceGroup[]> {
     const { clock, image } = this.#deps;
-    // During a promotion, the source leaves out the other topics' offsets in open transactions.
+    // While topics are being promoted, look for deletions only in those. OffsetFetch then uses
+    // `requireStable`, so other topics' offsets with a pending transaction would look deleted.
     const final = followed.filter(({ phase }) => phase === 'promoting');
     const names = new Map(
       (final.length > 0 ? final : followed).map(({ name, sourceTopicId }) => [

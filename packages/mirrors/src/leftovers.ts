@@ -34,7 +34,7 @@ interface TopicOffsetCount {
   readonly count: number;
 }
 
-/** Leaves out the source's topics that have rejoined, and so have their records from this cluster. */
+/** Returns `metadata` without the source's topics that now mirror this cluster, in the reverse direction. */
 export function withoutFollowers(
   image: ClusterImage,
   metadata: SourceMetadata,
@@ -44,7 +44,7 @@ export function withoutFollowers(
   return { ...metadata, topics: new Map(topics) };
 }
 
-/** Throws if one of the topics has rejoined at the source, whose newer records are then not stranded. */
+/** Throws if the direction has been reversed, so that the source now mirrors one of these topics from here. */
 export async function checkNoFollowers(
   image: ClusterImage,
   link: Link,
@@ -52,7 +52,7 @@ export async function checkNoFollowers(
 ): Promise<void> {
   const promoted = entries.filter(({ phase }) => phase === 'promoted');
   if (promoted.length === 0) return;
-  // The comparison itself retries and reports a source that does not answer.
+  // Ignore an unreachable source: the log comparison that follows retries, and reports that.
   const described = await describeAtSource(link.source, promoted).catch(() => undefined);
   const { name } = promoted.find((one) => isFollower(image, described?.get(one.name))) ?? {};
   if (name === undefined) return;

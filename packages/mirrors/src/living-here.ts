@@ -1,4 +1,4 @@
-/** What belongs to this cluster, so that a mirror neither replaces it nor copies rights on it. */
+/** Finds this cluster's own topics, subjects and groups. A mirror must not overwrite them or copy ACLs for them. */
 import { uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { readOnlyTopic, topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -9,7 +9,7 @@ import type { Entry } from '@relevo/coordination/carried/entries';
 import type { LocalGroups } from './broker-services.ts';
 import type { LocalState } from './state/adoptions.ts';
 
-/** A worker that starts before the promotion stores these settings without being asked to. */
+/** Share group settings that a queue worker stores automatically. They do not count as a user's choice. */
 const WORKER_DEFAULTS = new Map([
   ['share.auto.offset.reset', 'earliest'],
   ['share.isolation.level', 'read_committed'],
@@ -26,7 +26,7 @@ export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
     internal || image.mirroredTopics.get(id)?.mirror === mirror ? [] : name,
   );
 
-/** The subjects that this mirror has not copied, and those that this cluster's topics may get. */
+/** The schema subjects not copied by this mirror, plus `-key` and `-value` for each topic not copied by it. */
 export const ownSubjects = (image: ClusterImage, mirror: string): string[] => [
   ...subjectNames(image).filter((subject) => mirrorOf(image, subject) !== mirror),
   ...ownTopics(image, mirror).flatMap(subjectsOfTopic),
@@ -52,8 +52,9 @@ export async function isOwnGroup(
 }
 
 /**
- * Whether a queue keeps its settings: it reads a writable topic, or was configured otherwise here. At a
- * site that has rejoined, the settings of a queue that moved away are only an old copy.
+ * Whether a share group keeps its local settings instead of getting the source's. It does if it
+ * reads a writable topic, or was configured differently here. The latter does not count on a former
+ * primary that has become a mirror, whose settings are merely outdated.
  */
 export async function keepsSettings(
   deps: LivingHereDeps,
@@ -64,7 +65,7 @@ export async function keepsSettings(
   const image = deps.image();
   if (read.some(({ id }) => !readOnlyTopic(image, id))) return true;
   const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
-  // A rejoin gives a topic new leader epochs, as a restore does.
+  // `lastRestoreOf` also detects a topic that was writable here and has since become a mirror.
   const hasRejoined = read.some((one) => copies.has(one.id) && lastRestoreOf(one));
   const theirs = new Map(settings);
   const isOwn = ([name, value]: [string, string]): boolean =>

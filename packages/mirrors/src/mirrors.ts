@@ -242,8 +242,10 @@ export class Mirrors {
   }
 
   /**
-   * No promoted topic may be thawed. The change of the mirror fences a switch that still runs. A
-   * later switch freezes after the thaw was prepared, and so fences the thaw.
+   * Cancels a switchover, and makes the source's topics writable again, except those already
+   * promoted here. The metadata change stops a switchover that is still running. `prepareThaw`
+   * comes first, so that this call cannot reopen topics that a later switchover has closed to
+   * writes.
    */
   async #cancelSwitch(
     caller: Caller,
@@ -318,7 +320,8 @@ export class Mirrors {
       audit,
     );
     const value = { event: 'rejoin', topics: transitions, problem: '', closes: false };
-    // A second change in the caller's name would count as overtaken by the first. Its basis keeps it in order instead.
+    // Send this second change without `caller`, or the controller would refuse it as older than the
+    // first change. `basis`, the id of the first change, keeps the two in order.
     const id = uuidFromBytes(random.bytes(16));
     await changes.alter({ name, basis, id, change: { case: 'transition', value } });
     await this.#untilCreated(plan.topics);
@@ -341,8 +344,8 @@ export class Mirrors {
     }
     const { image } = this.#deps;
     const closes = request.topics.length === 0;
-    // Whoever names only stopped topics, or those that the source has deleted, wants to keep them
-    // as they are.
+    // If the request names only topics whose mirroring has stopped, or that the source has deleted,
+    // keep all their records instead of truncating them to the failover point.
     const areStopped =
       !closes &&
       entries.every((one) => gone.includes(one) || stopReasonOf(image(), one) !== undefined);
@@ -441,7 +444,7 @@ export class Mirrors {
     }
   }
 
-  /** Waits briefly for a moment from after the call, so that a drill loses nothing that came before it. */
+  /** Waits briefly for a failover point newer than this call, so that a test failover loses no older record. */
   #untilFreshMoment({ name }: MirrorEntry): Promise<void> {
     const nowMs = this.#deps.clock.wallMs();
     return this.#deps.admin.untilImage(

@@ -1,6 +1,6 @@
 /**
- * Prepares a source's ACLs for `acl-copy.ts`. It adds those that Kafka's protocol does not list, and
- * takes out those for this cluster's own groups and subjects. What it takes out, it names.
+ * Prepares a source's ACLs for `acl-copy.ts`. Adds the kinds that DescribeAcls does not return.
+ * Removes those that match this cluster's own groups and schema subjects, with a warning.
  */
 import { aclKey, coversName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
@@ -68,14 +68,15 @@ async function withoutOwnGroups(
   };
 }
 
-/** The rules for subjects follow with the registry. Those for MQTT depend on each cluster's mapping of names. */
+/** Reads ACLs for schema subjects and MQTT. The latter are not copied: name mappings differ by cluster. */
 async function furtherRules({ image }: OfferedRulesDeps, link: Link): Promise<Offer> {
   const answer = await askSource(link.source, { wantsRules: true });
   const copied = copiedBy(image(), link).filter(({ type }) => type === 'subject');
   if (answer?.hasRules !== true) {
     const warning =
       'the source does not list rules for subjects and MQTT names, so any that it has are not copied';
-    // During its upgrade, only some of the source's brokers list them.
+    // Keep the ACLs copied earlier: during a rolling upgrade, only some source brokers can list
+    // them.
     return { rules: copied, warnings: answer || link.registry ? [warning] : [] };
   }
   const ofType = (type: Acl['type']): Acl[] =>
@@ -112,7 +113,8 @@ function withoutOwnSubjects(
     ...mirrored.flatMap((name) =>
       coversName(rule, name) ? { ...rule, name, prefixed: false } : [],
     ),
-    // A denial must also cancel the copied grants within it.
+    // When a wide DENY is split up, repeat it for each ALLOW that it covered, so that it still
+    // wins.
     ...rules.flatMap((grant) =>
       rule.deny && !grant.deny && coversName(rule, grant.name) && !coversOwn(grant)
         ? { ...rule, name: grant.name, prefixed: grant.prefixed }

@@ -92,9 +92,10 @@ export class PartitionCopy {
   #isMaintaining = false;
   #retryMs = 0;
   /**
-   * Leader epochs do not reveal a source that was restored from a copy of its disks, since it uses
-   * them again. So after any interruption, the last copied batch is fetched again and compared.
-   * `short`: the source ended before it, and an ordinary fetch must tell whether that is final.
+   * After an interruption, the last copied batch is fetched again and compared. That detects a
+   * source restored from a disk backup, which leader epochs cannot, because it reuses them.
+   * `short`: the source's high watermark was below that batch, so a normal fetch must check for
+   * divergence.
    */
   #comparison: 'due' | 'short' | 'done' = 'due';
   #watchedUntilMs = Infinity;
@@ -107,7 +108,8 @@ export class PartitionCopy {
     this.#deps = deps;
     const { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs } = this.checkpoint;
     this.#observed = { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs };
-    // A topic that has rejoined had all records of its source at the time of the cut.
+    // A former primary that has become a mirror counts as caught up as of the time the logs
+    // diverged.
     if (caughtUpMs === 0) this.#caughtUpAt(Math.max(this.topic?.cut?.timeMs ?? 0, 0));
   }
 
@@ -144,12 +146,12 @@ export class PartitionCopy {
     return log !== undefined && this.#appends === 0 && log.highWatermark === log.logEndOffset;
   }
 
-  /** Whether the next answer of the source goes to `compare`, and not to `take`. */
+  /** Whether the next fetch response is only compared with the local log, instead of being appended. */
   get isComparing(): boolean {
     return this.#comparison !== 'done';
   }
 
-  /** Notes that the source may have changed unseen. */
+  /** Call this when contact with the source was lost. Its log is compared with the copy before more appends. */
   interrupted(): void {
     this.isChecked = false;
     this.#comparison = 'due';
@@ -183,7 +185,7 @@ export class PartitionCopy {
     return { offset, lastEpoch: epochs.findLast((one) => one.startOffset < end)?.epoch ?? -1 };
   }
 
-  /** Stops the copy if the source has another batch at `offset`. `isFull`: the answer may lack room for it. */
+  /** Stops mirroring if the source's batch at `offset` differs. `isFull`: the response hit its size limit. */
   async compare(
     read: Extract<SourceRead, { kind: 'records' }>,
     offset: number,
@@ -347,7 +349,7 @@ export class PartitionCopy {
       : undefined;
   }
 
-  /** The log start stays at that of the moment, because groups may go back to there. */
+  /** The log start must not pass this offset, because a failover may move group offsets back to it. */
   get #keptFrom(): number {
     const { phase, moment, cut } = this.topic ?? {};
     if (phase !== 'mirroring' && phase !== 'promoting') return cut?.ends.length ? 0 : Infinity;

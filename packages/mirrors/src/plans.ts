@@ -271,7 +271,7 @@ export async function planPromotion(
   return { topics, groups: groups.map(({ group }) => group), warnings, blockers, ends };
 }
 
-/** Warns of the selected topics that stay behind when all others move. */
+/** Returns a warning for each topic that cannot be promoted because its local copy was deleted. */
 export const deletedCopies = (
   { image }: RunningMirrorDeps,
   link: Link,

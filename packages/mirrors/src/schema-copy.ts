@@ -53,7 +53,7 @@ import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
-/** The gap after a turn is at least this many times its duration, to spare the registry. */
+/** After a periodic reread of subjects, wait at least this many times its duration, to limit registry load. */
 const TURN_GAP_FACTOR = 9;
 /** Schema ids that this cluster assigns are at least this far above those of the source. */
 const ID_GAP = 1_000_000;
@@ -85,7 +85,7 @@ interface Progress {
    */
   readonly subjects: Map<string, { readonly versions: string; readonly problems: Problem[] }>;
   nextTurnMs: number;
-  /** The part of the last round that went into single subjects, which later rounds need not repeat. */
+  /** The time that the last schema sync spent on reading and copying subjects, after it had listed them. */
   subjectsMs?: number;
 }
 
@@ -281,7 +281,8 @@ export class SchemaCopy {
         const isClash =
           schemasNamed(state, id, contextOf(subject)).length > 0 ||
           error.code === 'POLICY_VIOLATION';
-        // Until all nodes are upgraded, a mirror goes on without the contexts.
+        // Schema contexts need all nodes upgraded. Until then, warn of such a schema but keep
+        // mirroring.
         const isEarly = error.code === 'UNSUPPORTED_VERSION' && contextOf(subject) !== '';
         problems.push({
           ...(!isEarly && { topic: unqualified(subject).replace(/-[^-]+$/, '') }),

@@ -26,7 +26,7 @@ import { firstSchemaUse } from './schema-use.ts';
  */
 const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
 const DEADLINE_MS = 120_000;
-/** After this wait for a round, it is worth decompressing records to see whether they need it. */
+/** If a schema sync takes longer than this, records are inspected, and those without a schema id go ahead. */
 const LATE_AFTER_MS = 5_000;
 
 interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
@@ -68,7 +68,7 @@ export class SchemaRounds {
     return coordinatorOf(this.#deps.image()) ?? this.#deps.nodeId;
   }
 
-  /** This broker's own rounds never wait for another broker, which might be waiting for them. */
+  /** Runs the next schema sync locally. It never forwards to another broker, since that could deadlock. */
   #nextHere(): Promise<readonly string[]> {
     const { timers, nodeId } = this.#deps;
     this.#next ??= this.#turns.run(async () => {
@@ -95,8 +95,9 @@ export class SchemaRounds {
   }
 
   /**
-   * Waits like `next`, and returns true. If that begins to fail or take long, it returns false,
-   * and the caller should ask `limitOf` again.
+   * Waits for the next schema sync, and returns true. Returns false when syncs first fail or become
+   * slow. The caller should then call `limitOf` again, which now lets records without a schema
+   * pass.
    */
   nextInTime(): Promise<boolean> {
     const done = this.next().then(() => true);
@@ -109,9 +110,10 @@ export class SchemaRounds {
   }
 
   /**
-   * Returns the offset up to which these batches may be appended, if the schemas of the records below
-   * `copiedTo` are here. A compacted topic never waits without need: while the source's compaction
-   * keeps overtaking its copy, the mirror reaches no moment.
+   * Returns the offset up to which `batches` may be appended, given that the schemas of records
+   * below `copiedTo` are copied. Later records without a schema pass too if schema syncs are slow,
+   * or if the topic is compacted: a copy that lags behind the source's compaction gets no failover
+   * point.
    */
   async limitOf(batches: Uint8Array, copiedTo: number, isCompacted: boolean): Promise<number> {
     if (copiedTo === Infinity || !(this.#isLate || isCompacted)) return copiedTo;
@@ -119,7 +121,7 @@ export class SchemaRounds {
     return Math.max(copiedTo, await firstSchemaUse(batches, this.#deps.codecs));
   }
 
-  /** Finds out whether rounds work again. The mirror's coordinator reports their failures. */
+  /** Tests whether schema syncs work again. Errors are ignored, since the mirror's coordinator reports them. */
   async #probe(): Promise<void> {
     this.#isProbing = true;
     this.#isLate = await this.next().then(
@@ -155,8 +157,9 @@ export class SchemaRounds {
       return await schemaCopy.copy(this.#link);
     } finally {
       this.#endedMs = clock.monotonicMs();
-      // Copying new schemas does not count: a longer pause would gather more of them, and so grow
-      // longer still. Neither does a single slow answer.
+      // The pause is proportional to the sync's duration. Exclude the time for copying new schemas:
+      // a longer pause collects more of them, which would lengthen the next pause again. Take the
+      // shorter of the last two syncs, to ignore an outlier.
       const tookMs = this.#endedMs - beganMs - schemaCopy.subjectsMsOf(this.#link);
       const pauseMs = PAUSE.perRoundMs * Math.min(tookMs, this.#lastTookMs);
       this.#pauseMs = Math.min(Math.max(pauseMs, PAUSE.minMs), PAUSE.maxMs);

@@ -35,5 +35,5 @@ export async function firstSchemaUse(
   return Infinity;
 }
 
-/** No schema has the id 0, with which small 64-bit numbers seem to start. */
+/** Whether the data starts with a schema id. 0 is no id: the leading zeros of a small int64 would parse as 0. */
 const hasId = (data: Uint8Array | null): boolean => data !== null && (schemaIdOf(data) ?? 0) !== 0;

@@ -126,7 +126,8 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceSetti
     if (configSource === BUILT_IN && !isPinned && isOwnDefault(name, value)) continue;
     try {
       if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
-      // A context is copied if the source names one. Otherwise it may be set here, as Kafka lacks the setting.
+      // Copy the schema context only if the source sets one. Kafka cannot, so users may set it
+      // here.
       else if (name === CONTEXT_SETTING && contextSetTo(value) !== undefined)
         config.set(name, checkTopicSetting(name, value));
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);

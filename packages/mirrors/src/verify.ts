@@ -163,7 +163,7 @@ class Verification {
     return [...ends].flatMap(([name, offsets]) => (offsets.some((end) => end > 0) ? name : []));
   }
 
-  /** Names the source's later offsets if the mirror will not copy them. Those of a paused mirror are only late. */
+  /** Describes the source's offsets that will never be copied. Empty if the mirror is only lagging or paused. */
   #leftBehind({ entry, report: { partition, endOffset, lag } }: Task): string {
     if (lag === 0) return '';
     const [image, link] = [this.#deps.image(), this.#link];

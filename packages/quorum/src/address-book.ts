@@ -10,7 +10,7 @@ const INTRODUCED_MAX = 1000;
 export class AddressBook {
   readonly #options: RaftDriverOptions;
   readonly #known: RaftDriverDeps['known'];
-  /** The addresses of nodes that introduced themselves. A lagging log lacks newer members, and one may lead. */
+  /** Addresses that nodes have sent us. They are needed to reach a leader that our lagging log does not list yet. */
   readonly #introduced = new Map<BrokerId, string>();
   #members: Configuration = makeConfiguration([]);
 

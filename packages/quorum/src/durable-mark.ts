@@ -38,7 +38,6 @@ export interface DurableMarkDeps {
   readonly crc32c: Crc32c;
 }
 
-/** A mark as stored on the disk. */
 export interface WrittenMark extends Mark {
   readonly sequence: number;
 }
@@ -77,7 +76,6 @@ export class DurableMark {
     this.#slot = slot;
   }
 
-  /** The newest durable mark. */
   get mark(): Mark {
     return this.#slot;
   }

@@ -68,7 +68,7 @@ export interface IntroducedVoter {
   /** The id of the cluster founding that this voter's log descends from, or empty if it is unknown. */
   history(): string;
   isMember(key: ReplicaKey): boolean;
-  /** Durably commits this voter to the founding members. False if it has started, or has agreed on others. */
+  /** Durably accepts a new cluster's first members. False if this voter is in a cluster or has agreed to others. */
   bind(members: readonly Member[]): Promise<boolean>;
   /** Called when all voters have committed to these founding members, so that the cluster exists. */
   founded(members: readonly Member[]): void;
@@ -77,11 +77,11 @@ export interface IntroducedVoter {
   hasTerm(peer: BrokerId, term: number): void;
   /** A voter has introduced itself. */
   met(peer: Member, condition: VoterCondition, history: string): void;
-  /** The ids of the node's starts that this voter's log has seen, oldest first, ending with the current one. */
+  /** One id for each time that the node was started with this log, oldest first, including the current run. */
   incarnations(): readonly string[];
-  /** Returns a start of the peer that we remember but `incarnations` lacks, or undefined if there is none. */
+  /** Returns the id of a run of the peer that we saw but `incarnations` lacks, as after a restore from backup. */
   missingStart(peer: ReplicaKey, incarnations: readonly string[]): string | undefined;
-  /** Called when a peer remembers a start of this node that our directory lacks: it is an older copy. */
+  /** Called when our data directory proves to be an old backup: a peer saw a run of this node that it lacks. */
   isOlderCopy(peer: BrokerId, laterIncarnation: string): void;
 }
 
@@ -208,7 +208,7 @@ export class Introductions {
     if (skipsBackoff || peer.timer === undefined) this.#askAfter(peer, 0);
   }
 
-  /** Whether the node has checked that this voter is not an older copy. If not, it is asked now. */
+  /** Whether node `id` has confirmed that our data directory is not an old backup. If not, asks it now. */
   isAcceptedBy(id: BrokerId): boolean {
     if (this.#acceptedBy.has(id)) return true;
     this.ask(id, { skipsBackoff: true });

@@ -23,11 +23,10 @@ import { UNPINNED } from '@relevo/raft/replica-key';
 import type { RaftStatus } from '@relevo/raft/raft-node';
 
 export interface MemberUpkeepOptions {
-  /** The configured voters. */
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   /** How long to wait before replacing a member that is back with another disk. Default: 3,000 ms. */
   readonly delayMs: number | undefined;
-  /** Whether all nodes of the cluster understand observers and `Intents`. */
+  /** Whether all nodes are new enough to support non-voting members and the membership lists in `Intents`. */
   readonly hasObservers: () => boolean;
   readonly change: (change: MembershipChange) => Promise<void>;
 }
@@ -45,7 +44,7 @@ const PACE_MS = 200;
 /** How many removed voters `Intents.removed` remembers. The oldest are dropped first. */
 const REMOVED_MAX = 1000;
 
-/** A node that is not a member with this disk and address. */
+/** A node that waits to be added: it is new, or is a member that came back with another disk or address. */
 interface Newcomer {
   readonly member: Member;
   readonly sinceMs: number;
@@ -65,7 +64,7 @@ export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents
   };
 }
 
-/** Builds the change that makes a learner a voter. Unless it is a former voter, it fills the oldest vacancy. */
+/** Builds the change that makes a learner a voter. A first-time voter replaces the oldest entry of `vacant`. */
 export function promotion(before: Intents, id: BrokerId): MembershipChange {
   const { returning, vacant = [] } = before;
   const isOwn = returning.includes(id) || vacant.includes(id);

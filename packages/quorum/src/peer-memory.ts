@@ -29,7 +29,7 @@ export interface PeerMemoryDeps {
 export class PeerMemory {
   readonly #deps: PeerMemoryDeps;
   readonly #path: string;
-  /** The newest start of each peer, by node id and directory id. The most recently updated are last. */
+  /** The id of each peer's latest process start, by node id and directory id. Recently updated ones are last. */
   readonly #newest: Map<string, string>;
   #writing: Promise<void> | undefined;
   #isWritten = true;
@@ -41,8 +41,9 @@ export class PeerMemory {
   }
 
   /**
-   * Returns the remembered start of the peer if it is missing in its `incarnations` (oldest first).
-   * Otherwise remembers the newest of them and returns undefined.
+   * Detects a peer that runs on an old backup. `incarnations` has an id for each time it was
+   * started, oldest first. Returns the id that we saw last if the list lacks it. Otherwise
+   * remembers the newest.
    */
   missingStart(
     { id, directoryId }: ReplicaKey,

@@ -66,7 +66,7 @@ export interface VoterIdentity {
 export interface FoundState {
   readonly identity: VoterIdentity;
   readonly hardState: HardState;
-  /** Written by an old version that kept no durable mark. */
+  /** Whether the state file has version 1, which had no `durable-mark` file beside it. */
   readonly isOld: boolean;
 }
 

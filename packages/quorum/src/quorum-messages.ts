@@ -37,7 +37,6 @@ export type WireBody = Exclude<RaftMessageBody, { readonly case: undefined }>;
 /** Everything except snapshots, which are sent in pieces. */
 export type WholeBody = Exclude<MessageBody, InstallSnapshot>;
 
-/** Wraps a body for the wire. */
 export const envelopeToWire = (
   clusterId: string,
   { from, to, term }: Envelope,

@@ -3,7 +3,6 @@ import type { Counter, Gauge, Measured, Metrics } from '@relevo/base/ports';
 import type { SoftState } from '@relevo/raft/ready';
 import type { QuorumPeer, QuorumStatus } from './quorum-types.ts';
 
-/** Prometheus metrics of a voter. */
 export class QuorumMetrics {
   readonly #term: Gauge;
   readonly #leader: Gauge;

@@ -103,7 +103,7 @@ export class QuorumStorage {
   #hardState: HardState;
   /** The newest durable snapshot. The log may lack the entries that it covers. */
   #snapshot: Snapshot | undefined;
-  /** A write of Readies is running or has failed, so the mark must not be replaced. */
+  /** Set while a write is running, and after one has failed. The `durable-mark` file is not repaired then. */
   #isWriting = false;
   #isMarkDamaged = false;
   #stateWrites: Promise<void> = Promise.resolve();
@@ -425,7 +425,7 @@ function checkEnd(last: EntryId, { commit, term }: HardState, directory: string)
   }
 }
 
-/** A hard state that matches a log whose end was lost. */
+/** Adjusts Raft's term, vote and commit index to a log that has lost the entries after `last`. */
 const lowered = ({ term, vote, commit }: HardState, last: EntryId): HardState => ({
   term: toTerm(Math.max(term, last.term)),
   vote: last.term > term ? undefined : vote,

@@ -125,7 +125,7 @@ export interface QuorumPeer extends PeerStatus {
   readonly silentForMs: number;
 }
 
-/** Builds the error for files that are an older copy: `peer` remembers the start `later`, and they do not. */
+/** Builds the error for files restored from an old backup. `later` is a run of this node that `peer` has seen. */
 export function olderCopy(
   { directory, incarnations }: RaftDriverOptions,
   peer: BrokerId,
@@ -144,7 +144,7 @@ export function olderCopy(
 
 const DEFAULT_ELECTION_MS = 500;
 const DEFAULT_HEARTBEAT_MS = 100;
-/** A voter that catches up checks or applies about this much at a time: the changes of 6,000 partitions. */
+/** The bytes of entries that are sent or applied at a time. That is about the changes of 6,000 partitions. */
 export const SLICE_BYTES: number = 256 * 2 ** 10;
 
 /** Options for the Raft core; the rest keeps its defaults. */
@@ -160,7 +160,10 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
   };
 }
 
-/** Scales the stall `factor` down for a longer election timeout, or one split vote could cost minutes. */
+/**
+ * Returns the multiplier for the election timeout on a stalling node. `factor` is reduced if the
+ * configured timeout is already long, because one split vote could otherwise cost minutes.
+ */
 export function timeoutFactorFor(options: RaftDriverOptions, factor: number): number {
   const share = DEFAULT_ELECTION_MS / (options.electionTimeoutMs ?? DEFAULT_ELECTION_MS);
   return Math.max(1, factor * Math.min(1, share));
@@ -181,7 +184,7 @@ export function shownMembers(
 /** Where the node keeps the addresses of the voters. */
 export interface VoterAddresses {
   voters(): QuorumMembers['voters'];
-  /** The voters, and the nodes that others take for voters. */
+  /** The known voters, plus the nodes that other nodes have reported as voters. */
   candidates(): QuorumMembers['voters'];
   learn(members: QuorumMembers): void;
 }

@@ -105,7 +105,8 @@ export class RaftDriver {
     this.#raft = raftOptions(options);
     this.#book = new AddressBook(options, deps.known);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
-    // A node without a leader introduces itself again: it may have been removed while cut off.
+    // Without a leader, contact all voters again: they may have removed this node and must re-add
+    // it.
     this.#watch = new LeaderWatch(deps.logger, () => this.#introductions.askAll());
     this.#growth = new TermGrowth(deps, (peer) => this.#introductions.ask(peer));
     this.#peers = new Peers(deps, {
@@ -156,7 +157,7 @@ export class RaftDriver {
       onOlderCopy: (peer, later) => this.#fail(olderCopy(this.#options, peer, later)),
       onTerm: (peer, term) => this.#growth.confirmed(peer, term),
     });
-    // Wait for the peers before applying the log: they may report that it is an older copy.
+    // Wait for the peers before applying the log: they may detect that it is from an old backup.
     const alone = this.#options.forceNewCluster === true;
     const hasVoted = voter.condition() === 'started';
     await this.#introductions.start(voter, alone || hasVoted ? GREETING_MS : 0);
@@ -353,7 +354,7 @@ export class RaftDriver {
     return this.#book.addressOf(id);
   }
 
-  /** Introduces this node to the voters that `known` has found. */
+  /** Contacts any voters whose addresses this node has newly learned. */
   meetVoters(): void {
     this.#introductions.meetVoters();
   }
@@ -373,8 +374,8 @@ export class RaftDriver {
 
   #receive(message: Message): void {
     this.#peers.heard(message.from.id);
-    // Ignore a peer until it has checked that we are no older copy. A leader was checked by its
-    // electors, and must not keep its learners waiting.
+    // Ignore a peer until it has confirmed that our data directory is not an old backup. A leader
+    // is exempt: its voters have confirmed that, and it must not keep its learners waiting.
     if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
     this.#with((core, nowMs) => {
       this.#deps.onWriting?.(this.#writer?.stalledForMs() ?? 0);

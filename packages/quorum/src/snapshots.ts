@@ -80,7 +80,8 @@ export class Snapshots {
 
   #createSnapshot(index: LogIndex): void {
     const { core, takeSnapshot, isAheadOf } = this.#deps;
-    // The snapshot stays due until the log has caught up with the state machine.
+    // Postpone the snapshot if the state machine already has entries after `index` from another
+    // node.
     if (isAheadOf?.(index) === true) return;
     const metadata = core.snapshotMetadata(index);
     if (metadata === undefined) return;

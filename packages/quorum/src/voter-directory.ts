@@ -41,7 +41,7 @@ import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
 
 const VOTER_FILE = 'quorum-voter';
-/** The last start is stored twice, so that one flipped bit cannot make an intact log look like an older copy. */
+/** Two copies of the start counter, so that one flipped bit cannot make the log look like an old backup. */
 const START_FILES = ['last-start', 'last-start.copy'] as const;
 /** The prefix of the line with the start number. */
 const START = 'starts ';
@@ -255,7 +255,7 @@ export class VoterDirectory {
       -INCARNATIONS_MAX,
     );
     try {
-      // Until `note` is called the voter has promised nothing; `note` records the first start.
+      // A new voter has no vote or entry to lose yet. Its first start is recorded later, by `note`.
       if (this.#isNoted) this.#noteStart();
     } catch (error) {
       await opened.storage.close();

@@ -166,8 +166,8 @@ export class Voter implements IntroducedVoter {
     const { storage, logger } = this.#deps;
     const bound = storage.identity.founding;
     if (bound === undefined || !sameMembers(bound.members, members)) return;
-    // This becomes durable with the first term. If it is lost, nothing was committed, and founding
-    // can start over.
+    // This change is written to disk with the first Raft term. A crash before that is harmless:
+    // nothing was committed, so the cluster can be founded again.
     storage.changeIdentity({ founding: { members, agreed: true }, history: historyOf(members) });
     logger.info('created the cluster with these controllers', {
       voters: members.map(({ id }) => id),
@@ -228,8 +228,8 @@ export class Voter implements IntroducedVoter {
     storage.changeIdentity({ history });
     const { hardState, entries, snapshot } = this.#stored;
     const last = entries.at(-1) ?? snapshot;
-    // Promises in terms without entries were made to voters that are not members any more. So the
-    // term may be lowered, which recovers used-up terms.
+    // If the term is near its maximum, fall back to the term of the last entry. That is safe,
+    // because votes in later terms concern only voters that are now being removed.
     const base = areNearlyUsedUp(hardState.term) ? (last?.term ?? 0) : hardState.term;
     const term = toTerm(base + 1);
     const entry: Entry = {
@@ -265,6 +265,6 @@ const sameMembers = (some: readonly ReplicaKey[], others: readonly ReplicaKey[])
   some.length === others.length &&
   some.every((one) => others.some((other) => sameReplica(one, other)));
 
-/** A founding is identified by the first of its directory ids, which are never reused. */
+/** Returns a unique id for a newly founded cluster: the directory id of the member with the lowest node id. */
 const historyOf = (members: readonly Member[]): string =>
   members.toSorted((a, b) => a.id - b.id)[0]?.directoryId ?? '';

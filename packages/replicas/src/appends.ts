@@ -63,8 +63,8 @@ import { checkContinuable, checkGuard, checkKind, encodeMarker } from './transac
  */
 const OWN_TIMEOUT_MIN_MS = 30_000;
 /**
- * How long appends go on waiting after the lease has ended. After a pause of this process, their
- * confirmations may be in the socket already.
+ * How long pending appends still wait after the broker's lease has expired. If this process was
+ * only paused, the followers' acknowledgements may already be in the socket.
  */
 const LEASELESS_MS_MAX = 400;
 /** Transactions always wait for all in-sync replicas. */
@@ -234,9 +234,10 @@ export class Appends {
   }
 
   /**
-   * Confirms a marker that has nothing to end, without writing it. A frozen log must stand still,
-   * although producers go on aborting the transactions whose records it refuses. No follower confirms
-   * an omission, so this leader must be sure that no other replica has records of the transaction.
+   * Acknowledges a transaction marker without writing it, for a producer with no open transaction
+   * here. A frozen (read-only) log must not grow, but producers keep aborting the transactions that
+   * it refuses. Nothing is replicated, so this leader must be sure that no other replica has
+   * records of the transaction.
    */
   #omitMarker(partition: Partition, deadlineMs: number, done: Done): void {
     const { lease } = this.#deps;
@@ -379,7 +380,8 @@ export class Appends {
    */
   #hasExtendedLease(partition: Partition | undefined): boolean {
     const { lease, extendedLeases, image, settingsOf } = this.#deps;
-    // A mirror must not copy on without limit, because its topic may have been promoted unheard.
+    // Followers cannot extend the lease of a mirrored partition. Without the controller, this
+    // broker would not learn that the mirroring has ended, and would keep copying.
     if (partition?.isMirrored === false && extendedLeases.covers(partition)) return true;
     const topic = partition && image().topicsById.get(partition.topicId);
     if (topic === undefined || settingsOf(topic).uncleanLeaderElectionEnable) return false;
@@ -495,7 +497,7 @@ export class Appends {
     const image = this.#deps.image();
     const refusal = refusalByState(image, topicId, 'append', 'write to it');
     if (refusal !== undefined && !header.isControl) {
-      // Kafka's producers are told to retry, so that they outlast a switch that is cancelled.
+      // Give Kafka clients a retriable error: writes resume if the cluster switchover is cancelled.
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
       const code = isKafkaClient(producerKind) ? 'NOT_ENOUGH_REPLICAS' : refusal.code;
       throw new ApiError(code, refusal.message);

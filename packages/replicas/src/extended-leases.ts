@@ -25,9 +25,9 @@ import type { Partition } from './partition.ts';
 import { EpochWitness, epochsRoute } from './replication/epoch-calls.ts';
 import type { EpochCallsDeps } from './replication/epoch-calls.ts';
 
-/** The questions begin when this part of the lease is left, so that clients notice no gap. */
+/** With this fraction of the lease left, followers are asked to extend it, so that clients notice no gap. */
 const FIRST_ROUND_PART = 0.45;
-/** How often the other replicas are asked in one session timeout. */
+/** How many times per session timeout a leader asks the other replicas to confirm its leader epoch. */
 const ROUNDS_PER_SESSION = 3;
 
 export interface ExtendedLeasesDeps extends EpochCallsDeps, LocalHealthDeps {
@@ -70,7 +70,7 @@ export class ExtendedLeases {
     for (const witness of this.#witnesses.values()) witness.close();
   }
 
-  /** See `PartitionIo.isIsolated`. */
+  /** Whether the lease has expired and no follower confirms this broker as leader, so it is probably fenced. */
   get isIsolated(): boolean {
     return this.#wasUnconfirmed && !this.#deps.lease.isValidOrExtended();
   }
@@ -99,7 +99,7 @@ export class ExtendedLeases {
     return (await Promise.all(calls)).every((confirmed) => confirmed.has(replica));
   }
 
-  /** Whether this broker leads partitions that others could take over, and none of those brokers confirms any. */
+  /** Whether other brokers could take over partitions led here, and none has recently confirmed this leader. */
   #isUnconfirmed(): boolean {
     const oldestMs = this.#deps.clock.monotonicMs() - this.#timeoutMs();
     let isReplaceable = false;

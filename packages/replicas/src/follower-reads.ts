@@ -77,7 +77,7 @@ class FollowerState {
   storePausedUntilMs = -Infinity;
   /** This is when the follower last could serve clients and had a stream to its leader. */
   inTouchMs = -Infinity;
-  /** Whether that was so at the follower's last review. */
+  /** Whether the follower could serve clients and was connected to its leader, when last checked. */
   isInTouch = false;
   /** These are the sizes of the batches above the high watermark. */
   readonly uncommitted = new ProducePurgatory<number>();
@@ -87,7 +87,7 @@ export class FollowerReads implements BackgroundWork {
   readonly #deps: FollowerReadsDeps;
   readonly #states = new WeakMap<FollowerRole, FollowerState>();
   readonly #changed = new Set<Partition>();
-  /** When a periodic review last found the lease valid. It stands for those of the quiet followers. */
+  /** When the broker's lease was last seen valid. Used for idle followers, which are not checked one by one. */
   #leaseSeenMs = -Infinity;
   #timer: TimerHandle | undefined;
 

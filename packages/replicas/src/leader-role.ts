@@ -92,7 +92,7 @@ export class LeaderRole {
     return (this.#guards ??= new VerificationGuards());
   }
 
-  /** Whether nothing waits for a timeout, a follower, the controller or free space. */
+  /** Whether this leader is idle: no append, ISR change or resignation is pending, and no disk is full. */
   get isAtRest(): boolean {
     const isTroubled =
       this.hasFullDisk || this.shortage !== undefined || this.resignedMs !== undefined;

@@ -33,7 +33,7 @@ const RATE_WINDOW_MS = 10_000;
  */
 const SIZE_STEP = 0.01;
 const RATE_STEP = 0.25;
-/** A quiet replica is measured until its write rate falls below this, because it may be written in bursts. */
+/** An idle replica's average write rate is tracked until it decays below this, as writes may come in bursts. */
 const QUIET_BYTES_PER_SECOND = 100;
 
 export interface LoadReporterDeps {
@@ -67,7 +67,7 @@ type Changes = Map<string, { topicId: string; replicas: WireLoad[]; gone: number
 export class LoadReporter {
   readonly #deps: LoadReporterDeps;
   readonly #measured = new Map<Partition, Measured>();
-  /** The quiet replicas that still have a write rate. */
+  /** The idle replicas whose average write rate has not decayed to zero yet. */
   readonly #fading: Partition[] = [];
   #measuredMs = 0;
   #sequence = 0;

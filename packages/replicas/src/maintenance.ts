@@ -35,12 +35,12 @@ import { TurnPace } from './turn-pace.ts';
 /** A sync or read that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
 export const TICK_MS = 500;
-/** After a failover all replicas are active. Ticks are then rarer, or they would leave no time for the recovery. */
+/** Limits the replicas checked per ms. After a failover all need checks, which could starve the recovery. */
 const VISITS_PER_MS = 25;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
 /** How often records move from the journal to their logs' own files. */
 const FLUSH_INTERVAL_MS = 1_000;
-/** An idle log leaves the journal, and so can close its files, within this many `replica.quiet.ms`. */
+/** An idle log's records move from the shared journal to its own files within this many `replica.quiet.ms`. */
 const FLUSH_AFTER_QUIET_TIMES = 3;
 /** How often free disk space is checked when nothing is appended. */
 export const SPACE_CHECK_MS = 5_000;
@@ -57,7 +57,7 @@ const REBUILD_PAUSE_MAX_MS = 3_600_000;
 const RESIGNATION_MS = 5_000;
 /** While a single write takes longer than this, periodic work with blocking writes is put off. */
 const SLOW_WRITE_MS = 250;
-/** It is put off for no longer than this, unless the disk hangs, so that the journal is still emptied. */
+/** The longest that a slow disk postpones checkpoints and journal flushes. A hanging disk has no limit. */
 const PUT_OFF_MS_MAX = 30_000;
 
 export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
@@ -96,7 +96,7 @@ export class Maintenance implements BackgroundWork {
     { readonly pauseMs: number; readonly notBeforeMs: number }
   >();
   readonly #pace: TurnPace;
-  /** How far the running checks of quiet logs have come, and since when. */
+  /** For each idle log that is verifying its files before reuse: its progress, and when that last changed. */
   #checks = new Map<Partition, { readonly progress: number; readonly sinceMs: number }>();
   #timers: TimerHandle[] = [];
   #closed = false;
@@ -116,7 +116,8 @@ export class Maintenance implements BackgroundWork {
     const { quietMs, table } = this.#deps;
     const tickMs = (): number => Math.max(TICK_MS, table.active().size / VISITS_PER_MS);
     this.#every(tickMs, () => this.#tick());
-    // A replica falls quiet only after a checkpoint.
+    // Idle replicas are suspended only after a checkpoint, so a short `quietMs` needs frequent
+    // ones.
     this.#writeEvery(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
     this.#every(SPACE_CHECK_MS, () => {
       this.#deps.directory.space.check();
@@ -145,7 +146,7 @@ export class Maintenance implements BackgroundWork {
     return needsCheckpoint(partition) ? 0 : Infinity;
   }
 
-  /** Like `#every`, for work that writes on the event loop. A write off the loop tries the disk first. */
+  /** Like `#every`, for work with blocking writes. Postpones it while an asynchronous test write is slow. */
   #writeEvery(intervalMs: number, run: () => void): void {
     const { clock, writeMs, diskHangs } = this.#deps;
     let ranMs = clock.monotonicMs();
@@ -232,8 +233,9 @@ export class Maintenance implements BackgroundWork {
   }
 
   /**
-   * Hands over the partitions that wait for a check of their files while the disk hangs. They start
-   * no sync that would show it. Checks take turns, so one that hangs also holds up the others.
+   * If the disk hangs, resigns as leader of the idle logs that are verifying their files before
+   * reuse. They run no fsync, so the usual fsync timeout would miss them. The verifications share a
+   * queue, so one that hangs blocks the others too.
    */
   #reviewChecks(nowMs: number): void {
     const { table, image } = this.#deps;
@@ -351,7 +353,7 @@ const watermarksOf = (partitions: readonly Partition[]): Map<string, Offset> =>
 
 const isWorking = ({ isOpen, failure }: Partition): boolean => isOpen && failure === undefined;
 
-/** The recovery point counts too, because after a rewind the high watermark may return to its old value. */
+/** Also tests the recovery point: a truncated log may have grown back to its checkpointed high watermark. */
 const needsCheckpoint = (each: Partition): boolean =>
   isWorking(each) &&
   (each.checkpointed !== each.highWatermark || each.log.recoveryPoint < each.highWatermark);

@@ -11,8 +11,8 @@ import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
 /**
- * Throws if the topic's state forbids writes. After a promotion, it also throws until the leader has
- * begun its new epoch.
+ * Throws if the topic's state forbids writes. A mirrored topic that has just been made writable
+ * also refuses them until the partition's leader has begun a new leader epoch.
  */
 export function checkWritable(
   image: ClusterImage,

@@ -6,7 +6,7 @@ export class PartitionTable {
   readonly #all = new Set<Partition>();
   readonly #active = new Set<Partition>();
   readonly #resting = new Set<Partition>();
-  /** The replicas whose activity has fallen, or that were removed, since the last `takeChanged`. */
+  /** The replicas that have become idle or were removed since the last `takeChanged`. */
   readonly #left = new Set<Partition>();
 
   get size(): number {
@@ -23,12 +23,12 @@ export class PartitionTable {
     return this.#active;
   }
 
-  /** The replicas that are neither active nor quiet, in the order in which they came to rest. */
+  /** The idle replicas that background work such as retention still visits, the longest idle first. */
   resting(): ReadonlySet<Partition> {
     return this.#resting;
   }
 
-  /** The replicas that background work visits: the active and the resting ones. */
+  /** All replicas except those that are suspended because they have long been idle. */
   awake(): Partition[] {
     return [...this.#active, ...this.#resting];
   }

@@ -43,7 +43,6 @@ import type { TopicTraffic } from './topic-traffic.ts';
 import { PartitionMetadata } from './partition-metadata.ts';
 import type { PartitionMetadataDeps } from './partition-metadata.ts';
 
-/** Callbacks of a partition. */
 export interface PartitionEvents {
   /** As leader: the high watermark has advanced, so `bytes` more of batches can be read. */
   committed(partition: Partition, bytes: number): void;
@@ -157,12 +156,12 @@ export class Partition
     );
     return Math.min(stable, this.#highWatermark) as Offset;
   }
-  /** The rewinds in the metadata that the open log has yet to obey. */
+  /** The truncations that a mirror has ordered in the cluster metadata, and that this log has yet to apply. */
   get dueRewinds(): PartitionRewind[] {
     const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
     return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
   }
-  /** Compaction, uploads and local retention stop at this offset, because a rewind may follow. */
+  /** Compaction, uploads and local retention stop here, because a mirror may still truncate to this offset. */
   get rewindFloor(): number {
     if (this.dueRewinds.length > 0) return 0;
     return rewindFloorOf(this.#deps.image(), this.topicId, this.number);

@@ -129,7 +129,7 @@ export class ProducerChecks {
     const image = this.#deps.image();
     const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
     if (refusal === undefined) return;
-    // The producers of a promoted mirror come with the ids of its source.
+    // Exempt formerly mirrored topics: their producers use ids that the source cluster has issued.
     const origin = image.topicsById.get(partition.topicId)?.history.origin;
     if (origin === 'mirror' || origin === 'restoredMirror') return;
     if (refusal.retriable && partition.leader !== undefined)

@@ -25,8 +25,8 @@ const ATTEMPTS_PER_REVIEW = 2000;
 /** A periodic loop over the replicas that are awake. */
 export interface BackgroundWork {
   /**
-   * How long the loop has nothing to do for a replica that does not change; 0 or less if it has
-   * work now. An answer that is too short costs one visit. One that is too long delays the work.
+   * The time until this background job has work for the replica, if it stays idle; 0 or less means
+   * now. When in doubt, return less: that only wakes the replica early, while more delays the work.
    */
   dueInMs(partition: Partition): number;
 }
@@ -96,7 +96,7 @@ export class Quiescence {
     }
   }
 
-  /** Retention pauses while a topic is mirrored, so its replicas have no deadline for it. */
+  /** Wakes idle replicas whose mirror phase has changed: retention, which mirroring pauses, may be due now. */
   #mirrorsChanged(before: ClusterImage, image: ClusterImage): void {
     for (const [topicId, { phase }] of before.mirroredTopics) {
       if (image.mirroredTopics.get(topicId)?.phase === phase) continue;

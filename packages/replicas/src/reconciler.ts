@@ -59,11 +59,11 @@ import type { InSyncSets } from './replication/in-sync-sets.ts';
  * turns.
  */
 const TURN_MS = 10;
-/** A quiet replica checks its files after the reconciler's turn, so `TURN_MS` alone does not limit that work. */
+/** A limit besides `TURN_MS`, which does not cover the asynchronous file checks that a partition may start. */
 const PARTITIONS_PER_TURN = 500;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
-/** Delay before the files of a quiet log are checked again, if the check could not be made. */
+/** The delay before retrying a failed attempt to verify the files of an idle log. */
 const CHECK_RETRY_MS = 1_000;
 /**
  * How often the reconciler checks whether the cluster metadata shows this broker's current
@@ -108,10 +108,7 @@ const NAMES_MAX = 5;
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
   readonly #queue = new Map<string, Key>();
-  /**
-   * Settings by a topic's own values. The image is immutable, so changed values come with a new
-   * map.
-   */
+  /** Caches effective settings, keyed by a topic's config map. That map is replaced on each change. */
   #settings = new WeakMap<StoredTopic['config'], TopicSettings>();
   /** The defaults that `#settings` were made with. */
   #defaults: TopicSettings;
@@ -263,8 +260,9 @@ export class Reconciler {
   };
 
   /**
-   * This cannot wait for the partition's turn. Queues and sessions go on as soon as the image has the
-   * rewind, and would read the records that it removes.
+   * Takes a replica out of service at once if the metadata orders its log truncated. Share groups
+   * and MQTT sessions resume on the same metadata change, and would read the records that are to be
+   * removed.
    */
   #idleIfRewound(topicId: Uuid, partition: number): void {
     const replica = this.#deps.table.find(topicId, partition);
@@ -519,7 +517,7 @@ export class Reconciler {
     }
   }
 
-  /** Checks the files of a quiet log before it leads (invariant L7), and then reconciles it again. */
+  /** Verifies the files that an idle log has closed, before it may lead. Then reconciles the replica again. */
   #checkFiles(partition: Partition): void {
     partition.becomeIdle();
     partition.log.make().then(

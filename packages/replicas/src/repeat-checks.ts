@@ -30,7 +30,7 @@ import type { Partition } from './partition.ts';
 
 /** How many stored batches may be in memory at once. */
 const READS_MAX = 8;
-/** The wait for the object store is short, because the connection's later answers wait too. */
+/** How long to wait for a batch from the object store. Short, as it delays later responses to the client. */
 const STORE_WAIT_MS = 250;
 const ATTEMPTS_MAX = 8;
 const RECORDS_PER_TURN = 2_000;
@@ -47,8 +47,9 @@ export class RepeatChecks {
   readonly #deps: RepeatChecksDeps;
   readonly #reads = new Semaphore(READS_MAX);
   /**
-   * A comparison needs two decompressed batches, and could deadlock if it held a place in the
-   * broker's budget for each. So it holds none, and only one runs at a time.
+   * Runs one batch comparison at a time, outside the broker's decompression limit. Each needs two
+   * decompressed batches, so within that limit it could deadlock, holding one and waiting for the
+   * other.
    */
   readonly #comparisons = new Semaphore(1);
 
@@ -56,7 +57,7 @@ export class RepeatChecks {
     this.#deps = deps;
   }
 
-  /** Wraps `done`, so that it gets an acknowledgement only if the repeat passes the check. */
+  /** Wraps `done`, so that a retried batch is refused if its records differ from those of the stored original. */
   before(done: Done, partition: Partition, repeat: Uint8Array, original: Duplicate): Done {
     const { name, log } = partition;
     const { producerId, baseSequence, isTransactional } = readBatchHeader(repeat);
@@ -87,7 +88,7 @@ export class RepeatChecks {
     throw new Error('the object store is slow');
   }
 
-  /** Returns true if the stored batch proves that the repeat has other records. */
+  /** Returns true if the retried batch `repeat` certainly has different records than the stored original. */
   async #compare(
     partition: Partition,
     repeat: Uint8Array,
@@ -139,7 +140,7 @@ const reused = (what: string): AppendRefusal => ({
   written: 'no',
 });
 
-/** Clients retry after this code, and do not conclude from it that the batch is missing. */
+/** The error if a retried batch's original is unreadable. Clients retry a timeout, as its outcome is unknown. */
 const unread = (what: string, error: unknown): AppendRefusal => ({
   kind: 'refused',
   code: 'REQUEST_TIMED_OUT',

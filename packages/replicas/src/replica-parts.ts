@@ -318,7 +318,7 @@ export class ReplicaParts {
     this.#turn.close();
   }
 
-  /** A client needs the partition: has its log opened next, here and on the followers. */
+  /** Moves a log that a client is waiting for to the front of the logs to open, here and on the followers. */
   prioritize(topicId: string, number: number): void {
     this.reconciler.prioritize(topicId, number);
     const partition = this.table.find(topicId, number);

@@ -56,7 +56,7 @@ export class ReturningProducers {
     return true;
   }
 
-  /** Stops waiting for this batch. Otherwise its producer could not resume once it is forgotten. */
+  /** Forgets that this batch was refused. A stale entry would block its producer after its state next expires. */
   accepted(partition: string, header: BatchHeader): void {
     if (this.#seen.size === 0) return;
     const key = keyOf(partition, header);

@@ -1,7 +1,7 @@
 /**
- * Makes replicas obey the rewinds in the metadata (invariant X4). Each replica does so by itself,
- * while it has no role. So replication never meets the removed records, and keeps its rule that no
- * follower is truncated below its high watermark.
+ * Applies rewinds: truncations of committed records that a mirror orders through the metadata, as
+ * in a failover (invariant X4). Each replica truncates by itself, while it neither leads nor
+ * follows. So replication keeps its rule that no follower is truncated below its high watermark.
  */
 import type { Offset } from '@relevo/base/ids';
 import { DiskError, RpcError, route } from '@relevo/base/ports';
@@ -35,7 +35,7 @@ export class Rewinds {
     this.#deps = deps;
   }
 
-  /** Whether the replica may take a role. If not, it is rewound, and then `review` is called. */
+  /** Whether the replica may lead or follow. If a truncation is due first, starts it and then calls `review`. */
   isReady(partition: Partition, review: () => void): boolean {
     if (this.#running.has(partition)) return false;
     if (partition.dueRewinds.length === 0) return true;
@@ -51,7 +51,8 @@ export class Rewinds {
   async #rewind(partition: Partition): Promise<void> {
     const { clock, timers, logger } = this.#deps;
     const { log, name, dueRewinds } = partition;
-    // A record of a later epoch proves that a rewind was obeyed, even if the note of that is lost.
+    // A record of a later epoch proves that a truncation was done, even if the file saying so is
+    // lost.
     const open = dueRewinds.filter(({ afterEpoch }) => log.lastRecordEpoch <= afterEpoch);
     try {
       if (open.length > 0) {
@@ -75,7 +76,7 @@ export class Rewinds {
   }
 }
 
-/** The route that tells how far the usable replicas of a topic are compacted before its rewind. */
+/** The route that reports how far a topic's logs are compacted, which limits where a mirror may truncate them. */
 export const compactionRoute = (table: PartitionTable): Route =>
   route(methods.describeCompaction, async ({ topicId, isForecast }) => {
     const held = [...table.values()].filter((one) => one.topicId === topicId && !one.failure);

@@ -1,13 +1,13 @@
 /**
- * Keeps all high watermarks of a broker still, so that a restore point or a mirror's moment gets
- * offsets that were current at one time. Appends and replication go on; acknowledgements wait.
+ * Pauses all high watermarks of a broker, so that a backup or a mirror can read the offsets of all
+ * partitions as of one instant. Appends and replication go on; acknowledgements wait.
  */
 import { overDistance } from '@relevo/base/distance';
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { PartitionTable } from './partition-table.ts';
 
-/** The longest hold. It limits how long acknowledgements wait if the node that asked fails. */
+/** The longest pause of the high watermarks, so that producers go on if the node that requested it fails. */
 export const HOLD_MS = 500;
 
 type Deps = DistanceDeps & { readonly timers: Timers; readonly table: PartitionTable };

@@ -160,7 +160,7 @@ export const RESTART_GRACE_MS = 1_000;
  */
 const TAKING_UP_LAGS_MAX = 12;
 
-/** A degraded follower is spared only if this many copies remain, whatever min.insync.replicas says. */
+/** A degraded follower is left out of the ISR only if this many members remain, even with a lower min ISR. */
 const COPIES_MIN = 2;
 
 interface Follower {
@@ -310,8 +310,8 @@ export class LeaderReplica {
   }
 
   /**
-   * The other replicas that a clean election could choose, whatever the controller has decided
-   * unheard: the `peers`, and those in any proposed in-sync set.
+   * The other replicas that could win a clean election: members of the ISR and ELR, and of any
+   * proposed ISR, which the controller may have accepted without this leader knowing.
    */
   get successors(): readonly BrokerId[] {
     return this.#followers
@@ -482,8 +482,9 @@ export class LeaderReplica {
   }
 
   /**
-   * Takes each degraded follower that the partition can spare out of `joining`, or adds it to
-   * `leaving`. The targets of a reassignment are not spared, because it waits for them.
+   * Keeps followers on degraded brokers out of the ISR if enough other replicas are in sync, by
+   * editing `joining` and `leaving`. Targets of a reassignment are exempt, because it waits for
+   * them to join.
    */
   #spareDegraded(brokers: BrokerViews, joining: BrokerId[], leaving: BrokerId[]): void {
     for (const { brokerId, inSync } of this.#followers) {

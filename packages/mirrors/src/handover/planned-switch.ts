@@ -1,6 +1,7 @@
 /**
- * The source's side of a planned switch: its topics are frozen, so that nothing can be acknowledged
- * there that the promotion would leave behind. The rest is an ordinary promotion.
+ * Stops writes to the source's topics ("freezes" them) for a planned switchover to this cluster.
+ * The source then acknowledges no record that would be missing when the copies here become
+ * writable.
  */
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
@@ -25,7 +26,7 @@ const SET_OPERATION = 0;
 const POLL_MS = 50;
 /** Writes pause while the copy catches up, so a switch is refused if that takes longer. */
 const CATCH_UP_MS = 3_000;
-/** A record may wait for the round of schemas that earlier records need, and then for its own. */
+/** How many schema syncs a record may have to wait for: the one that is already running, and the next. */
 const SCHEMA_ROUNDS = 2;
 const SETTLE_MS = 15_000;
 
@@ -92,7 +93,8 @@ export async function planSwitch(
     const behind = topics.filter(({ lag }) => lag > 0).map(({ name }) => name);
     const mayCatchUp = behind.length > 0 && blockers.length === 0;
     if (mayCatchUp && deps.clock.monotonicMs() < untilMs) continue;
-    // The long pauses that spare a slow registry do not count, because a promotion shortens them.
+    // The lag may come from records that wait for the next schema sync, so wait for it and measure
+    // again. That delay is no reason to refuse: syncs are more frequent during the switchover.
     if (mayCatchUp && rounds-- > 0) {
       await mirror.schemas.next().catch((error: unknown) => blockers.push(problemOf(error)));
       untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
@@ -110,7 +112,7 @@ export async function planSwitch(
   }
 }
 
-/** Freezes the topics at the source, and returns their final ends once no write or transaction is left. */
+/** Stops writes to the source's topics. Returns their end offsets once pending writes and transactions end. */
 export async function freeze(
   { clock, timers }: RunningMirrorDeps,
   link: Link,
@@ -141,8 +143,9 @@ export async function freeze(
 }
 
 /**
- * Returns a function that thaws topics at the source. However late its request arrives there, it
- * undoes no freeze that came after this call. If the source does not answer now, that function rejects.
+ * Returns a function that makes frozen (read-only) source topics writable again. Even if its
+ * request is delayed, it cannot undo a freeze made after `prepareThaw`. It rejects if the source
+ * did not answer `prepareThaw`.
  */
 export async function prepareThaw(
   link: () => Link,
@@ -176,7 +179,8 @@ async function changeFreeze(
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
   const text = `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`;
-  // A refused freeze may have been overtaken by a cancellation, which a repeat would undo.
+  // Only a failed dry run may be marked as retriable. The switchover may have been cancelled
+  // meanwhile, and retrying a real freeze would then block the source's writes again.
   throw new SourceError(
     change === 'check' ? refusalText(errorCodeOf(failed.errorCode), text) : text,
   );

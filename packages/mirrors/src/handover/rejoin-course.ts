@@ -1,6 +1,7 @@
 /**
- * Decides from which offsets a rejoining topic is copied, and tells the operator what that costs.
- * The plan and its execution both ask here, so they differ only if the facts change in between.
+ * Decides from which offsets a topic is copied when it rejoins, that is, becomes a mirror of the
+ * cluster that took over from it. The dry run and the real rejoin share this code, so that they
+ * agree.
  */
 import type { Ports } from '@relevo/base/ports';
 import type { Cut } from '@relevo/controller/parts/mirrors';
@@ -29,7 +30,7 @@ export interface PartitionCourse extends OwnLog {
   readonly rewindTo: number;
   /** The first offset that is then copied from the source. */
   readonly copyFrom: number;
-  /** Why the log is emptied although the sites share a part of it, if it is. */
+  /** Why the whole log must be copied again although its beginning matches the source. Otherwise undefined. */
   readonly whyWhole: string | undefined;
 }
 
@@ -52,7 +53,8 @@ export async function courseOf(
   const offsets = await deps.reachable(wanted);
   return logs.map(({ partition, startOffset, endOffset }) => {
     const rewindTo = offsets[partition] ?? -1;
-    // A tail begins at the stable offset, so only compaction takes a rewind below that.
+    // Open transactions force a truncation only to the last stable offset. If that is above 0 and
+    // the log is still truncated to 0, the cause must be compaction.
     const hasStablePart = (cut.stables[partition] ?? cut.ends[partition] ?? 0) > 0;
     const why = reasons[partition] ?? (hasStablePart ? WHY_WHOLE.compaction : undefined);
     const whyWhole = rewindTo === 0 && (cut.ends[partition] ?? 0) > 0 ? why : undefined;
@@ -61,7 +63,7 @@ export async function courseOf(
   });
 }
 
-/** Names the partitions that are copied whole, and the stranded records that are already gone. */
+/** Warns of partitions that must be copied from scratch, and of unmirrored records already deleted here. */
 export function warningsOf(name: string, cut: Cut, course: readonly PartitionCourse[]): string[] {
   const whole = course.filter(({ whyWhole }) => whyWhole !== undefined);
   const warnings = groupBy(whole, ({ whyWhole }) => whyWhole).flatMap(([why, all]) =>
@@ -92,18 +94,19 @@ export const countOffsets = <Item>(
   rangeOf: (item: Item, at: number) => readonly [start: number, end: number],
 ): number => items.map(rangeOf).reduce((sum, [start, end]) => sum + Math.max(end - start, 0), 0);
 
-/** Returns the source's log starts, and for each partition why it cannot go on at the cut. */
+/** Returns the source's log start offsets, and for each partition any reason to copy it from scratch. */
 async function compareWithSource(
   { name, cut, logs }: RejoiningTopic,
   { source, clock }: CourseDeps,
 ): Promise<{ starts: readonly number[]; reasons: (string | undefined)[] }> {
   const found = [...(await source.metadata([name])).topics.values()];
-  // A topic that the source has deleted must not hold up the others. Its copy reports that later.
+  // Do not fail on a topic that the source has deleted: that would block the other topics.
   if (found.every(({ error }) => error === 'UNKNOWN_TOPIC_OR_PARTITION'))
     return { starts: [], reasons: [] };
   const settings = topicSettings((await settingsOf(source, found))(name).config);
   const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
-  // The other half of the time is left for the copy to catch up.
+  // Copy from scratch if the source may drop tombstones before they are fetched. Only half of
+  // `delete.retention.ms` may have passed, because catching up takes time too.
   if (isCompacted(settings) && clock.wallMs() - cut.timeMs > settings.deleteRetentionMs / 2)
     return { starts, reasons: logs.map(() => WHY_WHOLE.tombstones) };
   const expires = !isCompacted(settings) && settings.retentionMs >= 0;

@@ -1,6 +1,6 @@
 /**
- * Plans the way back of an old site: which of its topics have a successor at the source, and where
- * their timelines part.
+ * Plans a rejoin, in which a former primary cluster becomes a mirror of the one that took over.
+ * Finds the topics that both clusters have, and the offsets at which their logs diverge.
  */
 import { Semaphore } from '@relevo/base/semaphore';
 import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
@@ -48,7 +48,7 @@ export async function planRejoin(
   const own = [...image.topicsById.values()].filter(
     ({ id, name, internal }) => !internal && link.selectsTopic(name) && !readOnlyTopic(image, id),
   );
-  // The topics that were promoted here get the checks of new ones, before any log is cut.
+  // Treat formerly mirrored topics as never mirrored, so that `planDefinition` validates them too.
   const mirroredTopics = new Map(
     [...image.mirroredTopics].filter(([, { phase }]) => phase !== 'promoted'),
   );
@@ -105,7 +105,7 @@ export async function planRejoin(
   return { groups: usual.groups, topics, warnings, blockers, transitions };
 }
 
-/** Tells what a rejoin would now copy, save and lose of one topic. */
+/** Estimates what would be copied, backed up and lost if this topic became a mirror of the source now. */
 async function forecast(
   deps: PlansDeps,
   { source }: Link,
@@ -121,7 +121,7 @@ async function forecast(
     })),
   );
   const warnings: string[] = [];
-  // A broker of an earlier release gives no forecast.
+  // Brokers of an older release cannot say how far a log must be truncated. Then only warn.
   const reachable = async (wanted: readonly number[]): Promise<readonly number[]> => {
     const offsets = await unlessRefused(rewindOffsets(deps, id, wanted, cut));
     if (offsets === undefined)
@@ -152,7 +152,7 @@ async function forecast(
   return { topics: [{ name, partitions: sourceEnds.length, lag }], warnings };
 }
 
-/** Returns where the topic must be cut to follow `successor`, or why it cannot. */
+/** Returns the offsets at which `topic` diverges from `successor`, or a text on why it cannot mirror that. */
 function cutBetween(
   topic: LiveTopic,
   successor: DescribedTopic,
@@ -170,7 +170,8 @@ function cutBetween(
   if (topic.partitions.length > partitions)
     return `it has ${topic.partitions.length} partitions here: first add as many at the source`;
   let timeMs = timeline.ancestors.at(-1)?.id === own.id ? successor.promotedMs : -1;
-  // After a drill, this site knows when it last had all records, unless a restore has moved the fork.
+  // If this cluster is the one that failed over, as in a failover test, the logs diverged at the
+  // time of its failover point. That is no longer so if a restore has changed the offsets.
   if (
     own.ancestors.at(-1)?.id === timeline.id &&
     lastCut?.isConsistent === true &&

@@ -1,10 +1,11 @@
 /**
- * Chooses where the logs of a topic are rewound to. A copy holds compaction and uploads back, so a
- * failover gets the offsets that it wants. An old site that rejoins has held nothing back:
+ * Chooses the offsets to which a topic's logs are truncated. A mirrored topic neither compacts nor
+ * uploads past its failover point, so a failover can truncate exactly there. A former primary that
+ * becomes a mirror had no such limit, and may have to truncate further:
  *
- *   - Compaction and uploads rely on how transactions have ended. Those that were open at the fork
- *     may have ended otherwise at the new site, so their records are copied again.
- *   - Compaction beyond that may have removed any earlier record, so all are copied again.
+ *   - Transactions that were open when the clusters diverged may have ended differently in each.
+ *     Compaction and uploads depend on that outcome, so their records are copied again.
+ *   - Compaction past that point may have removed any earlier record, so all are copied again.
  *
  * A replica that is down is not asked. If it has compacted too far, it is rebuilt from its leader.
  */
@@ -24,9 +25,9 @@ export interface RewindOffsetsDeps {
 }
 
 /**
- * Returns for each partition the highest offset up to `wanted` that it can be rewound to; -1 stays.
- * Call it while the topic awaits its rewind, and again if it rejects. With `plannedCut`, it
- * gives a forecast for a topic that has yet to rejoin.
+ * Returns for each partition the highest offset up to `wanted` to which its log can be truncated. A
+ * -1 in `wanted` means no truncation, and is returned as is. Call it while the topic awaits the
+ * truncation, and retry if it rejects. With `plannedCut`, it is a dry run that can be made earlier.
  */
 export async function rewindOffsets(
   deps: RewindOffsetsDeps,

@@ -1,7 +1,8 @@
 /**
- * Takes a mirror's topics through the phases `rewinding` and `rejoining`: waits until their logs
- * stand still, saves the records beyond the cut, sets the groups, queues and sessions, and only then
- * has the logs rewound. Every step can be repeated, so any coordinator can take over.
+ * Truncates a mirror's topics for a failover (phase `rewinding`), or when a former primary becomes
+ * a mirror (`rejoining`). First it waits for appends to stop, backs up the records to be removed,
+ * and resets groups, queues and MQTT sessions. Each step is idempotent, so any broker can take
+ * over.
  */
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -49,12 +50,11 @@ interface Rewound {
 }
 
 export class Rewinder {
-  /** Why the last attempt has failed. */
   problems: readonly string[] = [];
   readonly #link: Link;
   readonly #deps: RewinderDeps;
   readonly #slots = new Semaphore(PARTITIONS_AT_ONCE);
-  /** A repeated import finds nothing to change, and so would not name it again. */
+  /** Messages for the operator. They are kept across retries, because a finished step does not repeat them. */
   readonly #notes = new Set<string>();
   #dueMs = 0;
 
@@ -101,7 +101,8 @@ export class Rewinder {
     await allEnded(
       toCut.map(async (one) => results.set(one, await this.#prepare(one, logsOf(one.topic)))),
     );
-    // An unclean election here may have lost records of the moment. No group may point beyond the rest.
+    // Cap the failover offsets at the local log ends, which an unclean election may have lowered.
+    // Otherwise group offsets could point past the end of a log.
     const short = new Set<string>();
     const entries = all.map(({ entry, cut }) => {
       const ends = cut.ends.map((end, at) =>
@@ -133,7 +134,8 @@ export class Rewinder {
     const topics = all.map((one, at) => {
       const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
       const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
-      // A topic that was deleted and restored in between gets the state of a later moment.
+      // The topic's records and the imported group offsets must be from the same time. They may not
+      // be if the topic was deleted and restored during the failover.
       const isConsistent =
         one.cut.isConsistent &&
         isWhole &&
@@ -154,7 +156,7 @@ export class Rewinder {
     this.#notes.clear();
   }
 
-  /** Saves a topic's records beyond the cut, and returns the offsets to which it is rewound. */
+  /** Backs up the records that will be truncated from the topic, and returns the offsets to truncate to. */
   async #prepare(
     one: Rewound,
     logs: readonly PartitionProgress[],
@@ -170,7 +172,7 @@ export class Rewinder {
     return { ends: await rewindOffsets(this.#deps, topic.id, wanted), savedRecords };
   }
 
-  /** Saves the old copy of what a rejoining topic gets again, and returns where it is rewound to. */
+  /** Backs up the records that will be truncated and fetched again. Returns the offsets to truncate to. */
   async #prepareRejoin({ topic, cut }: Rewound, logs: readonly OwnLog[]): Promise<number[]> {
     const { id, name } = topic;
     const deps = {
@@ -194,7 +196,8 @@ export class Rewinder {
         );
     }
     const ends = course.map(({ rewindTo }) => rewindTo);
-    // A save can take long, and no log must be emptied for a source that was lost meanwhile.
+    // The backup can take long, so check again that the source can still supply the truncated
+    // records.
     if (notes.length > 0 && (await decide()).some(({ rewindTo }, at) => rewindTo !== ends[at]))
       throw new ApiError(
         'OFFSET_NOT_AVAILABLE',

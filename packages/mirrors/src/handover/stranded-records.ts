@@ -1,10 +1,11 @@
 /**
- * Saves the records that a rewind would remove, in a topic of their own with the same partitions.
- * Those are the records beyond the cut, and the earlier ones of transactions that the cut has
- * aborted although they went on here. Records that this log knows to be aborted are left out.
+ * Backs up "stranded" records in a separate topic before a mirror truncates a log. These are the
+ * records past the failover point, and those of transactions that the failover aborted but that
+ * continued in this log. Records that this log shows as aborted are left out.
  *
- * A rejoin may also remove records that both sites share, to copy them again. This old copy is saved
- * apart from the stranded records, because it is needed only if the source is lost meanwhile.
+ * When a former primary becomes a mirror, records that both clusters have may be truncated and
+ * fetched again. This "old copy" goes to another topic: it is needed only if the source is lost
+ * meanwhile.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -51,8 +52,9 @@ const SETTINGS: ReadonlyMap<string, string> = new Map([
 const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
 
 /**
- * The old copy of whole logs, or of their tails from the first transaction that was open at the cut.
- * Each has its own topic, since a later attempt may need the whole log, and a save only goes forward.
+ * How much of a log is backed up before it is fetched again: all of it, or the tail from the first
+ * transaction that was open at the failover. Each kind has its own topic, because a retry may need
+ * the whole log, and cannot insert older records before a saved tail.
  */
 type OldCopy = 'whole' | 'tail';
 
@@ -77,7 +79,7 @@ interface Marker {
   readonly isAbort: boolean;
 }
 
-/** Returns a name such as `stranded.20261231T120000-3fa9.orders`, which the other site will not choose. */
+/** Returns a name for a backup topic that is unique across clusters: `stranded.20261231T120000-3fa9.orders`. */
 export function savedTopicFor(
   { name, topicId }: { readonly name: string; readonly topicId: string },
   { clock, random }: Pick<Ports, 'clock' | 'random'>,
@@ -88,13 +90,13 @@ export function savedTopicFor(
   return `${STRANDED_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
 }
 
-/** Names the topics in which rejoins have saved an old copy of this one. */
+/** Lists the backup topics with records that were truncated from this topic in order to be mirrored again. */
 export const oldCopiesOf = (image: ClusterImage, { id, name }: LiveTopic): string[] =>
   [...image.topicsByName.keys()].filter((one) =>
     [name, id].includes(/^stranded\.(?:whole|tail)\.[^.]+\.(.+)/.exec(one)?.[1] ?? ''),
   );
 
-/** The leader's side of a save. The expected offset keeps a second saver from doubling records. */
+/** Appends a batch to a backup topic, only at `baseOffset`, so that two senders cannot write it twice. */
 export const saveRoute = (partitions: PartitionIo): Route =>
   route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
     const options = {
@@ -116,7 +118,7 @@ export const saveRoute = (partitions: PartitionIo): Route =>
     );
   });
 
-/** The saving of one topic. After a failure, another one goes on behind the last saved record. */
+/** Backs up records that will be truncated from a topic. A new instance resumes after the last saved one. */
 export class StrandedRecords {
   readonly savedTopic: string;
   readonly #isOldCopy: boolean;
@@ -125,7 +127,7 @@ export class StrandedRecords {
   readonly #deps: StrandedRecordsDeps;
   #creation: Promise<void> | undefined;
 
-  /** With `oldCopy`, it saves the records that are not stranded. */
+  /** By default, saves the records that a failover discards. With `oldCopy`, those that both clusters have. */
   constructor(topic: LiveTopic, cut: Cut, deps: StrandedRecordsDeps, oldCopy?: OldCopy) {
     this.savedTopic = oldCopy ? cut.savedTopic.replace('.', `.${oldCopy}.`) : cut.savedTopic;
     this.#isOldCopy = oldCopy !== undefined;
@@ -134,7 +136,7 @@ export class StrandedRecords {
     this.#deps = deps;
   }
 
-  /** Saves one partition, whose log must stand still. Returns the number of saved records. */
+  /** Backs up one partition, which must get no appends meanwhile. Returns the number of saved records. */
   async save({ partition, startOffset, endOffset }: OwnLog): Promise<number> {
     const { stables, ends, committed } = this.#cut;
     const [stable, cutEnd] = [stables[partition] ?? 0, ends[partition] ?? 0];
@@ -228,7 +230,7 @@ export class StrandedRecords {
     const tiering = [...config].filter(
       ([name]) => this.#isOldCopy && image().archive && TIERING.test(name),
     );
-    // A broker that is down must not hold up a failover.
+    // Cap the replication factor at the live brokers, so that a dead one cannot block a failover.
     const live = [...image().brokers.values()].filter(({ fenced }) => !fenced).length;
     await controller.createTopic({
       name: this.savedTopic,
@@ -276,8 +278,8 @@ export class StrandedRecords {
 }
 
 /**
- * Returns the markers of each producer, the latest first. A whole log may have very many, so of
- * equal ones in a row before the cut, only the last is kept.
+ * Returns each producer's transaction markers, the latest first. To save memory, a series of
+ * commits, or of aborts, below the offset `cutEnd` is reduced to its last marker.
  */
 async function markersIn(cursor: LogCursor, cutEnd: number): Promise<Map<number, Marker[]>> {
   const markers = new Map<number, Marker[]>();

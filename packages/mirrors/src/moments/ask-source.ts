@@ -35,7 +35,8 @@ export async function askSource(
     if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);
     if (errorCodeOf(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
     const text = `the source answers: ${errorMessage}`;
-    // A refused thaw may have been overtaken by a later switch, which a repeat would cancel.
+    // Never mark a failed thaw (making source topics writable again) as retriable. A new switchover
+    // may have blocked their writes meanwhile, and a retry would undo that.
     const isThaw = question.thawAfter !== undefined;
     throw new SourceError(isThaw ? text : refusalText(errorCodeOf(errorCode), text));
   } catch (error) {

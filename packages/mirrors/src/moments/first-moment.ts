@@ -1,9 +1,11 @@
 /**
- * Makes a switch the first moment of the site that rejoins. That site has stood still since, so its
- * own groups, queues and sessions fit its records. They are stored before they begin to follow the
- * new source, and a failover can go back to them while the copy is still catching up.
+ * Gives a former primary its first failover point ("moment") when it becomes a mirror. Its logs
+ * have not changed since the switchover, so its own groups, queues and MQTT sessions still match
+ * them. That state is stored before mirroring overwrites it, for a failover while the mirror is
+ * catching up.
  *
- * A rejoin that removes records has no such moment, because the state here counts on those records.
+ * This is not possible if the logs must be truncated, because the state refers to the removed
+ * records.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -24,7 +26,7 @@ export interface FirstMomentDeps extends OwnStateDeps, StoredStateDeps {
   readonly sourceMoments: SourceMoments;
 }
 
-/** Takes the rejoining topics, whose logs must stand still and keep all records. It can be repeated. */
+/** Stores the current state as a failover point. Idempotent. The logs must not grow or need truncation. */
 export async function keepFirstMoment(
   deps: FirstMomentDeps,
   link: Link,
@@ -43,7 +45,7 @@ export async function keepFirstMoment(
   if (!own.topics.every(({ isSettled }) => isSettled)) return;
   const state = await readOwnState(deps, link, own, entries);
   const stored = await new StateWriter(name, deps).write(state).catch((error: unknown) => {
-    // With too few brokers no moment can be stored at all, and the copy must not wait for them.
+    // If there are too few brokers to store a failover point, start mirroring without one.
     const cause = error instanceof ApiError && error.cause;
     if (!(cause instanceof ApiError && cause.code === 'INVALID_REPLICATION_FACTOR')) throw error;
   });
@@ -59,7 +61,7 @@ export async function keepFirstMoment(
   await deps.changes.alter({ name, basis: changeId, id: changeId, change });
 }
 
-/** Whether the source has taken the topic over from here. After a drill, the work done here must not count. */
+/** Whether the source took the topic over from this cluster. False after a test failover to this cluster. */
 function wasHandedOver({ topicsById }: ClusterImage, { topicId, cut }: MirroredTopic): boolean {
   const topic = topicsById.get(topicId);
   if (topic === undefined || cut === undefined || cut.timeMs < 0) return false;

@@ -1,6 +1,6 @@
 /**
- * Serves the coordinators' logs to another cluster's mirror that may not fetch them. It gets the
- * state of the groups that it may describe, in the topics that it may read.
+ * Serves a filtered view of the coordinators' internal topics to a remote mirror that may not fetch
+ * them. It sees only the state of groups that it may describe, for topics that it may read.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -40,7 +40,7 @@ export class MaskedLogs {
     this.#deps = deps;
   }
 
-  /** A digest of all that decides which past records the caller sees. It is the same on all brokers. */
+  /** Hashes the ACLs, roles and topic renames that decide what the caller may see. Equal on all brokers. */
   maskId({ principal }: Caller): string {
     const { acls, roleMembers, storedTopics } = this.#deps.image();
     const rules = [acls, roleMembers].map((entries) => {
@@ -87,7 +87,7 @@ export class MaskedLogs {
     if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
       throw new ApiError(read.code, read.message);
     if (read.kind !== 'records') return maskedRead({ isLost: true });
-    // The log may have handed out its own memory.
+    // Copy the batches before editing them: they may be a view of the log's own buffer.
     const batches = new Uint8Array(read.batches);
     const mask = await this.#maskOf(caller, topic, position.partition);
     for (const { at, sizeInBytes } of batchesOf(batches)) {
@@ -103,7 +103,7 @@ export class MaskedLogs {
     return maskedRead({ batches, highWatermark: read.highWatermark });
   }
 
-  /** Call it after the read, so that it knows the topics and stores of all the records. */
+  /** Builds the filter for the caller's rights. Call it after reading, so that it knows each record's topic. */
   async #maskOf(caller: Caller, topic: string, partition: number): Promise<Mask> {
     const { image, access, localState } = this.#deps;
     const stores = topic === SHARE_STATE_TOPIC ? await localState.stores(partition) : [];
@@ -112,7 +112,8 @@ export class MaskedLogs {
     const byStorage = new Map(stored.map((one) => [one.storageName, lastNameOf(one)]));
     const shows = (group: string, name: string | undefined): boolean =>
       access.allows(caller, 'describeGroup', 'group', group) &&
-      // A queue in a purged topic has only offsets, and its tombstones must arrive.
+      // A permanently deleted topic has no name to authorize. Show its share group records anyway:
+      // they reveal only offsets, and the mirror needs their tombstones.
       (name === undefined || access.allows(caller, 'fetch', 'topic', name));
     const showsQueue: Mask['showsQueue'] = (group, topicId) => shows(group, byId.get(topicId));
     const shown = stores.filter(

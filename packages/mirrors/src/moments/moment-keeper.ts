@@ -1,14 +1,14 @@
 /**
- * Keeps a moment to which a mirror can fail over. It runs with the mirror's coordinator:
+ * Maintains a mirror's failover point, or "moment": the source's end offsets and group state at one
+ * time. It runs with the mirror's coordinator:
  *
  *     read from the source ──> pending ──(the copy has all its records)──> in the metadata
  *
- * The copy must be able to go back to a pending moment, so compaction and deletions here wait at
- * the last one. A topic that has none yet is first held at the source's present offsets, and only
- * later moments count.
+ * A failover truncates the logs to a moment, so compaction and deletion here stop at the last stored
+ * one. For a topic without one, they stop at the source's current offsets, and only later moments count.
  *
- * Every selected topic must reach a moment, also a stopped or a new one, or a transaction could
- * tear. A topic that is no longer selected is not copied, and so has no part in the moments.
+ * Every selected topic must be copied up to a moment, even a stopped or new one, or a failover could
+ * keep half a transaction. Topics that are no longer selected are not waited for.
  */
 import { messageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -36,10 +36,10 @@ import type { StoredStateDeps } from './stored-state.ts';
 const READ_EVERY_MS = 2_000;
 const RETRY_MS = 500;
 const CHECK_EVERY_MS = 250;
-/** Beyond this many pending moments, every second one is dropped. */
+/** Limit for the failover points that wait for their records to be copied. Above it, every second is dropped. */
 const PENDING_MAX = 32;
 const LATE_AFTER_MS = 30_000;
-/** A moment that no other has followed for this long is given up, or the disks would fill behind it. */
+/** A failover point is dropped if no newer one is reached for this long, since it blocks log cleanup. */
 const HOLD_MAX_MS = 3600_000;
 
 export interface MomentKeeperDeps extends MomentReaderDeps, StoredStateDeps {
@@ -48,11 +48,11 @@ export interface MomentKeeperDeps extends MomentReaderDeps, StoredStateDeps {
 }
 
 interface Pending extends Moment {
-  /** The topics that the source was asked for. One that the moment lacks was deleted there. */
+  /** The names of the topics requested from the source. Any that is missing in `topics` was deleted there. */
   readonly asked: ReadonlySet<string>;
-  /** How the state differs from that of the pending moment before. */
+  /** The changes to groups, queues and MQTT sessions since the previous pending failover point. */
   readonly changes: StateChanges;
-  /** Whether all its topics were held here before it was read. */
+  /** False if this failover point was read before compaction and deletion were held back for all its topics. */
   readonly isUsable: boolean;
 }
 
@@ -62,13 +62,13 @@ export class MomentKeeper {
   readonly #reader: MomentReader;
   readonly #writer: StateWriter;
   readonly #reads = new Semaphore(1);
-  /** When each of the two loops runs next; Infinity while it runs. A silent source stops only one. */
+  /** When `#read` and `#check` run next; Infinity while running. A hanging `#read` does not delay `#check`. */
   readonly #dueMs = { read: 0, check: 0 };
   #pending: Pending[] = [];
   #names: readonly string[] | undefined;
   #readMs = 0;
   #reachedMs: number;
-  /** Since when moments have been pending without one being reached. */
+  /** Since when the mirror has been trying to catch up with a new failover point; Infinity if it is not. */
   #waitingMs = Infinity;
   #obstacle = '';
 
@@ -80,7 +80,7 @@ export class MomentKeeper {
     this.#reachedMs = deps.clock.monotonicMs();
   }
 
-  /** Moments that stand still are a problem if a failover would cut the logs back to the last one. */
+  /** Reports a stale failover point: as a problem if a failover would truncate to it, else as a warning. */
   get findings(): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
     const { clock, image } = this.#deps;
     const { warnings } = this.#reader;
@@ -138,13 +138,13 @@ export class MomentKeeper {
     });
   }
 
-  /** Adds a pending moment. Returns the time until the next one. */
+  /** Reads a new candidate failover point from the source. Returns the delay until the next read, in ms. */
   async #read(mirror: MirrorEntry): Promise<number> {
     const asked = new Set(this.#names ?? (await this.#listNames(mirror)));
     const entries = this.#copied();
     this.#names = undefined;
     const moment = await this.#reader.read([...asked], false);
-    // A topic that has appeared meanwhile may have a part of one of the moment's transactions.
+    // Discard the offsets if a topic has appeared meanwhile: a transaction may span that topic too.
     this.#names = await this.#listNames(mirror);
     const appeared = this.#names.find((name) => !asked.has(name));
     if (appeared !== undefined) {
@@ -159,8 +159,9 @@ export class MomentKeeper {
   }
 
   /**
-   * Names the topics that are copied, and those that the mirror has yet to create. It adds excluded
-   * copies, so that their groups do not repeat work, unless the source then could give no moment.
+   * Lists the topics that a failover point must cover: those being mirrored, and those still to be
+   * created here. Topics that were deselected later are included, so that their groups repeat no
+   * work, unless a partition has no leader at the source, which would fail the whole read.
    */
   async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
     const metadata = await this.#link.source.metadata();
@@ -176,7 +177,7 @@ export class MomentKeeper {
     );
   }
 
-  /** Commits the latest pending moment that the copy has reached. */
+  /** Stores in the metadata the newest failover point whose records have all been copied. */
   async #check(mirror: MirrorEntry): Promise<void> {
     const { selectsTopic } = this.#link;
     const { clock } = this.#deps;
@@ -186,7 +187,7 @@ export class MomentKeeper {
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
     const rejoined = this.#copied().filter(({ cut }) => cut);
     const isReached = (moment: Pending): boolean => {
-      // A moment from before a rejoin has no state in the topics that have rejoined.
+      // Skip a failover point read before one of the topics became a mirror: it lacks their groups.
       if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
       const behind = [...moment.topics.values()].filter((topic) => {
         if (!selectsTopic(topic.name)) return false;
@@ -219,12 +220,17 @@ export class MomentKeeper {
     [this.#reachedMs, this.#waitingMs] = [clock.monotonicMs(), Infinity];
   }
 
-  /** Holds topics at the latest pending moment, if they have none or a very old one. Returns whether it did. */
+  /**
+   * Limits compaction and deletion to the source's latest known offsets, so that later failover
+   * points stay usable. Applies to topics with no such limit, or a very old one. Returns true if
+   * there were any.
+   */
   async #holdTopics(mirror: MirrorEntry): Promise<boolean> {
     const nowMs = this.#deps.clock.monotonicMs();
     const latest = this.#pending.at(-1);
     if (latest === undefined) return false;
-    // The last moment of a source that has fallen silent is kept for any time: the copy does not grow.
+    // Measure up to the last successful read, not to now. While the source is down, the logs here
+    // do not grow, so the last failover point can be kept indefinitely.
     const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
     const topics = this.#copied()
       .filter((one) => isOverdue || one.moment === undefined)
@@ -286,7 +292,7 @@ function offsetsOf(
   return topic && { starts: topic.starts, stables: topic.stables, ends: topic.ends, isReached };
 }
 
-/** Whether the copy has all that the topic had at the moment, and can go back there. */
+/** Whether the local logs have all records up to a failover point, and can still be truncated back to it. */
 function hasReached(
   { topicId, moment: held }: MirroredTopic,
   { starts, ends }: TopicAtMoment,
@@ -297,7 +303,8 @@ function hasReached(
     const heldEnd = held ? (held.ends[partition] ?? 0) : Infinity;
     if (end === 0 && !(isExact && heldEnd > 0)) return true;
     const copy = partitionAt(topicId, partition);
-    // The outcome of every transaction must be here too, since nobody can tell it in a failover.
+    // The transaction markers must be copied too: in a failover, the source cannot be asked for
+    // them.
     if (!isExact) return copy !== undefined && copy.stableOffset >= end;
     if (held?.isReached === true && heldEnd === end) return true;
     if (copy?.isChecked !== true || end < heldEnd || end > copy.endOffset) return false;
@@ -308,7 +315,7 @@ function hasReached(
 const joined = (moments: readonly Pending[]): StateChanges =>
   new Map(moments.flatMap(({ changes }) => [...changes]));
 
-/** Folds every second moment into the next. The oldest stays, because it is reached first. */
+/** Merges every second failover point into the next. Keeps the oldest, which the mirror will reach first. */
 const thinned = (pending: readonly Pending[]): Pending[] =>
   pending.flatMap((one, at) => {
     if (at % 2 === 0)

@@ -1,7 +1,8 @@
 /**
- * Reads moments from a mirror's source. Relevo gives exact ones. From any other source, the offsets
- * of groups are read first and the ends of the topics afterwards. Whatever a group had written
- * before it committed then lies below those ends, so a failover may repeat work but skips none.
+ * Reads failover points ("moments") from a mirror's source: topic end offsets with matching group
+ * state. Relevo reports both as of one instant. From Kafka, group offsets are read first and end
+ * offsets afterwards. So all output written before an offset commit is included, and a failover may
+ * repeat work but skips none.
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
@@ -30,9 +31,9 @@ export interface Moment {
   readonly committed: readonly number[];
 }
 
-/** Its calls must not overlap. */
+/** Reads failover points from a mirror's source. Calls must not overlap. */
 export class MomentReader {
-  /** Why the moments of a Relevo source are not exact. */
+  /** Why a Relevo source cannot report its end offsets and group state as of one instant. */
   warnings: readonly string[] = [];
   readonly #link: Link;
   readonly #deps: MomentReaderDeps;
@@ -45,7 +46,7 @@ export class MomentReader {
     this.#deps = deps;
   }
 
-  /** The groups, queues and sessions at the last moment that was read. */
+  /** The source's groups, queues and MQTT sessions as of the last `read`. */
   get state(): CarriedState {
     return this.#exact?.state ?? this.#inexact;
   }
@@ -66,7 +67,8 @@ export class MomentReader {
     this.#exact ??= new SourceState(this.#link, this.#deps);
     const { changes, committed, isExact, hasPendingOffsets } = await this.#exact.advance(answer);
     for (const [key, value] of changes) this.#changes.set(key, value);
-    // By the next attempt of a promotion, compaction may have overtaken the reader again.
+    // The source has compacted its internal topics during the read. If a promotion is waiting,
+    // retry at once: after a pause, the same could happen again.
     if (!isExact && isFinal && attempt < FINAL_READS_MAX)
       return this.read(topics, isFinal, attempt + 1);
     if (!isExact) throw new SourceError("the source has just compacted its coordinators' logs");

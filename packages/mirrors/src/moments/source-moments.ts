@@ -1,6 +1,6 @@
 /**
- * This cluster as the source of another's mirror. Any broker finds a moment in three round trips to
- * the leaders:
+ * Takes a snapshot of this cluster's offsets (a "moment"), as a failover point for a cluster that
+ * mirrors it. Any broker can do so, in three round trips to the partition leaders:
  *
  *     prepare   They get the same metadata, and show that they are well.
  *     hold      They stop their high watermarks, and report them.
@@ -65,7 +65,7 @@ type Allows = (
 export class SourceMoments {
   readonly #deps: SourceMomentsDeps;
   readonly #masked: MaskedLogs;
-  /** The moments that hold this broker's high watermarks, each with the function that releases them. */
+  /** For each offset snapshot in progress, by id: the function that lets the high watermarks advance again. */
   readonly #holds = new Map<string, () => void>();
 
   constructor(deps: SourceMomentsDeps) {
@@ -101,7 +101,7 @@ export class SourceMoments {
     return { ...answer, hasRules, rules, maskId: isMasked ? this.#masked.maskId(caller) : '' };
   }
 
-  /** Finds a moment for this cluster's own use, with all that its coordinators have accepted. */
+  /** Takes a snapshot of this cluster's own offsets, after its coordinators have committed pending writes. */
   ownMoment(topics: readonly string[]): Promise<wire.SourceAnswer> {
     return this.#answer(sourceQuestion({ topics, wantsMoment: true, isFinal: true }), () => true);
   }
@@ -125,7 +125,8 @@ export class SourceMoments {
     const allState = stateTopicsOf(image);
     const state = allState.filter(({ name }) => mayRead(name));
     const timeMs = clock.wallMs();
-    // Only a caller who can use an exact moment may delay the acknowledgements of others.
+    // Pausing the high watermarks gives a consistent snapshot, but delays producers. So do it only
+    // for a caller who may read the group offsets, without which that snapshot is useless.
     const options = { isFinal: question.isFinal, holds: mayRead(GROUPS_TOPIC) };
     const marks = await this.#find(image, [...topics, ...state], options);
     return sourceAnswer({
@@ -182,7 +183,7 @@ export class SourceMoments {
     const all = answers.flatMap(({ marks }) => marks).sort((a, b) => a.partition - b.partition);
     const marks = new Map(groupBy(all, ({ topicId }) => topicId));
 
-    // A leader that was replaced, or a partition that was added, would leave committed records out.
+    // Check that no leader has changed and no partition was added: the offsets could miss records.
     await freshness.untilCurrent();
     const now = this.#deps.image();
     const epochsOf = (some: readonly { readonly leaderEpoch: number }[] = []): string =>

@@ -1,7 +1,7 @@
 /**
- * Keeps the groups, queues and sessions of a mirror's source in this cluster, for the day when the
- * source is gone. A stored state is a snapshot and the changes since, cut into chunks. Chunks are
- * never replaced, and count only once the metadata names them, so a crash leaves the last moment whole.
+ * Stores the source cluster's groups, queues and MQTT sessions here, for use in a failover. The
+ * format is a snapshot plus later changes, split into chunks. Chunks are immutable, and take effect
+ * only once the metadata refers to them, so a crash leaves the previous state intact.
  */
 import { concatBytes } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -15,9 +15,9 @@ import type { Chunks } from '../broker-services.ts';
 import type { CarriedState, StateChanges } from '../state/source-state.ts';
 
 const CHUNK_BYTES = 512 * 1024;
-/** A new snapshot is written when the changes take this much more room than the last one. */
+/** A new snapshot is written when the changes since the last snapshot exceed its size by this many bytes. */
 const SPARE_BYTES = 2 ** 20;
-/** Changes are folded into a new snapshot after this time, so that what was deleted leaves the disks. */
+/** A new snapshot replaces stored changes after this time, so that deleted data does not stay on disk. */
 const CHANGES_KEPT_MS = 300_000;
 
 export interface StoredStateDeps extends Pick<Ports, 'clock' | 'random'> {

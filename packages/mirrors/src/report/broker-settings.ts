@@ -36,7 +36,6 @@ const MINIMUM = 'group.min.session.timeout.ms';
 
 type Compared = (typeof LIMITS)[number] | (typeof CHOICES)[number] | typeof MINIMUM;
 
-/** The settings of this broker. */
 export interface LocalSettings {
   readonly textOf: (name: Compared | 'allow.everyone.if.no.acl.found' | 'archive.store') => string;
   readonly accepts: (name: Compared, value: string) => boolean;

@@ -1,6 +1,6 @@
 import { COMMAND_MARK, shellOption, shellWord } from '@relevo/base/shell-words';
 
-/** Returns the warning that is a command. The words must be quoted already. */
+/** Formats a suggested `relevo` command as an entry for a list of warnings. `words` must be shell-quoted. */
 export const command = (...words: readonly string[]): string =>
   `${COMMAND_MARK}relevo ${words.join(' ')}`;
 

@@ -30,7 +30,7 @@ export async function openResourceWarnings(
   const mayBeOpen = theirs.size === 0 || (theirs.has(OPEN) && theirs.get(OPEN) !== 'false');
   if (!hasNoAcls && !(code === 'NONE' && mayBeOpen)) return [];
   const all = [...rules, ...image().acls.values()];
-  // A right on a group with the name "*" would cover all groups.
+  // List the resources that no ACL covers. Skip the name "*": an ACL for it would be a wildcard.
   const open = (type: keyof typeof names): string[] =>
     names[type]
       .filter(

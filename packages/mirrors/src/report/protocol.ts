@@ -1,4 +1,4 @@
-/** Says what is weaker with an old source, and refuses what this cluster's old nodes could not read. */
+/** Warns of protocol features that the source lacks, and refuses a source that needs a newer metadata.version. */
 import { ZERO_UUID } from '@relevo/base/ids';
 import { METADATA_VERSION, TIMELINES_LEVEL, hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';

@@ -54,7 +54,7 @@ export async function sampleWarnings(
       Math.max((endOffsetOf(batches) ?? 0) - baseOffsetAt(batches), 1);
     offsets += topic.lag;
   }
-  // The topics without a sample count with the average size of the others' records.
+  // Estimate the size of all tiered topics from the average record size of the sampled ones.
   const all = tiered.reduce((sum, { lag }) => sum + lag, 0);
   const size = offsets > 0 ? `about ${sizeText((bytes * all) / offsets)}` : `${all} offsets`;
   const hasStore = localSettings.textOf('archive.store') !== '';

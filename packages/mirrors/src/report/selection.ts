@@ -45,7 +45,7 @@ export function splitApplications(
     const advice = `add ${shellOption('topics', missing.join())}`;
     if (groups.includes(group) || missing.length < own.length)
       return `${who} uses selected topics, but would lack internal topics here: ${advice}`;
-    // A source connector has no offsets that would tell which topics are its outputs.
+    // It is unknown which topics a source connector writes to, so this warning can only say "if".
     return missing.some((name) => name.endsWith(POSITIONS_SUFFIX))
       ? `if ${who} writes to selected topics, it would start from the beginning here: ${advice}`
       : [];

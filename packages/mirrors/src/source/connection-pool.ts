@@ -15,7 +15,7 @@ import { checkOwnIdentity } from './msk-login.ts';
 import { SourceError, UnsupportedApi } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
-/** Kafka's protocol does not tell which broker answers, so a connection to the wrong one must not last. */
+/** Connections are replaced at this age, because stale DNS may have led one to the wrong broker unnoticed. */
 const CONNECTION_AGE_MS_MAX = 300_000;
 
 type Work<Result> = (connection: Connection) => Promise<Result>;

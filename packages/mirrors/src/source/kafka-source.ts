@@ -26,7 +26,7 @@ import { SourceError } from './source.ts';
 import type * as Api from './source.ts';
 
 const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, ...TOKEN_MECHANISMS];
-/** A leader that denies its leadership this often in one epoch may be another broker. */
+/** Reconnect after this many "not leader" errors in one epoch: the connection may go to the wrong broker. */
 const DENIALS_MAX = 5;
 
 type Work<Result> = (address: string) => Promise<Result>;
@@ -79,7 +79,7 @@ export class KafkaSource implements Api.Source {
    */
   #isStale = false;
   #turn = 0;
-  /** How often the leader of each partition has denied its leadership. */
+  /** The number of "not leader" errors from each partition's supposed leader, in its current epoch. */
   readonly #denials = new Map<string, { readonly epoch: number; readonly count: number }>();
 
   /** With `clusterId`, brokers of other clusters are refused. Default: the cluster of the first connection. */
@@ -205,7 +205,8 @@ export class KafkaSource implements Api.Source {
       if (!(error instanceof Unreachable)) throw error;
       const advice = `the source advertises this address for its broker ${node} (advertised.listeners)`;
       const message = `${error.message}; ${advice}`;
-      // If this broker has just died, the others soon take over its work.
+      // The error is transient if the source has other brokers, since they will take over as
+      // leaders.
       throw new SourceError(this.#brokers.size > 0 ? passing(message) : message, { cause: error });
     }
   }

@@ -14,7 +14,7 @@ const REGION_IN_HOST = /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:amazonaws\.com(?:\.cn)?|a
 const hostOf = ({ address }: Connection): string =>
   parseHostPort(address)?.host.toLowerCase() ?? '';
 
-/** Throws if the connection would get a login with the brokers' own identity, but must not. */
+/** Throws if the login would use this broker's own AWS credentials for a host that is unlisted or unverified. */
 export function checkOwnIdentity(
   connection: Connection,
   { mechanism, username, tls }: MirrorSource,

@@ -1,4 +1,4 @@
-/** Sends a source's entries to the coordinators of this cluster, and receives them there. */
+/** Both ends of the RPC that imports a source's group, queue and session state into local coordinators. */
 import { ApiError } from '@relevo/base/errors';
 import { uuid, uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
@@ -21,20 +21,20 @@ const CHUNK_DEADLINE_MS = 10_000;
 const FINDINGS_MAX = 10_000;
 const PHASES = ['mirroring', 'promoting', 'rewinding', 'rejoining'] as const;
 
-/** The coordinators of this broker. Each kind is named by its internal topic. */
+/** Access to this broker's coordinators. An internal topic name, like `__consumer_offsets`, selects the kind. */
 export interface LocalState {
   /** Resolves when all that this broker's coordinators have accepted so far is committed. */
   readonly flush: () => Promise<void>;
   /** Creates the internal topic unless it exists. */
   readonly create: (topic: string) => Promise<void>;
-  /** Runs an adoption at a coordinator of this broker. `check` runs before each write, and may throw. */
+  /** Imports mirrored state into a local coordinator. `check` runs before each write, and throws to abort. */
   readonly adopt: (
     topic: string,
     partition: number,
     adoption: Adoption,
     check: () => void,
   ) => Promise<void>;
-  /** The stores of a share coordinator of this broker. */
+  /** Lists a local share coordinator's stores of delayed jobs, with the share partition that owns each. */
   readonly stores: (partition: number) => Promise<ShareCalls['stores'][1]>;
   /** The ids of the topics in which a queue has state. */
   readonly topicsOfQueue: (group: string) => Promise<readonly string[]>;
@@ -53,7 +53,7 @@ export interface AdoptionsDeps extends Pick<Ports, 'random' | 'clock'> {
   readonly localState: LocalState;
 }
 
-/** Gives each coordinator of an internal topic its entries, also if there are none. */
+/** Sends mirrored state to the coordinator of each partition of `topic`, even if its share is empty. */
 export async function sendEntries<One extends Entry>(
   { image, random, brokerCalls, localState }: AdoptionsDeps,
   scope: StateScope,
@@ -87,7 +87,7 @@ export async function sendEntries<One extends Entry>(
 }
 
 export function adoptionRoute(deps: AdoptionsDeps): Route {
-  /** The unfinished transfers. A new one to the same coordinator replaces one that was given up. */
+  /** The chunks of state received so far, by coordinator. A new transfer replaces an unfinished one. */
   const transfers = new Map<string, { id: string; chunks: Entry[][] }>();
   return route(methods.adoptState, async (chunk) => {
     const { id, index, isLast, scope } = chunk;
@@ -148,7 +148,7 @@ function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topic
   for (const { topicId, sourceTopicId, name, phase, cut } of topicsOfMirror(image, scope.mirror)) {
     const topic = image.topicsById.get(topicId);
     if (topic === undefined) continue;
-    // A topic that was promoted earlier shares only the records below its cut with the source.
+    // A promoted topic matches the source only below `cut.ends`; later records were written here.
     const { starts = [], ends = (phase === 'promoted' && cut?.ends) || [] } =
       bounds.get(topicId) ?? {};
     const adopted: AdoptedTopic = {

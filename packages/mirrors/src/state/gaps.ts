@@ -8,11 +8,11 @@ import type { ListedGroup } from '../source-groups.ts';
 import { readQueues, sessionGaps } from './inexact-state.ts';
 
 const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
-/** The source stores only a hash of each key and its topic's id, which the copy does not have. */
+/** The keys cannot be copied: they are stored hashed with the topic id, which differs in this cluster. */
 const KEYS_STAY =
   'HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here';
 
-/** Returns what even an exact moment lacks. */
+/** Returns warnings about state that a failover would lose: unreadable MQTT state, and HTTP idempotency keys. */
 export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [
   ...finding(
     "MQTT sessions and retained messages carry over only if the mirror's user has the right Read on",

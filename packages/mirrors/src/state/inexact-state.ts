@@ -13,7 +13,7 @@ import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
 import type { ListedGroup, SourceGroup } from '../source-groups.ts';
 import { SourceError, UnsupportedApi } from '../source/source.ts';
 
-/** These answers would be the same at each attempt, so they must not hold up a promotion. */
+/** Errors that a retry cannot fix. They do not count as failures, which would block a promotion for ever. */
 const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
 
 interface InexactStateDeps {
@@ -66,7 +66,7 @@ export const offsetEntries = (
     offsets.map(({ topic, ...rest }) => ({ type: 'offset', group, topicId: idOf(topic), ...rest })),
   );
 
-/** Reads the start offsets of the listed share groups. `gaps` says what is lost with no more than these. */
+/** Reads the start offsets of the listed share groups. `gaps` warns of their state that cannot be copied. */
 export async function readQueues(
   { source }: Link,
   listed: readonly ListedGroup[],

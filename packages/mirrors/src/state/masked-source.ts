@@ -4,7 +4,7 @@ import { SourceError } from '../source/source.ts';
 import type { Source, SourceRead } from '../source/source.ts';
 import type { LogSource } from './state-logs.ts';
 
-/** Reads the coordinators' logs of a source that masks some of them, for as long as its mask stays the same. */
+/** Reads the source's internal topics, some of them filtered by its ACLs. Fetches fail if those ACLs change. */
 export const maskedSource = (
   source: Source,
   { maskedTopics, maskId }: SourceAnswer,

@@ -10,7 +10,7 @@ import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-conf
 import type { Source } from '../source/source.ts';
 
 const MINUTE_MS = 60_000;
-/** A missing offset is watched for this long, so that the source's log can still explain it. */
+/** How long a vanished group offset is tracked. The source's offsets topic may yet show that it was deleted. */
 const WATCH_MS = MINUTE_MS;
 const RETENTION = 'offsets.retention.minutes';
 const BROKER_RESOURCE = 4;
@@ -23,7 +23,7 @@ interface Sighting {
   missedMs?: number;
 }
 
-/** When the source's offsets were read, and in which topics none can have been left out. */
+/** The time span of one read of the source's group offsets, and the topics for which it is complete. */
 interface Read {
   readonly fromMs: number;
   readonly toMs: number;
@@ -31,7 +31,7 @@ interface Read {
 }
 
 export class OffsetDeletions {
-  /** What the log of a Relevo source says about removed offsets; see `StateFold.idleMs`. */
+  /** How long each group offset had been unchanged when the source removed it. Known only for Relevo sources. */
   loggedIdleMs: ReadonlyMap<string, number> = new Map();
   readonly #seen = new Map<string, Sighting>();
 

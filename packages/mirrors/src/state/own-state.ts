@@ -23,7 +23,7 @@ export interface OwnStateDeps extends StateLogsDeps {
   readonly offsets: LogOffsets;
 }
 
-/** Returns the state at a moment of this cluster, with the ids that `topics` have at the source. */
+/** Reads this cluster's group, queue and session state as of `moment`, with topic ids mapped to the source's. */
 export async function readOwnState(
   deps: OwnStateDeps,
   link: Link,

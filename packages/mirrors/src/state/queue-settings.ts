@@ -1,7 +1,7 @@
 /**
- * Carries over the settings of queues. A queue gets the source's with the first of its topics that
- * is promoted. One that has read none gets them with the mirror's first part, unless it has some here.
- * A queue that lives here keeps its own.
+ * Copies the settings of queues (share groups) from the source. That happens when the first topic
+ * that a queue reads is promoted. If it reads none, it happens at the mirror's first promotion,
+ * unless the queue has settings here. A queue that is already in use in this cluster keeps its own.
  */
 import { ApiError } from '@relevo/base/errors';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -19,7 +19,7 @@ const WAITING =
   'these queues keep their failed jobs unfinished, until a user who may configure them and write to their dead-letter topic sets errors.deadletterqueue.topic.name here';
 const KEPT = "these queues keep their settings here, which differ from the source's";
 
-/** `queues` are those of the scope. Takes the coordinators' findings, and returns those for the operator. */
+/** Copies share group settings when topics are promoted. Returns `found`, updated, as notes for the operator. */
 export async function carrySettings(
   deps: AdoptionsDeps,
   scope: StateScope,
@@ -37,7 +37,8 @@ export async function carrySettings(
     (one) => one.phase !== 'promoted',
   );
   const entries = new Map(ofType(all, 'settings').map((one) => [one.group, one]));
-  // Only exact state, which has stores, tells that a queue has no settings at the source.
+  // Warn of queues that have settings here but none at the source. That is known only for entries
+  // read from the source's internal topics, which are those with a `store`.
   for (const group of groupsOf(queues.filter(({ store }) => store !== undefined)))
     if (!entries.has(group) && image().groupSettings.has(group))
       findings.push({ text: KEPT, subject: group });

@@ -1,6 +1,6 @@
 /**
- * Follows the coordinators of a Relevo source. It reads their internal topics from moment to moment,
- * and folds them into the entries of `@relevo/coordination/carried/entries`.
+ * Keeps a copy of a Relevo source's group, queue and MQTT session state, by replaying its internal
+ * topics. The format is that of `@relevo/coordination/carried/entries`.
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { nextTurn } from '@relevo/base/sleep';
@@ -22,13 +22,13 @@ export type CarriedState = ReadonlyMap<string, Uint8Array>;
 export type StateChanges = ReadonlyMap<string, Uint8Array | null>;
 
 export interface StateStep {
-  /** The changes since the last step that was returned, also if that was not exact. */
+  /** The changes since the previous result of `advance`, whether or not that had `isExact` set. */
   readonly changes: StateChanges;
-  /** The producers whose commit was decided. */
+  /** The ids of the producers whose transactions the source's coordinator has decided to commit. */
   readonly committed: readonly number[];
-  /** False if compaction may have removed a record for a successor beyond the moment. */
+  /** False if a key may be missing, because compaction kept only a value newer than the requested offsets. */
   readonly isExact: boolean;
-  /** Whether an undecided transaction has offsets in the moment's topics. */
+  /** Whether an open transaction has pending offset commits for the requested topics. */
   readonly hasPendingOffsets: boolean;
 }
 
@@ -43,7 +43,7 @@ export class SourceState {
   readonly #deps: SourceStateDeps;
   #logs: StateLogs | undefined;
   #maskId = '';
-  /** The fold that `state` comes from. */
+  /** The replay of the source's internal topics from which `state` was last updated. */
   #fold: StateFold | undefined;
 
   constructor(link: Link, deps: SourceStateDeps) {
@@ -51,7 +51,7 @@ export class SourceState {
     this.#deps = deps;
   }
 
-  /** Reads on to the moment. Calls must not overlap. After a rejection, `state` is unchanged. */
+  /** Updates `state` to the offsets in `moment`, or rejects and leaves it unchanged. Calls must not overlap. */
   async advance(moment: SourceAnswer): Promise<StateStep> {
     const [link, deps] = [this.#link, this.#deps];
     if (this.#logs?.leadsTo(moment) !== true || this.#maskId !== moment.maskId)

@@ -24,7 +24,7 @@ import { sourceKeyOf } from './inexact-state.ts';
 import { carrySettings, previewSettings } from './queue-settings.ts';
 import { ITEMS_PER_TURN } from './state-logs.ts';
 
-/** The notes are stored in the metadata, with each topic. */
+/** The most messages for the operator that an import returns. They take up room in the cluster metadata. */
 const NOTES_MAX = 30;
 
 export interface StateImportDeps extends AdoptionsDeps {
@@ -75,8 +75,9 @@ export class StateImport {
   }
 
   /**
-   * Fences the open transactions that have written to those of the topics that are `rejoining`.
-   * Their records are removed or aborted without their coordinator, which would commit the rest.
+   * Aborts open transactions that wrote to topics which are becoming mirrors (`rejoining`), and
+   * fences their producers. Their records in those topics are discarded, so a commit would not be
+   * atomic.
    */
   async fenceWriters(entries: readonly MirroredTopic[]): Promise<void> {
     const { localState, freshness, fenceTransactions } = this.#deps;
@@ -86,17 +87,18 @@ export class StateImport {
     await localState.retry(() => fenceTransactions({ topics }));
   }
 
-  /** Cuts the state of topics that are `rejoining`, and lets it follow their new source. Returns notes. */
+  /** Rolls groups, queues and sessions back to where `rejoining` topics diverge from the source. Returns notes. */
   async forget(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'rejoining');
     if (part.length === 0) return [];
     const findings = await this.#send(await this.#scopeOf(link, part), part, []);
-    // A group with members gets no offsets, and those that died with this site would stay for a whole session.
+    // Offsets are mirrored only into empty groups. So remove the members now, instead of waiting
+    // for the sessions of dead ones to time out.
     await this.#deps.groups.removeReaders(new Set(part.map(({ name }) => name)), link.selectsGroup);
     return notesOf(findings.filter(({ text }) => text === BEYOND_CUT));
   }
 
-  /** Copies the start offsets of all the source's queues, which keeps their workers here waiting. Returns warnings. */
+  /** Copies share groups' start offsets, which makes local workers wait for the promotion. Returns warnings. */
   followQueues(
     link: Link,
     topics: readonly MirroredTopic[],
@@ -112,7 +114,7 @@ export class StateImport {
       : [];
   }
 
-  /** Takes all offsets of the source, and warns of groups that have further copied ones here. */
+  /** Warns of groups with mirrored offsets that the source no longer has. `offsets` must be all that it has. */
   compareOffsets(
     link: Link,
     topics: readonly MirroredTopic[],
@@ -137,7 +139,10 @@ export class StateImport {
     return notesOf(await sendEntries(this.#deps, scope, internal, entries, byGroup));
   }
 
-  /** The topics must have one phase. Those whose source id is in `capped` end where their copy does. */
+  /**
+   * Describes which topics, offset ranges and groups an import covers. All topics must be in the
+   * same phase. For source topic ids in `capped`, the ranges end at the local high watermarks.
+   */
   async #scopeOf(
     { name: mirror, options }: Link,
     topics: readonly MirroredTopic[],
@@ -174,7 +179,11 @@ export class StateImport {
     };
   }
 
-  /** Sets the groups. Transactions whose offsets that cancels are fenced first, or they would commit without them. */
+  /**
+   * Imports group offsets. That can discard the pending offsets of an open transaction, so such
+   * transactions are aborted first. Otherwise they would commit their records without their
+   * offsets.
+   */
   async #sendGroups(
     scope: StateScope,
     entries: readonly Entry<'offset' | 'queue'>[],

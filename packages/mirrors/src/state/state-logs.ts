@@ -1,4 +1,4 @@
-/** Tails the internal topics of a Relevo source, and passes their records to a fold. */
+/** Reads the internal topics of a Relevo source, and replays them to rebuild its coordinators' state. */
 import { partitionName } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -38,9 +38,9 @@ interface Tail {
   offset: number;
   lastEpoch: number;
   end: number;
-  /** The successors of the records that compaction has removed are all below this offset. */
+  /** The replayed state is complete only from this offset on, because compaction has removed earlier values. */
   exactFrom: number;
-  /** When the tail began, or had last reached a moment. */
+  /** When reading of this partition began, or last caught up with its target offset. */
   currentMs: number;
 }
 
@@ -58,7 +58,7 @@ export class StateLogs {
     this.#deps = deps;
   }
 
-  /** Whether the moment continues what was read. If not, a new fold must start from the beginning. */
+  /** Whether reading can continue to these end offsets. If not, the topics must be replayed from the start. */
   leadsTo({ stateTopics }: SourceAnswer): boolean {
     const ends = new Map(stateTopics.map((one) => [one.id, one.ends]));
     return (
@@ -69,7 +69,7 @@ export class StateLogs {
     );
   }
 
-  /** Returns whether the fold is then exactly the state at the moment. */
+  /** Replays the internal topics to these end offsets. Returns false if compaction may have hidden a value. */
   async readTo({ stateTopics, maskedTopics }: SourceAnswer): Promise<boolean> {
     const currentMs = this.#deps.clock.monotonicMs();
     for (const { name: topic, id: topicId, starts, ends } of stateTopics) {
@@ -84,7 +84,8 @@ export class StateLogs {
     }
     const tails = [...this.#tails.values()];
     if (tails.some(isBehind)) {
-      // Only brokers that can mask name the leaders themselves.
+      // A source that sends `maskedTopics` also sends the leaders. Older ones need a Metadata
+      // request.
       const metadata =
         maskedTopics.length > 0
           ? undefined
@@ -96,7 +97,7 @@ export class StateLogs {
           stateTopics.find(({ name }) => name === topic)?.leaders[partition] ??
           -1,
       );
-      // No read may still be running when the next step begins.
+      // Wait for all reads even if one fails, so that none overlaps with the next call.
       for (const outcome of await Promise.allSettled(led.map((one) => this.#read(...one))))
         if (outcome.status === 'rejected') throw outcome.reason;
     }
@@ -136,7 +137,7 @@ export class StateLogs {
     }
   }
 
-  /** Replays the records of a batch that lie between the tail and its end, and counts them. */
+  /** Replays the batch's records from `tail.offset` up to `tail.end`, and returns their number. */
   async #replay(tail: Tail, batches: Uint8Array, at: number): Promise<number> {
     const header = readBatchHeader(batches, at);
     const { producerId, producerEpoch } = header;

@@ -33,8 +33,8 @@ export interface ArchiveOptions extends RemoteLogsOptions {
    */
   readonly rangeMs: number;
   /**
-   * `backup.retention.ms`: new restore points share uploads that have deleted records for at most
-   * this long.
+   * `backup.retention.ms`: for how long new restore points may reuse uploads that still contain
+   * records which were since deleted from the log.
    */
   readonly refreshMs: number;
   /**

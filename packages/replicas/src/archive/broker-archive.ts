@@ -68,7 +68,7 @@ interface Led {
    */
   localFrom?: number | undefined;
   readonly uploading: Loop;
-  /** Checks run beside the uploads, because reading a large segment back would hold up restore points. */
+  /** Verifies uploads by reading them back. It is a separate loop, so that it delays no restore point. */
   readonly checking: Loop;
 }
 
@@ -90,7 +90,7 @@ export class BrokerArchive implements BackgroundWork {
   readonly #commits: PointerCommits;
   readonly #jobs = new Semaphore(JOBS_AT_ONCE);
   readonly #checks = new Semaphore(CHECKS_AT_ONCE);
-  /** The last damage that was met in each partition, until the controller has fetched it. */
+  /** The latest damage found in each partition's uploads, kept until the controller asks for it. */
   readonly #damage = new WeakMap<Partition, DamagedSpan>();
   readonly #led = new WeakMap<LeaderRole, Led>();
   /**
@@ -237,8 +237,9 @@ export class BrokerArchive implements BackgroundWork {
   }
 
   /**
-   * Keeps the segments of a tiered log from local retention until their uploads were read back.
-   * That check begins when retention reports what it has kept, and then applies retention again.
+   * Stops local retention from deleting segments whose uploads have not been verified. When
+   * retention reports such segments through `kept`, their uploads are read back, and retention runs
+   * again.
    */
   holdUnchecked(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
     const { checks, checking } = this.#of(partition);

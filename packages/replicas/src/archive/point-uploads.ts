@@ -236,7 +236,8 @@ export class PointUploads {
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const nowMs = this.#parts.clock.monotonicMs();
-    // A reused block keeps its whole object, with all that was deleted in any partition since.
+    // Limit the age of reused uploads. One object holds data of many partitions, so reusing a part
+    // of it also keeps records in the store that have since been deleted.
     const isContinued =
       earlier?.version === version &&
       nowMs - earlier.sinceMs < this.#parts.options.refreshMs &&

@@ -56,7 +56,7 @@ export class RemoteRetention {
     return this.#isExpired(this.#oldest.range, this.#spareBytes(pointer.bytes));
   }
 
-  /** How long until `isDue`, if the log and its pointer do not change. */
+  /** The time until retention has uploads to delete, if nothing more is appended or uploaded. */
   get dueInMs(): number {
     if (this.isDue) return 0;
     const { pointer, log } = this.#uploader.partition;

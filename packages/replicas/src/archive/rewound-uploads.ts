@@ -1,4 +1,4 @@
-/** Removes rewound records from a partition's manifest. Older restore points keep their own manifests. */
+/** Updates the index of a partition's uploads after a mirror has truncated its log. Restore points keep theirs. */
 import { rangeKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
 import { failureOf, unavailable } from '@relevo/archive/objects';
@@ -9,7 +9,7 @@ import type { ArchiveParts } from './archive-parts.ts';
 import { nothingAt } from './uploader.ts';
 import type { Uploaded } from './uploader.ts';
 
-/** Commits a manifest that ends where the pointer does. The leader of `leaderEpoch` calls it before it leads. */
+/** Removes truncated records from the index of a partition's uploads. Call it before the replica leads. */
 export async function cutUploads(
   parts: ArchiveParts,
   partition: Partition,
@@ -22,7 +22,7 @@ export async function cutUploads(
   const place = { topicId, partition: number, leaderEpoch };
   let uploaded: Partial<Uploaded> = nothingAt(0);
   try {
-    // In the wrong store, everything looks lost.
+    // Check that this is the cluster's object store. In a wrong one, all uploads would seem lost.
     await parts.catalog.checkRegistered(scope.generation);
     const keyAt = (offset: number): string => rangeKey(scope, { ...place, offset }, random);
     const {
@@ -39,7 +39,8 @@ export async function cutUploads(
       why: failureOf(error),
     });
   }
-  // A lost manifest has no epochs, and without the right one the local log would be given up.
+  // If the manifest was lost, take the last uploaded epoch from the local log. With -1, the log
+  // would seem to diverge from the uploads, and be discarded.
   if (uploaded.manifest && uploaded.lastEpoch === -1 && partition.isOpen)
     uploaded = { ...uploaded, lastEpoch: partition.epochAt(pointer.endOffset - 1) };
   await parts.propose({

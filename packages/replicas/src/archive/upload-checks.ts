@@ -24,9 +24,9 @@ export interface UploadChecksDeps extends ArchiveParts {
 }
 
 export class UploadChecks {
-  /** Local retention may delete the records below this offset. It is 0 except just after a check. */
+  /** Local retention may delete below this offset. It is 0, except right after uploads have been verified. */
   checkedTo = 0;
-  /** The size of the oldest segments that local retention would delete if they were checked. */
+  /** The size of the segments that local retention would delete once their uploads are verified. */
   wantedBytes = 0;
   readonly #uploader: Uploader;
   readonly #deps: UploadChecksDeps;
@@ -57,12 +57,13 @@ export class UploadChecks {
     });
   }
 
-  /** Resolves when all uploads that the disk still has are intact. Nothing leaves the disk before. */
+  /** Replaces damaged uploads from the local log. Local retention deletes nothing until that is done. */
   repair(problem: string): Promise<void> {
     this.#damage ??= problem;
     return this.#turns.run(() => {
       this.#uploader.checkLeads();
-      // A repair that was running has cleared the damage, but may not have seen this one.
+      // Set it again: a repair that ran meanwhile has cleared the field, but may have missed
+      // `problem`.
       this.#damage ??= problem;
       return this.#repair();
     });
@@ -72,12 +73,13 @@ export class UploadChecks {
     const { partition } = this.#uploader;
     const { image, catalog } = this.#deps;
     const generation = image().archive?.generation;
-    // New uploads to a store that was emptied or replaced read back well, but a reset gives them up.
+    // Check that the object store was not emptied or replaced. New uploads to it would read back
+    // fine, but be abandoned when the operator resets the archive.
     await catalog.checkRegistered(generation ?? 'none');
     this.#uploader.checkLeads();
     const end = this.#wantedTo();
     const damage = await this.#check(partition.localLogStartOffset, end);
-    // After a reset, the objects that were read no longer count.
+    // If the archive was reset meanwhile, the verified objects are no longer in use.
     if (generation !== image().archive?.generation) return;
     this.#damage ??= damage?.problem;
     if (this.damage !== undefined) return;
@@ -92,7 +94,7 @@ export class UploadChecks {
     const { partition } = uploader;
     const { catalog, image, reportDamage } = this.#deps;
     const { pointer, localLogStartOffset: start } = partition;
-    // In the wrong store, or in a directory that is not mounted, everything looks lost.
+    // Check that the object store is the right one and is mounted, or all uploads would seem lost.
     await catalog.checkRegistered(image().archive?.generation ?? 'none');
     for (let from: number = start; from < pointer.endOffset;) {
       const damage = await this.#check(from, pointer.endOffset);
@@ -111,7 +113,7 @@ export class UploadChecks {
     uploader.lostManifest = undefined;
   }
 
-  /** Damage beyond the end of the uploads is in their root: the next records then get a new one. */
+  /** Uploads a damaged offset range again. A range past the uploaded end means that the manifest is damaged. */
   #uploadAgain({ startOffset, endOffset, problem: why }: CheckedSpan): Promise<void> {
     const uploader = this.#uploader;
     const { partition } = uploader;
@@ -140,7 +142,7 @@ export class UploadChecks {
     return damage;
   }
 
-  /** The end of the next segments to check: they are uploaded, and local retention waits for them. */
+  /** Returns the end offset of the next uploaded segments to verify, so that local retention can delete them. */
   #wantedTo(): number {
     const { log, pointer } = this.#uploader.partition;
     let end = 0;

@@ -16,7 +16,7 @@ export class UploadRefresh {
   readonly #parts: UploadChecksDeps;
   /** The wall time at which the uploads last had no deleted records, as far as this leader knows. */
   #cleanMs = 0;
-  /** Where the oldest range ended at the last refresh. It bounds the search for damage. */
+  /** The end offset of the oldest upload, as last read. A damage report covers the offsets up to here. */
   #firstRangeEnd = 0;
   /** The share of `refreshMs` that this partition waits, so that not all upload at the same time. */
   readonly #share: number;
@@ -56,12 +56,12 @@ export class UploadRefresh {
     }
   }
 
-  /** Returns the time of an earlier refresh, if that is recent enough. */
+  /** Removes deleted records from the uploads. If that was done recently, only returns when it was done. */
   async #refresh(): Promise<number | undefined> {
     const uploader = this.#uploader;
     const { remote } = this.#parts;
     const { partition } = uploader;
-    // The pointer of a backup follows the log's start only by whole ranges.
+    // Use the real log start: a backup's stored start offset lags, as it moves by whole uploads.
     const pointer = {
       ...partition.pointer,
       ...startingAt(partition.pointer, partition.logStartOffset),
@@ -71,7 +71,8 @@ export class UploadRefresh {
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
     this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
-    // After a trim, the root shares its object with the oldest range, and keeps it beyond its deletion.
+    // The manifest may be stored in one object with old records, and so keep them after their
+    // deletion. The object's key tells the first offset in it.
     const rootFrom = pointer.manifest ? firstOffsetOf(pointer.manifest.key) : Infinity;
     if (this.#mayHoldCompacted) await uploader.startOver();
     else if (
@@ -90,8 +91,8 @@ export class UploadRefresh {
   }
 
   /**
-   * How long a refresh at `wallMs` still counts. A time in the future comes from a wrong clock, and
-   * must not put the next one off.
+   * The time until deleted records must be removed from the uploads again, if that was last done at
+   * `wallMs`. A future `wallMs` comes from a wrong clock, and must not extend the wait.
    */
   #leftMs(wallMs: number): number {
     const { clock, options } = this.#parts;

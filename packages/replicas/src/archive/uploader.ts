@@ -64,7 +64,7 @@ export class Uploader {
    */
   #isTiering = false;
   #uploadsTo = Infinity;
-  /** The last rewind floor that has limited uploads, and the batch boundary at or below it. */
+  /** Caches the batch boundary at or below `partition.rewindFloor`, the offset that uploads must not pass. */
   #floor = { offset: 0, boundary: 0 };
   /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
@@ -118,7 +118,7 @@ export class Uploader {
     return Math.max(tombstonesRemovedBelow, markersRemovedBelow);
   }
 
-  /** Lowers the end of an upload so that it has no batch that a rewind may yet remove or shorten. */
+  /** Lowers an upload's end offset to exclude batches that a mirror's failover may still truncate. */
   #belowRewinds(end: number): number {
     const { rewindFloor: offset, log } = this.partition;
     if (end <= offset) return end;
@@ -126,7 +126,7 @@ export class Uploader {
       if (offset !== this.#floor.offset)
         this.#floor = { offset, boundary: log.boundaryBelow(offset as Offset) };
     } catch (error) {
-      // The log reports its own damage, and uploads wait at the last boundary.
+      // The log reports a read error itself. Keep the previous batch boundary as the upload limit.
       if (!(error instanceof LogError)) throw error;
     }
     return Math.min(offset, this.#floor.boundary);
@@ -212,16 +212,16 @@ export class Uploader {
   }
 
   /**
-   * Replaces the `damaged` uploads of a tiered log with the local records, to the end of their range.
-   * If no later range can be kept, it goes on to the end of the uploads, and at most to `upTo`. One
-   * commit switches over, so the uploaded part never shrinks. Call it within `exclusively`.
+   * Replaces the uploads that contain the `damaged` offsets with records from the local log. If the
+   * later uploads cannot be kept, they are replaced too, at most up to `upTo`. The metadata changes
+   * in one commit, so the uploaded offset range never shrinks. Call it within `exclusively`.
    */
   async uploadAgain(damaged: Span, upTo: number): Promise<void> {
     const { objects, clock, slots, put } = this.#parts;
     const scope = this.#scope;
     const { pointer, log } = this.partition;
     const root = await truncatedRoot(objects, pointer, damaged.startOffset, clock.wallMs());
-    // Where the log was once compacted, no local batch may end where a range does.
+    // Keep the later uploads, unless compaction may have moved the local batch boundaries.
     const rest =
       damaged.startOffset < log.gapsBelow
         ? undefined
@@ -239,7 +239,7 @@ export class Uploader {
     await this.#replace(pointer, after, scope);
   }
 
-  /** See `withoutLostProducers`. Call it within `exclusively`. */
+  /** Removes a lost producer snapshot from the manifest, so that restores work. Call it within `exclusively`. */
   async dropLostProducers(): Promise<void> {
     const { objects, put } = this.#parts;
     const scope = this.#scope;
@@ -254,7 +254,7 @@ export class Uploader {
     await this.#replace(pointer, { ...pointer, manifest: root.manifest }, scope);
   }
 
-  /** Replaces `first`, the oldest range, with a copy that lacks the deleted batches. Call it within `exclusively`. */
+  /** Rewrites the oldest upload, `first`, without its deleted batches. Call it within `exclusively`. */
   async trim(pointer: ArchivePointer, first: ManifestEntry): Promise<void> {
     const { objects, clock, slots, put } = this.#parts;
     const scope = this.#scope;
@@ -383,7 +383,7 @@ export class Uploader {
     );
   }
 
-  /** `edited` takes the place of the stored root of `before`. */
+  /** Uploads the records that follow `before`. They are added to the manifest `edited`, or else the stored one. */
   async #addRange(
     before: Uploaded,
     upTo: number,

@@ -64,7 +64,7 @@ export class CleanerMetrics {
     );
   }
 
-  /** Updates the gauges after the cleaner has looked at the logs that are awake. */
+  /** Updates the gauges after the cleaner has searched for logs to compact. */
   looked(totals: {
     readonly uncleanable: number;
     readonly uncleanableBytes: number;

@@ -26,7 +26,7 @@ import { TurnPace } from '../turn-pace.ts';
 
 /** Delay before a log is compacted again after a failed or interrupted pass. */
 const RETRY_MS = 60_000;
-/** Delay after a demand for compaction, so that one look at all logs serves many demands. */
+/** The delay between a request for compaction and the scan of all logs, so that requests share one scan. */
 const DEMAND_DELAY_MS = 100;
 /** How long compaction may compute in one event-loop turn. */
 export const CLEANER_SLICE_MS = 3;

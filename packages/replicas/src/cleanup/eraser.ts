@@ -39,7 +39,7 @@ import type { StrayDirectories } from './stray-directories.ts';
 const TASKS_PER_DEADLINE = 20;
 const ROUNDS_PER_DEADLINE = 80;
 const ROUND_INTERVAL_MAX_MS = 10_000;
-/** The share of the deadline that the disks may use. The rest is for the object store. */
+/** The fraction of `erasure.deadline.ms` for erasing from local disks. The rest is for the object store. */
 const DISK_SHARE = 1 / 4;
 const LOGS_AT_ONCE = 8;
 const HOLDS_MAX = 10;
@@ -69,7 +69,7 @@ export interface EraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
 interface Task {
   /** When the last complete run of the task began, on the monotonic clock. */
   cleanMs: number;
-  /** The run in progress. Its target is fixed, so that it ends although the log goes on. */
+  /** The run in progress. Its target offset is fixed at the start, so that it ends even if the log grows. */
   run?: { readonly beganMs: number; readonly target: number } | undefined;
   obstacle?: Obstacle | undefined;
 }
@@ -92,7 +92,7 @@ export class Eraser implements BackgroundWork {
   readonly #journal: Task = { cleanMs: -Infinity };
   readonly #leftovers: Task = { cleanMs: -Infinity };
   readonly #checkpoint: Task = { cleanMs: -Infinity };
-  /** When the last round began. A log that is new to the eraser did not exist then. */
+  /** When the eraser last began to go through all logs. A log that it has not seen yet is newer than this. */
   #roundMs = -Infinity;
   #scheduledFor = -1;
   #timer: TimerHandle | undefined;
@@ -216,7 +216,8 @@ export class Eraser implements BackgroundWork {
       replica.expiry = new RecordExpiry(partition, this.#deps);
       this.#begin(replica.tasks.expiry);
     }
-    // Timestamps are read in every round, while the records are still in the page cache.
+    // Scan for out-of-order timestamps on every visit, while new records are still in the page
+    // cache.
     this.#begin(replica.tasks.late);
     return replica;
   }
@@ -233,7 +234,7 @@ export class Eraser implements BackgroundWork {
       await this.#deps.pace(0);
       if (!isInUse(partition) || partition.log !== log) return;
       const limit = name === 'rewrite' ? log.localLogStartOffset : log.logEndOffset;
-      // A truncation may have put the target out of reach.
+      // Cap the target offset, because the log may have been truncated since the task began.
       const upTo = (target: number): Offset => Math.min(target, limit) as Offset;
       await this.#try(
         tasks[name],
@@ -255,7 +256,7 @@ export class Eraser implements BackgroundWork {
     return (task.run = { beganMs: this.#deps.clock.monotonicMs(), target });
   }
 
-  /** Makes one attempt at a task, if it is due. An operating failure becomes its obstacle. */
+  /** Makes one attempt at a task, if it is due. Expected errors, such as of I/O, go to `task.obstacle`. */
   async #try(
     task: Task,
     attempt: (target: number) => Outcome | Promise<Outcome>,
@@ -321,7 +322,7 @@ export class Eraser implements BackgroundWork {
     return { why: `min.compaction.lag.ms (${minCompactionLagMs}) delays compaction: lower it` };
   }
 
-  /** Saves the log starts and recovery points that rewrites and compactions wait for. */
+  /** Checkpoints the log start offsets and recovery points, which must be durable before records are erased. */
   async #writeCheckpoint(replicas: readonly Replica[]): Promise<undefined> {
     const waiting = replicas
       .filter(
@@ -333,8 +334,8 @@ export class Eraser implements BackgroundWork {
 }
 
 /**
- * Whether the eraser works on the replica. A deleted topic is purged in time instead, and a log that
- * is being restored belongs to its loader.
+ * Whether records may be erased from this replica. Deleted topics are skipped, because they are
+ * removed whole before the deadline. So are logs that are still being restored from a backup.
  */
 const isInUse = (partition: Partition): boolean =>
   partition.isOpen &&

@@ -1,7 +1,8 @@
 /**
- * Receives the reports of group coordinators about the partitions led here: which records their
- * groups have not read yet. Retention asks for the result. A new leader knows nothing until all
- * coordinators have reported. Nor does one that has been quiet, because it gets no reports meanwhile.
+ * Receives the lowest committed offsets of the partitions led here from the group coordinators, so
+ * that retention can keep unread records. The minimum is unknown until all coordinators have
+ * reported: after an election, and after a partition was idle, since idle partitions get no
+ * reports.
  */
 import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
@@ -95,7 +96,7 @@ export class MinOffsetReports {
     return minOffsets[name];
   }
 
-  /** Forgets the reports about a replica that falls quiet, because they would miss later groups. */
+  /** Forgets the committed offsets of a partition that goes idle. It gets no reports, so would miss new groups. */
   activityChanged({ isAwake, leader }: Partition): void {
     if (!isAwake && leader !== undefined) this.#minOffsets.delete(leader);
   }
@@ -111,7 +112,7 @@ export class MinOffsetReports {
     return { listsWanted: true, wanted: [...byTopic.values()] };
   }
 
-  /** Takes a report. The answer to an empty one names the partitions that need reports. */
+  /** Stores a broker's lowest committed offsets. An empty request asks which partitions to report on. */
   report(request: ReportFloorsRequest): ReportFloorsResponse {
     check(request);
     if (request.topics.length === 0) return this.#wanted();

@@ -18,13 +18,13 @@ import type { Retention } from './retention.ts';
 
 const READ_BYTES = 2 ** 18;
 const DELETION_TIMEOUT_MS = 1000;
-/** The most runs of late records that a log remembers. Further ones extend the last run. */
+/** The most ranges of out-of-order timestamps that are tracked per log. Further ones extend the last range. */
 const LATE_RUNS_MAX = 1000;
 
 /** What keeps records from being erased, and what the operator can do about it. */
 export interface Obstacle {
   readonly why: string;
-  /** Whether to report the obstacle at once, because it may be much older than this broker knows. */
+  /** Whether to report this at once, because the records may already be past their erasure deadline. */
   readonly isUrgent?: boolean;
 }
 
@@ -45,8 +45,8 @@ export class RecordExpiry {
   /** Whether the scan has reached the high watermark once. Until then, any record may be overdue. */
   #hasCaughtUp = false;
   /**
-   * Runs of late records, which expire well before an earlier record or one in their batch. Both
-   * fields rise along the list, so the first run has the oldest record.
+   * Offset ranges with out-of-order records, which expire well before an earlier record or one in
+   * the same batch. The list ascends in both `endOffset` and `oldestMs`.
    */
   #late: { endOffset: number; readonly oldestMs: number }[] = [];
 
@@ -123,7 +123,7 @@ export class RecordExpiry {
     this.#scannedTo = nextOffset;
     this.#newestMs = Math.max(this.#newestMs, maxTimestamp);
     if (maxTimestamp >= 0 && minTimestamp >= this.#newestMs - slackMs) return;
-    // A batch without timestamps goes only with its segment. Its age counts from now.
+    // A batch without timestamps is deleted only with its whole segment. Count its age from now.
     const oldestMs = maxTimestamp < 0 ? this.#deps.clock.wallMs() : minTimestamp;
     const late = this.#late;
     while ((late.at(-1)?.oldestMs ?? -1) >= oldestMs) late.pop();

@@ -70,7 +70,7 @@ export class Retention implements BackgroundWork {
     this.#deps = deps;
   }
 
-  /** Applies retention over several event-loop turns. Low space wakes the tiered and restored logs, which can free some. */
+  /** Applies retention over several turns. If disk space is low, includes idle tiered and restored logs. */
   run(): void {
     const { table, space, clock } = this.#deps;
     if (space.isLow)

@@ -35,7 +35,7 @@ export interface RecoveryProgress {
 export class Recoveries {
   readonly #deps: RecoveriesDeps;
   readonly #waiting = new Map<Partition, OpenLogOptions>();
-  /** The order of opening. A log may stand in several queues, or be open already. */
+  /** The queues of logs to open, by falling priority. A log may be in several of them, or be open already. */
   readonly #needed = new Fifo<Partition>();
   readonly #busy = new Fifo<Partition>();
   readonly #quiet = new Fifo<Partition>();

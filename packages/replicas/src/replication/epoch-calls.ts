@@ -22,9 +22,9 @@ export interface EpochCallsDeps {
 }
 
 /**
- * The route on which this broker confirms the epochs that it follows. Its role counts, not its
- * metadata alone: after a restart the metadata may be older than an epoch in which it has led, but
- * it takes a role only when it has caught up.
+ * The route on which a leader asks whether this broker still follows its leader epoch. Only a
+ * running follower confirms that. Metadata alone is not enough: after a restart it may be stale,
+ * whereas followers start only once it is current.
  */
 export function epochsRoute(
   { clusterId, localId, table, image }: EpochCallsDeps,
@@ -52,12 +52,12 @@ export function epochsRoute(
   });
 }
 
-/** The leaderships that one call asks about. */
+/** The partitions whose leader epochs one request asks another broker to confirm. */
 type Questions = Map<LeaderReplica, Partition>;
 
 /**
- * Another broker, and what it has said about this broker's leaderships. One call runs at a time,
- * and the questions that come up meanwhile share the next one.
+ * Asks one other broker whether it still follows this broker's leader epochs, and keeps the
+ * answers. One request runs at a time; partitions that are added meanwhile share the next one.
  */
 export class EpochWitness {
   /** When the last call that has confirmed a leadership was sent. */
@@ -78,7 +78,7 @@ export class EpochWitness {
     this.#deps = deps;
   }
 
-  /** Adds a question to a call that is not sent yet. Resolves with the leaderships that the call confirms. */
+  /** Adds the partition to the next request. Resolves with the leaders whose epochs the response confirms. */
   ask(partition: Partition, replica: LeaderReplica): Promise<ReadonlySet<LeaderReplica>> {
     if (this.#questions.size === 0) this.#lastCall = this.#callAfter(this.#lastCall);
     this.#questions.set(replica, partition);

@@ -90,7 +90,7 @@ export class FollowedLog {
     }
   }
 
-  /** Checks the files of a quiet log before the follower tells where it ends (invariant L7). */
+  /** Verifies the files that an idle log has closed, before the follower reports its end offset to the leader. */
   #checkFiles(): void {
     const { partition, role } = this;
     // The partition may have a new role by then, and so another `FollowedLog`.
@@ -216,7 +216,8 @@ export class FollowedLog {
       try {
         appendFromLeader(log, part.batches, this.#link.deps.clock.wallMs(), leaderEpoch);
       } finally {
-        // Another leader may give the later offsets to new batches.
+        // Drop the batch ages that were sent for offsets past the log end. After a leader change,
+        // those offsets may hold different batches.
         if (part.ages.length > 0) log.producers.history?.truncateTo(log.logEndOffset);
       }
       partition.groupCommit.request();

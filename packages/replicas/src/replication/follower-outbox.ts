@@ -114,7 +114,7 @@ export class FollowerOutbox {
     if (this.#credit >= CREDIT_PORTION_BYTES) this.#deps.turn.atEnd(this.#flush);
   }
 
-  /** Forgets what only the broken stream could use. Reports of damage wait for the next one. */
+  /** Drops unsent messages after the stream has broken. Reports of damage are kept for the next stream. */
   clear(): void {
     this.#positions = [];
     this.#toAcknowledge.clear();
@@ -164,7 +164,8 @@ export class FollowerOutbox {
     this.#credit = 0;
     const { clock, latency } = this.#deps;
     const strainPercent = this.#isPaced ? Math.ceil(100 * latency.strain(clock.monotonicMs())) : 0;
-    // The leader handles unsubscriptions first, so a partition may be in both lists.
+    // A partition may be in both `unsubscribe` and `positions`: the leader handles `unsubscribe`
+    // first.
     stream.send(
       followerMessage({
         positions: positions.splice(0, POSITIONS_MAX),

@@ -49,7 +49,7 @@ export class InSyncSets {
     if (replica === undefined || this.#deps.isClosed()) return;
     const nowMs = this.#deps.clock.monotonicMs();
     const handsOver = replica.isMoving && this.#awaitsHandOver(partition);
-    // A leader with a full disk can resign only if enough others are in sync, so it spares nobody.
+    // A leader with a full disk keeps even degraded followers in the ISR: it needs them to resign.
     const spares = partition.leader?.hasFullDisk === false;
     const proposal = replica.proposeIsr(
       (id) => this.#brokerView(id, spares),

@@ -37,7 +37,7 @@ import { CREDIT_BYTES, FollowerOutbox } from './follower-outbox.ts';
 
 /** How many partitions subscribe to a new stream in one turn. Each may have to check its files first. */
 const ATTACHED_PER_TURN = 500;
-/** Limits the rate at which unanswered subscriptions are looked at, because there may be thousands. */
+/** Scans for subscriptions to retry pause 1 ms per this many unanswered ones, as there may be thousands. */
 const UNANSWERED_PER_MS = 100;
 /**
  * A leader answers a subscription once its log is open, and repetitions only slow it down. So each
@@ -170,7 +170,7 @@ export class LeaderLink {
     if (nextMs < Infinity) this.#retryAt(Math.max(nextMs, nowMs + pauseMs));
   };
 
-  /** Repeats the subscription at its replica's deadline, unless the leader accepts it before. */
+  /** Subscribes to the partition again at the follower's `deadlineMs`, unless the leader accepts before then. */
   retryLater(followed: FollowedLog): void {
     this.#unanswered.add(followed);
     this.#retryAt(followed.role.replica.deadlineMs);

@@ -138,7 +138,7 @@ export class ReplicationSession {
   readonly #deps: SessionDeps;
   readonly #subscriptions = new Map<number, Subscription>();
   readonly #byPartition = new Map<Partition, Subscription>();
-  /** The partitions that clients wait for, and that the follower is about to be asked for. */
+  /** The partitions whose logs the follower will be asked to open first, because clients are waiting for them. */
   readonly #awaited = new Set<Partition>();
   #credit = 0;
   #blocked = false;
