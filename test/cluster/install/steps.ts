@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { environmentForDownloads } from '../../lib/extra-authorities.ts';
 import { ROOT } from '../../lib/paths.ts';
 
 export const COMMAND_TIMEOUT_MS = 300_000;
@@ -27,7 +28,7 @@ export function run(cwd: string, command: string | string[], more: NodeJS.Proces
   const { status, stdout, stderr, error } = spawnSync(program, args, {
     cwd,
     encoding: 'utf8',
-    env: { ...process.env, ...more },
+    env: { ...environmentForDownloads(), ...more },
     timeout: COMMAND_TIMEOUT_MS,
   });
   const output = `${stdout}${stderr}`;
