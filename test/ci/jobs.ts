@@ -150,10 +150,12 @@ const GATE: readonly Job[] = [
 
 // prettier-ignore
 const FULL: readonly Job[] = [
-  simulate('mutations-1', [220, 'spare'], '--mutations --part 1/4'),
-  simulate('mutations-2', [220, 'spare'], '--mutations --part 2/4'),
-  simulate('mutations-3', [220, 'spare'], '--mutations --part 3/4'),
-  simulate('mutations-4', [220, 'spare'], '--mutations --part 4/4'),
+  simulate('mutations-1', [290, 'spare'], '--mutations --part 1/6'),
+  simulate('mutations-2', [290, 'spare'], '--mutations --part 2/6'),
+  simulate('mutations-3', [290, 'spare'], '--mutations --part 3/6'),
+  simulate('mutations-4', [290, 'spare'], '--mutations --part 4/6'),
+  simulate('mutations-5', [290, 'spare'], '--mutations --part 5/6'),
+  simulate('mutations-6', [290, 'spare'], '--mutations --part 6/6'),
   simulate('two-sites', [150, 0.8], '--profile sites --minutes 2 --from $FRESH_SEED'),
   simulate('new-addresses', [80, 0.8], '--profile addresses --minutes 1 --from $FRESH_SEED'),
   simulate('planned-restarts', [50, 0.8], '--scenario planned-restarts --minutes 0.5 --from $FRESH_SEED'),

@@ -113,7 +113,7 @@ test.each([
   ['long-mongodb', 'test/cluster/connect/mongodb.long.test.ts'],
   ['fresh-properties', 'fresh seeds for packages/log/test/crash.test.ts'],
   ['fresh-seeds', 'profile swarm/zones'],
-  ['mutations-2', simulated(['--mutations', '--part', '2/4'])[0]],
+  ['mutations-2', simulated(['--mutations', '--part', '2/6'])[0]],
   ['chaos-groups', 'chaos groups'],
   ['chaos-transactions-java', 'chaos transactions with java'],
   ['chaos-mongodb-cassandra', 'connector cassandra-out'],
