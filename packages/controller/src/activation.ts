@@ -1,8 +1,8 @@
 /**
- * The first decision of a new active controller. It completes what its predecessor may have left
- * half-done between two log entries, and applies this node's defaults if they differ: one pass over
- * all partitions corrects everything that an election would change. First leaders of new partitions
- * are elected later (`first-elections.ts`).
+ * The first metadata change of a newly active controller. It re-runs the leader election rules on
+ * all partitions, because the previous controller may have failed halfway through a change, or may
+ * have had other topic defaults. Partitions that never had a leader get one later
+ * (`first-elections.ts`).
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
@@ -32,9 +32,8 @@ export function* decideActivation(
         `"${command.clusterId}": correct cluster.id, or give the node an empty data directory`,
     );
   }
-  // In two cases, feature levels are finalized without asking the other nodes: a quorum that
-  // continues with --force-new-cluster needs records that old versions do not understand, and a new
-  // cluster has no old nodes.
+  // Finalize feature levels without asking the other nodes in two cases. A new cluster has no nodes
+  // of older versions. And --force-new-cluster must write records that need a higher feature level.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
   if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
   const firstLevel =
@@ -48,7 +47,8 @@ export function* decideActivation(
     yield* sweep(image, defaults, { conditions, wanted: ({ isr }) => ({ isr }) }, records);
     return { records, atomic: false, response: {} };
   }
-  // The jump of the epochs has no pauses, because a successor would not know that it must complete it.
+  // Raise all leader epochs without yielding. A yield commits the records so far, and if this
+  // controller then failed, the next one would not know that it must raise the remaining epochs.
   for (const topic of image.storedTopics.values()) {
     const rules = rulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
@@ -69,10 +69,7 @@ export function* decideActivation(
   return { records, atomic: false, response: {} };
 }
 
-/**
- * How far leader epochs jump after --force-new-cluster. This is more elections than a cluster holds
- * while one controller is away.
- */
+/** Added to leader epochs after --force-new-cluster, to exceed any epoch used in the metadata that was lost. */
 const EPOCHS_PASSED = 1_000_000;
 
 /**

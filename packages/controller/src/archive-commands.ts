@@ -64,7 +64,7 @@ export function decideChangeArchive(
   };
 }
 
-/** A new generation drops all pointers. These records keep up the pause of retention after a restore. */
+/** Returns metadata records that keep retention paused on restored partitions when the archive is reset. */
 const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): PointerChange[] =>
   [...pointers].flatMap(([topicId, ofTopic]) =>
     [...ofTopic]

@@ -135,7 +135,8 @@ function doubts(
   defaults: ClusterDefaults,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
-  // Partitions in which an unclean election has already chosen another replica.
+  // The partitions for which the records in `decided` already elect another replica, in an unclean
+  // election.
   const replaced = new Set(
     decided.flatMap((one) =>
       one.kind === 'partitionChange' && one.isr !== undefined

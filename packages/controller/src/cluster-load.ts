@@ -48,7 +48,7 @@ export interface ReplicaLoad {
   readonly writeBytesPerSecond: number;
 }
 
-/** How far a leader is with filling a new replica on broker `target`; see `load.proto`. */
+/** A leader's progress in copying its log to a new replica on broker `target`; see `load.proto`. */
 export interface CopyProgress {
   readonly target: number;
   readonly remainingBytes: number;
@@ -90,8 +90,8 @@ export class LoadReports implements ClusterLoad {
   }
 
   /**
-   * Applies a broker's report. Returns false if it does not continue the reports so far; the broker
-   * must then start over with a full one.
+   * Applies a broker's incremental load report. Returns false if an earlier report is missing, or
+   * the broker epoch is wrong. The broker must then send a full report.
    */
   receive(id: BrokerId, report: LoadReport): boolean {
     const { brokers, term } = this.#image();
@@ -125,10 +125,7 @@ export class LoadReports implements ClusterLoad {
     return largest;
   }
 
-  /**
-   * What the broker has reported in its current epoch and in this term. Reports from an earlier
-   * term are dropped, because another controller got the later ones.
-   */
+  /** Returns the broker's reported load, unless it dates from an earlier broker epoch or Raft term. */
   #current(id: BrokerId): ReportedBroker | undefined {
     const { brokers, term } = this.#image();
     const broker = this.#brokers.get(id);

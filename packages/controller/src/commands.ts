@@ -157,12 +157,12 @@ export interface RemoveBroker {
   readonly isGone: boolean;
 }
 
-/** Begins or ends the degradation of a broker; see `degradation.ts`. */
+/** Marks a slow broker as degraded, which moves leadership away from it, or clears that mark. */
 export interface DegradeBroker {
   readonly kind: 'degradeBroker';
   readonly brokerId: BrokerId;
   readonly degradation: Degradation | undefined;
-  /** The controller's own verdict never overrules an operator, and degrades no second broker. */
+  /** True unless an operator asked. Automatic commands never override an operator, or degrade a second broker. */
   readonly isAutomatic: boolean;
 }
 
@@ -522,10 +522,7 @@ export interface ClaimChange {
 }
 
 export interface ClaimChangeAnswer {
-  /**
-   * The sequence number of the last admin change that has locked the same resources; 0 if there is
-   * no conflict, and the optimistic lock was taken.
-   */
+  /** The sequence number of the admin change that conflicts with this one; 0 if there is no conflict. */
   readonly conflict: number;
   /**
    * The sequence number of the latest optimistic lock (claim) of any admin change. Without a
@@ -559,7 +556,7 @@ export interface ChangeArchive {
    */
   readonly scope: ArchiveScope | undefined;
   readonly record: ArchiveChange | PointChange;
-  /** Allows a new generation although tiered logs have uploads. They then begin with their local records. */
+  /** Allows a reset of the archive even if tiered logs then lose the records that only the object store has. */
   readonly dropsRemoteParts?: boolean;
 }
 
@@ -568,7 +565,7 @@ export interface TopicFromPoint {
   readonly topicId: Uuid;
   readonly name: string;
   readonly pointers: readonly ArchivePointer[];
-  /** The timeline that leaves the topic's history at the point. */
+  /** The restored topic's new timeline: a branch of its history that begins at the restore point. */
   readonly timeline: Timeline;
 }
 

@@ -1,7 +1,8 @@
 /**
- * Begins and ends the degradation of a broker. The decision moves only leadership. The new leaders
- * then propose in-sync sets without the broker (`LeaderReplica`), once it knows that it no longer
- * leads. If it left in this decision, it could go on to report a stale end of the log (P7).
+ * Marks a slow broker as degraded, or clears that mark. Degrading only moves leadership away. The
+ * new leaders remove the broker from their ISRs later, once it knows that it no longer leads. If it
+ * were removed at once, they could commit records without it while it still acts as the leader, and
+ * it would report stale end offsets to clients (invariant P7).
  */
 import { ApiError } from '@relevo/base/errors';
 import { registeredBroker } from './broker-removal.ts';

@@ -89,7 +89,7 @@ export interface Candidacy {
 
 export interface Elected {
   readonly leader: BrokerId;
-  /** Whether the election shrinks the in-sync set to just the elected leader. */
+  /** Whether the elected leader becomes the only member of the ISR. */
   readonly alone: boolean;
   /** Whether the election is unclean, so that acknowledged records may be lost. */
   readonly unclean: boolean;
@@ -159,7 +159,7 @@ export interface PartitionChange {
   readonly image: PartitionImage;
   /** The partition's new replicas, and its running reassignment, if any. Default: unchanged. */
   readonly assignment?: Assignment;
-  /** The wanted in-sync set. Default: unchanged. */
+  /** The partition's new ISR, as the caller requests it. Default: unchanged. */
   readonly isr?: readonly BrokerId[];
   /** The new list of replicas whose logs cannot be used. Default: unchanged. */
   readonly offline?: readonly BrokerId[];

@@ -67,7 +67,7 @@ export const CHOSEN_REPLICAS_LEVEL = 4;
 /** Producers can use transactions from this level on. An older broker would show aborted records to all readers. */
 export const TRANSACTIONS_LEVEL = 5;
 
-/** Share groups and settings of groups exist from this level on. */
+/** From this `metadata.version` on, the cluster supports share groups and per-group settings. */
 export const SHARE_GROUPS_LEVEL = 5;
 
 /** From this level on, a damaged replica asks the other replicas for single batches. */
@@ -136,10 +136,7 @@ export const OWNERS_LEVEL = 12;
  */
 export const REDRIVE_MARKS_LEVEL = 12;
 
-/**
- * From this level on, a broker can ask the leaders of a topic to delete records, in order to empty
- * it.
- */
+/** From this feature level on, a broker can empty a topic by asking its leaders to delete all records. */
 export const PURGE_LEVEL = 12;
 
 /**
@@ -167,24 +164,24 @@ export const ZONES_LEVEL = 14;
 export const MIRRORS_LEVEL = 15;
 
 /**
- * From this level on, the object store may have partial points, repaired manifests and redacted
- * copies, which an older node would misread, and heartbeats, which an older controller would miss.
+ * From this feature level on, the object store may hold formats that older nodes do not know:
+ * partial restore points, repaired manifests, redacted copies and cluster heartbeats.
  */
 const STORE_UPKEEP_LEVEL = 16;
 
 export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
-/** From this level on, leaders tell other brokers where hidden partitions and leader epochs end. */
+/** From this feature level on, brokers can ask a leader for the end offset of a deleted topic or a leader epoch. */
 export const HIDDEN_ENDS_LEVEL = 18;
 
 /** From this level on, the controller takes several admin changes in one call. */
 export const CHANGE_BATCHES_LEVEL = 18;
 
-/** From this level on, all brokers keep `erasure.deadline.ms`. */
+/** From this feature level on, all brokers enforce `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;
 
-/** From this level on, topics have timelines, can be frozen, and can be rewound by a mirror. */
+/** From this feature level on, a topic can be frozen, be truncated by a mirror, and track forks of its history. */
 export const TIMELINES_LEVEL = 17;
 
 export const hasTimelines = ({ features }: { readonly features: FeatureLevels }): boolean =>
@@ -193,7 +190,7 @@ export const hasTimelines = ({ features }: { readonly features: FeatureLevels })
 /** From this level on, the schema registry has contexts and unchecked schemas. */
 export const CONTEXTS_LEVEL = 18;
 
-/** From this level on, brokers can be degraded, and report their round trips. */
+/** From this feature level on, brokers report their network latency, and slow ones can lose their leaderships. */
 export const DEGRADATION_LEVEL = 19;
 
 /** What this version supports. */

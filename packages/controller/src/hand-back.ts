@@ -39,7 +39,7 @@ export interface Waiting {
 }
 
 interface Candidate extends Waiting {
-  /** Since when the preferred replica could lead. */
+  /** The time since which the preferred replica has been eligible to take over as leader. */
   readonly sinceMs: number;
 }
 
@@ -91,12 +91,12 @@ export class HandBackSchedule {
     }
   }
 
-  /** The brokers that get no leadership back for now. */
+  /** The brokers for which automatic preferred leader elections are suspended. */
   get held(): ReadonlySet<BrokerId> {
     return this.#held;
   }
 
-  /** Holds or releases the hand-back to a broker. Returns whether that changes anything. */
+  /** Suspends or resumes automatic preferred leader elections for a broker. Returns false if nothing changed. */
   hold(id: BrokerId, isHeld: boolean, image: ClusterImage, nowMs: number): boolean {
     if (this.#held.has(id) === isHeld) return false;
     if (isHeld) this.#held.add(id);

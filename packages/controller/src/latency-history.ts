@@ -1,10 +1,10 @@
-/** The last few seconds of one latency of one broker, and what is usual for it. */
+/** Tracks one latency of a broker, such as its fsync time: recent samples, and a long-term baseline. */
 
-/** With the default interval of heartbeats, this many samples cover four seconds. */
+/** How many latency samples are kept. With one per broker heartbeat, they cover four seconds by default. */
 const WINDOW = 16;
-/** Extra heartbeats come in bursts, which must not fill the window. */
+/** The least time between two samples, so that a burst of heartbeats cannot displace all older samples. */
 const SAMPLE_GAP_MS = 200;
-/** The usual latency falls at once, and rises over about this many samples (ten minutes). */
+/** The baseline latency follows a drop at once, but a rise only over about this many samples (ten minutes). */
 const RISE_SAMPLES = 2400;
 
 export class LatencyHistory {
@@ -22,7 +22,7 @@ export class LatencyHistory {
     this.#usualMs = Math.min(medianMs, usualMs + (medianMs - usualMs) / RISE_SAMPLES);
   }
 
-  /** Forgets the recent samples, but not what is usual. */
+  /** Forgets the recent samples, but keeps the long-term baseline (`usualMs`). */
   clear(): void {
     this.#samples = [];
   }
@@ -36,7 +36,7 @@ export class LatencyHistory {
     return this.#samples.length < WINDOW / 2 ? undefined : quantile(this.#samples, 0.5);
   }
 
-  /** The latency that three quarters of a full window reach, or 0. One hiccup does not raise it. */
+  /** The 25th percentile of the recent latencies, which a brief spike does not raise. 0 with too few samples. */
   get sustainedMs(): number {
     return this.#samples.length < WINDOW ? 0 : quantile(this.#samples, 0.25);
   }

@@ -10,15 +10,15 @@ export interface WritableMap<Key, Value> extends ReadonlyMap<Key, Value> {
   delete(key: Key): boolean;
 }
 
-/** A smaller map is simply copied. */
+/** A map with fewer entries is copied in full, instead of sharing its entries with the copy. */
 const LAYERED_SIZE_MIN = 256;
 const DELETED = Symbol('deleted');
 
 export class LayeredMap<Key, Value> implements WritableMap<Key, Value> {
   readonly #base: ReadonlyMap<Key, Value>;
-  /** What has become of keys of the base. */
+  /** The keys of `#base` that this map overrides, each with its new value or `DELETED`. */
   readonly #replaced: Map<Key, Value | typeof DELETED>;
-  /** The entries that follow those of the base: new keys, and keys that were deleted and set again. */
+  /** The entries that are iterated after those of `#base`: new keys, and keys that were deleted and set again. */
   readonly #appended: Map<Key, Value>;
   size: number;
 
@@ -30,13 +30,14 @@ export class LayeredMap<Key, Value> implements WritableMap<Key, Value> {
     this.size = original.size;
   }
 
-  /** Returns a copy that is about to get `changes` changes. The original must not change any more. */
+  /** Returns a writable copy; `changes` is the expected number of writes. `original` must not change afterwards. */
   static copyOf<Key, Value>(
     original: ReadonlyMap<Key, Value>,
     changes = 1,
   ): WritableMap<Key, Value> {
     const earlier = isLayered(original) ? original.#replaced.size + original.#appended.size : 0;
-    // The base keeps replaced values alive, so they may be only a quarter of all.
+    // Overwritten values stay in the shared base map and cannot be garbage-collected. So make a
+    // full copy once more than a quarter of the entries have changed, at the latest.
     const limit = Math.min(2 * Math.sqrt(original.size * changes), original.size / 4);
     if (original.size >= LAYERED_SIZE_MIN && earlier + changes <= limit)
       return new LayeredMap(original);

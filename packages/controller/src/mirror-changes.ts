@@ -42,13 +42,13 @@ export interface FollowedTopic {
   readonly partitions: number;
   readonly replicationFactor: number;
   readonly config: ReadonlyMap<string, string>;
-  /** The timeline of the topic at the source. */
+  /** Identifies the source topic's branch of history. Each failover or restore starts a new branch. */
   readonly timeline: Timeline | undefined;
 }
 
 export interface MomentCommit {
   readonly moment: Omit<MirrorMoment, 'kind'> | undefined;
-  /** A topic that is not listed stays as it is: it was created after the moment. */
+  /** Each topic's offsets at the mirror's new failover point. Topics created after that point are not listed. */
   readonly topics: readonly {
     readonly topicId: string;
     readonly moment: TopicMoment | undefined;
@@ -57,11 +57,11 @@ export interface MomentCommit {
 
 export interface TopicTransition {
   readonly topicId: string;
-  /** By partition: the source's end for `promote`, and the offset of the rewind for `rewound`. */
+  /** An offset per partition: the source's log end for a `promote` event, or where to truncate for `rewound`. */
   readonly ends: readonly number[];
-  /** For `failOverToMoment`, the controller takes only `savedTopic` from it. */
+  /** Where the topic's logs are truncated. A `failOverToMoment` event uses only the field `savedTopic`. */
   readonly cut: Cut | undefined;
-  /** Only `rejoin` needs it. */
+  /** The topic's id in the source cluster. Only the `rejoin` event uses it. */
   readonly sourceTopicId: string;
 }
 
@@ -106,7 +106,7 @@ export interface CheckpointProposal {
    * not assign them again. Used only once the partition is ready for promotion (sealed).
    */
   readonly lastProducerId: number;
-  /** The id of the topic's new timeline, in case this proposal completes its promotion. */
+  /** The id for the topic's new branch of history, used if this checkpoint makes the mirrored topic writable. */
   readonly timelineId: string;
 }
 

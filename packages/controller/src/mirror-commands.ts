@@ -162,13 +162,15 @@ function follow(
   }
   const topic = image.topicsById.get(entry.topicId);
   if (!topic || !followsSource(entry) || entry.sourceTopicId !== sourceTopicId) return [];
-  // The ordinary topic commands refuse a mirrored topic, so they get an image without any.
+  // The ordinary topic commands refuse mirrored topics, so pass them metadata that marks none as
+  // mirrored.
   const plain = { ...image, mirroredTopics: new Map() };
   const unset = FOLLOWED_SETTINGS.filter((setting) => !config.has(setting));
   const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
   const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
   return [
-    // A copy from before timelines stays on its own, by which its readers know it.
+    // Adopt the source's timeline (history id), unless the local topic predates timelines. Its
+    // consumers know such a topic by its topic id, which must stay valid.
     ...(topic.history.timeline && topic.history.timeline.id !== timeline?.id
       ? putOn(image, topic.id, timeline)
       : []),
@@ -207,7 +209,8 @@ function transition(
     ];
   });
   if (event === 'rejoin') {
-    // Without its entry, a promoted topic that was deleted here is copied again.
+    // Forget formerly mirrored topics that were deleted in this cluster, so that they are mirrored
+    // again.
     const forgotten = topicsOfMirror(image, mirror.name)
       .filter(({ name, phase }) => phase === 'promoted' && !image.topicsByName.has(name))
       .map((entry) => ({ ...entry, removed: true }));
@@ -223,8 +226,8 @@ function transition(
 }
 
 /**
- * Makes a topic of this cluster the read-only copy of its successor in another. The checkpoints of
- * an earlier mirror are removed, and the leaders of new epochs begin to run the copy.
+ * Reverses mirroring after a failover: the local topic becomes a read-only copy of the topic that
+ * replaced it in the other cluster. Removes old mirror checkpoints, and starts new leader epochs.
  */
 function rejoin(
   image: ClusterImage,
@@ -351,7 +354,8 @@ function nextTimeline(
       Math.min(finalOffset, ...aborted.map(({ firstOffset }) => firstOffset)),
     ),
   };
-  // A copy from before timelines has two ids for one history: the source's and its own.
+  // A topic that was mirrored by an older version has no timeline (history id). Consumers may know
+  // it by the source's topic id or by the local one, so record both ids as ancestors.
   const parent = topic.history.timeline ?? branch(firstTimeline(sourceTopicId), topic.id, fork);
   return branch(parent, id, fork);
 }

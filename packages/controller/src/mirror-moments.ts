@@ -32,7 +32,7 @@ export const NO_MOMENT: MirrorMoment = {
   hasAllTopics: false,
 };
 
-/** The part in a moment of a topic that came later. */
+/** The offsets to fail over to for a topic that was created after the mirror's failover point. */
 export const EMPTY_AT_MOMENT: TopicMoment = {
   starts: [0],
   stables: [0],
@@ -40,10 +40,10 @@ export const EMPTY_AT_MOMENT: TopicMoment = {
   isReached: true,
 };
 
-/** The id of a stored state begins with the index of the metadata log at which it was begun. */
+/** Builds the id for a snapshot of a mirror source's coordinator state. The metadata index orders these ids. */
 export const stateIdAt = ({ index }: ClusterImage, unique: string): string => `${index}-${unique}`;
 
-/** Whether no moment refers to this stored state, or ever will. */
+/** Whether a snapshot of the source cluster's coordinator state is older than any that a failover could use. */
 export function isObsoleteState(image: ClusterImage, mirror: string, stateId: string): boolean {
   const inUse = image.mirrors.has(mirror)
     ? (image.mirrorMoments.get(mirror) ?? NO_MOMENT).stateId
@@ -51,7 +51,7 @@ export function isObsoleteState(image: ClusterImage, mirror: string, stateId: st
   return Number.parseInt(stateId, 10) < Number.parseInt(inUse, 10);
 }
 
-/** Drops the moments of mirrors that have no topic left to fail over. */
+/** Returns records that clear the failover point of each mirror that has stopped copying all of its topics. */
 export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
   [...image.mirrorMoments.values()]
     .filter(
@@ -68,7 +68,7 @@ export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
       stateId: stateIdAt(image, ''),
     }));
 
-/** Replaces a mirror's moment. That is refused while a failover still needs the present one. */
+/** Stores a mirror's new failover point ("moment"). Throws while a failover to the current one is running. */
 export function commitMoment(
   image: ClusterImage,
   mirror: string,
@@ -77,7 +77,8 @@ export function commitMoment(
   const entries = topicsOfMirror(image, mirror);
   const isLive = ({ topicId }: MirroredTopic): boolean => image.topicsById.has(topicId);
   const given = new Map(topics.map((one) => [one.topicId, one.moment]));
-  // A replaced coordinator may still send an older moment, which compaction can have passed.
+  // Detect a failover point with lower offsets than the stored one, which a deposed mirror
+  // coordinator may send. Compaction may already have removed records that it needs.
   const goesBack = ({ topicId, moment: held }: MirroredTopic): boolean => {
     const next = given.get(topicId);
     return (
@@ -92,7 +93,8 @@ export function commitMoment(
     )
   )
     throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
-  // The first moment of a rejoin is this site's own, which lacked the topics that the mirror has added since.
+  // When a former source cluster becomes the mirror (a rejoin), its own state is the first failover
+  // point. Topics that it has only received from the other cluster count as empty at that point.
   const rejoins = ({ topicId, phase }: MirroredTopic): boolean =>
     phase === 'rejoining' && given.has(topicId);
   if (entries.some(rejoins))
@@ -108,13 +110,13 @@ export function commitMoment(
   ];
 }
 
-/** Notes that the mirror may now add topics that are older than its moment. */
+/** Clears `hasAllTopics` when a mirror's topic selection changes, as it may now match long-existing topics. */
 export function selectionChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
   const moment = image.mirrorMoments.get(mirror);
   return moment?.hasAllTopics === true ? [{ ...moment, hasAllTopics: false }] : [];
 }
 
-/** Returns where a failover cuts the topic. Without a moment of its own, it keeps all records. */
+/** Returns the offsets to which a failover truncates the topic; none if it has no usable failover point. */
 export function cutAt(mirror: MirrorMoment | undefined, { moment }: MirroredTopic): Cut {
   if (mirror === undefined) return NO_CUT;
   const { timeMs, committed } = mirror;

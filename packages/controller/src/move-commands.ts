@@ -112,7 +112,8 @@ function changeFor(
         'choose brokers in more racks, or lower that setting first',
     );
   }
-  // Only the balancer names topics by id. Its repairs, and cancellations, are never refused for room.
+  // Enforce `max.broker.partitions`, except for cancellations (no target replicas) and for requests
+  // of the balancer (the only caller that sets `topicId`).
   if (target.topicId === undefined && target.replicas.length > 0)
     budget.take(labelOf(topic), to, targetOf(known));
   if (isNeverLed(known)) {
@@ -208,8 +209,8 @@ function started(
 }
 
 /**
- * A partition's replicas after its reassignment is cancelled. Records may have been acknowledged on
- * the strength of the new replicas, so this throws unless enough old replicas have them too.
+ * Returns a partition's replicas after its reassignment is cancelled. That removes the added
+ * replicas, so it throws unless enough of the original replicas have all acknowledged records.
  */
 function cancelled(
   image: ClusterImage,

@@ -73,8 +73,8 @@ export function decideAlterPartitions(
       partition: proposal.partition,
       image: known,
       isr: proposal.isr.map((member) => member.brokerId),
-      // An offline replica was only kept in the in-sync set as its last member, so it must not
-      // become an eligible leader replica (ELR) when it leaves.
+      // An offline replica may have lost records, so it must not become an eligible leader replica
+      // (ELR) when it leaves the ISR.
       lost: known.offline,
       isHandOver: proposal.keepsMove !== true,
       conditions,

@@ -23,7 +23,6 @@ import { leaderRank } from './racks.ts';
 import type { RackPolicy } from './racks.ts';
 
 export interface PlacementRequest {
-  /** Number of partitions to place. */
   readonly count: number;
   /** The number of replicas per partition, which must not exceed the number of brokers. */
   readonly replicationFactor: number;

@@ -26,7 +26,8 @@ export function expiredPoints<
   return points.slice(0, -1).filter((point) => {
     const { timeMs, isRequested, isPartial } = point;
     const period = periodMs(nowMs - timeMs);
-    // A partial point cannot stand in for a whole one of the same period.
+    // One restore point is kept per period, but a complete one is never dropped in favour of a
+    // partial one.
     const rivalMs = isPartial ? keptMs : keptWholeMs;
     const isSpare = !isRequested && Math.floor(timeMs / period) === Math.floor(rivalMs / period);
     if (point !== lastWhole && (isSpare || nowMs - timeMs >= retentionMs)) return true;

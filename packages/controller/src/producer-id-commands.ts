@@ -47,15 +47,17 @@ export const isProducerIdIssued = (image: ClusterImage, id: number): boolean =>
   id >= FIRST_PRODUCER_ID && serialOf(id) < image.nextProducerId;
 
 /**
- * Returns the refusal for a client whose producer id is not from the time since the cluster's
- * restore. Its acknowledged records may be gone, and a batch that it repeats may be in the log.
- * Clients report PRODUCER_FENCED to the application; after other refusals they start a new epoch.
+ * In a cluster that was restored from a backup, returns an error for a producer id that was not
+ * issued since the restore. That producer may have lost acknowledged records, and its retries may
+ * be duplicates. Old ids get PRODUCER_FENCED, because clients report that to the application, while
+ * after other errors they silently start a new epoch.
  */
 export function restoreFence(image: ClusterImage, id: number): ApiError | undefined {
   const first = image.archive?.firstProducerSerial ?? 0;
   const serial = serialOf(id);
   if (first === 0 || id < 0 || (serial >= first && serial < image.nextProducerId)) return undefined;
-  // A higher id is from another restore, or so new that this broker has yet to learn of it.
+  // An id above the known range gets a retriable error, because this broker's metadata may just be
+  // lagging.
   return new ApiError(
     serial < first ? 'PRODUCER_FENCED' : 'LEADER_NOT_AVAILABLE',
     `the cluster was restored from a backup, and has not issued producer id ${id} since: records ` +

@@ -67,7 +67,8 @@ export class PurgePolicy {
       else if (partitions > partitionsMax && topic !== hidden.at(-1)) due.set(topic, 'partitions');
       partitions -= topic.partitions.length;
     }
-    // The report of a fenced broker is old, and a purge would free nothing there.
+    // Skip fenced brokers: their disk reports are stale, and purging a topic would free no space on
+    // them now.
     for (const { id, fenced } of image.brokers.values()) {
       if (fenced) continue;
       for (const topic of this.#forSpace(id, hidden, now.monotonicMs))

@@ -5,15 +5,15 @@ import type { Assignment } from './parts/assignment.ts';
 import type { StoredTopic } from './topic-image.ts';
 
 /**
- * The number of replicas and preferred leaders on each broker that has any. Hidden topics are
- * included, and running moves count as done.
+ * The number of replicas and preferred leaders on each broker that has any. Includes deleted topics
+ * that can still be restored. A partition that is being reassigned counts with its target replicas.
  */
 export type ReplicaCounts = ReadonlyMap<
   BrokerId,
   { readonly replicas: number; readonly leaders: number }
 >;
 
-/** Returns `counts` itself if no replica was added, removed or reordered. */
+/** Updates the brokers' replica counts after a metadata change. Returns the same object if none is affected. */
 export function recounted(
   counts: ReplicaCounts,
   partitions: readonly { readonly before: Assignment | undefined; readonly after: Assignment }[],

@@ -1,11 +1,11 @@
-/** The two limits for the replicas on a broker: the tested one warns, and the operator's refuses. */
+/** Enforces `max.broker.partitions`, and warns if a broker has more replicas than Relevo is tested with. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { TESTED_REPLICAS_PER_BROKER } from '@relevo/base/limits';
 import type { ClusterDefaults } from './commands.ts';
 import type { ClusterImage } from './image.ts';
 
-/** Holds the replicas that one decision adds against `max.broker.partitions`. */
+/** Checks that the replicas added by one controller command keep all brokers within `max.broker.partitions`. */
 export class ReplicaBudget {
   readonly #image: ClusterImage;
   readonly #limit: number;
@@ -17,7 +17,7 @@ export class ReplicaBudget {
     this.#counts = new Map([...image.replicaCounts].map(([id, { replicas }]) => [id, replicas]));
   }
 
-  /** Counts one replica for each item of the lists. Throws POLICY_VIOLATION, and counts none, if they do not fit. */
+  /** Updates the brokers' replica counts. Throws POLICY_VIOLATION instead if one would rise above the limit. */
   take(topic: string, added: readonly BrokerId[], removed: readonly BrokerId[] = []): void {
     if (this.#limit === Infinity) return;
     const counts = new Map(this.#counts);

@@ -100,7 +100,8 @@ export function decideRestoreFromPoint(
   if (cluster === undefined) return inEntries(groups);
 
   const { source, ...restored } = cluster;
-  // The random part keeps apart the ids of two clusters that are restored from the same point.
+  // Skip a random number of producer ids, so that two clusters restored from one backup issue
+  // different ids.
   const passed = PRODUCER_IDS_PASSED + (seed % PRODUCER_IDS_PASSED);
   const next = Math.max(source.nextProducerId, image.nextProducerId) + passed;
   const archive = {
@@ -166,9 +167,9 @@ export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): vo
 }
 
 /**
- * Whether the cluster is not restored yet, and has never had data of its own. The first entries of
- * a large restore do not count as such. They begin by skipping producer ids, and their topics have
- * a pause of retention.
+ * Whether the cluster has not been restored, and has never had data of its own. Data from an
+ * unfinished restore is ignored: its topics are recognized by their paused retention, and its
+ * schemas by the jump in the producer id counter.
  */
 export function isUnused(image: ClusterImage): boolean {
   if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
@@ -353,14 +354,15 @@ function topicRecords(
       { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },
     );
   }
-  // Producers may have dropped the sequence numbers that the restored batches have. Record the old
-  // leader epochs, so that leaders take no new batch for a repeat of one of those.
+  // Producers may reuse sequence numbers that occur in the restored batches. Record the old leader
+  // epochs, so that leaders can exclude the restored batches from duplicate detection.
   const hasProducers = isCopy || !(internal || isMirrored);
   const afterEpochs = hasProducers
     ? partitions.map((one) => one.leaderEpoch)
     : lastRestoreOf(source);
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
-  // A topic that is still mirrored gets the records after the point again, at the same offsets.
+  // A mirrored topic keeps its timeline (history id): the mirror copies the records after the
+  // restore point again, at the same offsets, so its history does not fork.
   const timeline = isMirrored ? source.history.timeline : topic.timeline;
   if (timeline && !internal && hasTimelines(image))
     records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });

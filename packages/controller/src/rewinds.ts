@@ -9,12 +9,12 @@ import type { MetadataRecord } from './records.ts';
 import type { LiveTopic, StoredTopic } from './topic-image.ts';
 import { restorationOf } from './undo-commands.ts';
 
-/** The `lastEpoch` of a pointer whose manifest still lists rewound records. */
+/** A special `ArchivePointer.lastEpoch`: the log was truncated, but its index in the object store not yet. */
 const UNCUT_EPOCH = -2;
 
 export interface PartitionRewind {
   readonly offset: number;
-  /** The last leader epoch before the rewind. */
+  /** The partition's leader epoch just before a mirror truncated its log. */
   readonly afterEpoch: number;
 }
 
@@ -26,7 +26,7 @@ export const rewindsOf = (topic: StoredTopic | undefined, partition: number): Pa
     }))
     .filter(({ offset }) => offset >= 0);
 
-/** Whether a rewind has removed records of this batch. A replica that has yet to hear of it still has them. */
+/** Whether a mirror has truncated records of this batch. A replica with stale metadata may still have them. */
 export const isRewound = (
   topic: StoredTopic | undefined,
   partition: number,
@@ -37,12 +37,12 @@ export const isRewound = (
   );
 
 /**
- * Whether the manifest lists rewound records beyond the pointer's end. The controller cannot write
- * another manifest in its decision, so the next leader does that before it begins to lead.
+ * Whether the partition's manifest (its index in the object store) still lists records that a
+ * mirror has truncated. The next leader rewrites such a manifest before it begins to lead.
  */
 export const listsRewound = ({ lastEpoch }: ArchivePointer): boolean => lastEpoch === UNCUT_EPOCH;
 
-/** Returns the records that make each partition end at its offset; -1 leaves a partition as it is. */
+/** Returns the metadata records that truncate each partition to its entry in `offsets`; -1 skips a partition. */
 export function rewindOf(
   image: ClusterImage,
   topic: LiveTopic,

@@ -1,4 +1,4 @@
-/** Changes users, rights and quotas. The broker that was called has made the records. */
+/** Changes users, rights and quotas. The broker that got the client's request supplies the metadata records. */
 import { ApiError } from '@relevo/base/errors';
 import type { AlterSecurity, Decision, Nothing } from './commands.ts';
 import {

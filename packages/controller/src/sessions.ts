@@ -38,10 +38,7 @@ export interface Heartbeat {
   readonly metadataIndex: LogIndex;
   /** Duration of the last fsync, or of the current one so far; -1 if it failed. */
   readonly diskSyncMs: number;
-  /**
-   * Whether the heartbeat renews the session. It does only if the broker has recently received a
-   * reply.
-   */
+  /** Whether this heartbeat renews the session. Only one that acknowledges a recent controller reply does. */
   readonly counts: boolean;
 }
 
@@ -74,8 +71,8 @@ export class BrokerSessions {
   #lastTickMs: number | undefined;
 
   /**
-   * `stretch` may lengthen the session timeout. It must not shorten it, because the brokers' leases
-   * last that long.
+   * `stretch` adjusts the session timeout. It must never shorten it, because a broker assumes that
+   * it may keep serving for the configured timeout after a heartbeat.
    */
   constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
     this.#configuredMs = options.sessionTimeoutMs;
@@ -93,7 +90,7 @@ export class BrokerSessions {
     return this.timeoutMs * (brokerId === this.#nodeId ? OWN_SESSIONS : 1);
   }
 
-  /** Called on a new controller: gives every broker a full session from now. */
+  /** Restarts every broker's session timeout. Called when this node becomes the active controller. */
   takeOver(brokers: Iterable<BrokerImage>, committed: LogIndex, nowMs: number): void {
     this.#sessions.clear();
     this.#lastTickMs = nowMs;

@@ -1,11 +1,11 @@
-/** The row that declares a setting of topics or share groups, and what is derived from such rows. */
+/** Types and helpers for the tables that define the settings of topics and share groups. */
 import type { SettingKind } from './setting-kinds.ts';
 
-/** Settings by the name of their field in the parsed settings. */
+/** A table of setting definitions, keyed by the property name that holds each parsed value. */
 export type SettingRows = Readonly<Record<string, SettingRow>>;
 
 export interface SettingRow {
-  /** The name under which users set it. */
+  /** The setting's public name, such as `retention.ms`. */
   readonly name: string;
   /** The setting's type, check and default. */
   readonly schema: { readonly kind: SettingKind; readonly byDefault: unknown };
@@ -23,7 +23,7 @@ export const defaultsOf = <Rows extends SettingRows>(rows: Rows): ValuesOf<Rows>
     Object.entries(rows).map(([field, { schema }]) => [field, schema.byDefault]),
   ) as ValuesOf<Rows>;
 
-/** A setting's row, with its field in the parsed settings. */
+/** A setting's definition, plus the name of the property (`field`) that holds its parsed value. */
 export type Setting<Field, Row = SettingRow> = Row & {
   readonly field: Field;
   readonly kind: SettingKind;
@@ -43,7 +43,7 @@ interface Schema<Value, Kind = SettingKind> {
   default(value: Value): { readonly kind: Kind; readonly byDefault: Value };
 }
 
-/** Begins the schema of a setting whose stored text parses to a `Value`. */
+/** Declares the type of a setting. Call `.default(value)` on the result to get the setting's schema. */
 export const ofKind = <Value = string, Kind = SettingKind>(
   kind: NoInfer<Kind>,
 ): Schema<Value, Kind> => ({ default: (byDefault) => ({ kind, byDefault }) });

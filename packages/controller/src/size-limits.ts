@@ -10,7 +10,7 @@ import type { FeatureLevels } from './features.ts';
 
 export interface SizeLimit {
   readonly bytes: number;
-  /** Where the limit comes from, and what to do about it. */
+  /** Text for error messages that says where the size limit comes from, and what the user can do. */
   readonly advice: string;
 }
 

@@ -21,22 +21,25 @@ import { LatencyHistory, quantile } from './latency-history.ts';
 import type { Degradation } from './parts/brokers.ts';
 import type { MetadataDelta } from './replay.ts';
 
-/** A latency is slow if it is above this, and `SLOW_FACTOR` times what it is compared with. */
+/** A broker is slow only if its latency exceeds this, and `SLOW_FACTOR` times its baseline and its peers'. */
 const SLOW_MS_MIN = 25;
 const SLOW_FACTOR = 4;
-/** A sync or a round trip takes several turns of the event loop, so a busy one stretches both. */
+/** Latency up to this multiple of the event-loop delay is put down to a busy process, not to disk or network. */
 const LOOP_DELAY_FACTOR = 10;
-/** Writes explain slowness if they exceed twice those of the peers by this rate. */
+/** A broker counts as busy, not faulty, if its write rate exceeds twice its peers' median by this much. */
 const HEAVY_BYTES_PER_SECOND = 1024 * 1024;
-/** A broker that has restarted opens its logs and catches up, and is not judged meanwhile. */
+/** How long a broker's latencies are ignored after its restart, while it opens its logs and catches up. */
 const RESTART_GRACE_MS = 30_000;
-/** A fencing counts as a repeat if it comes this soon after the broker's last return. */
+/** A broker counts as flapping if it is fenced again within this time of becoming available. */
 const REPEAT_WITHIN_MS = 60_000;
 const PROBATION_MIN_MS = 10_000;
 const PROBATION_MAX_MS = 3_600_000;
-/** A broker is forgiven after this time without degradation, or when it has been away as long. */
+/**
+ * A broker that is degraded again within this time must stay healthy twice as long to recover. A
+ * degraded broker that is offline for this long stops counting as degraded.
+ */
 const FORGIVEN_MS = 1_800_000;
-/** A partition keeps two replicas in sync, so a smaller cluster could spare none. */
+/** With fewer healthy brokers, none is degraded (taken out of ISRs), as partitions need two in-sync replicas. */
 const BROKERS_MIN = 3;
 
 const MEASURED = { disk: 'syncs', link: 'round trips to the controller' } as const;
@@ -53,9 +56,7 @@ export interface Latencies {
 export type Verdict = Pick<DegradeBroker, 'brokerId' | 'degradation'>;
 
 export interface SlowBrokersOptions {
-  /** The id of the controller's node. */
   readonly nodeId: BrokerId;
-  /** The value of `cluster.round.trip.ms`. */
   readonly roundTripMs: number;
   readonly load: Pick<ClusterLoad, 'broker'>;
 }
@@ -67,7 +68,7 @@ class Watched {
   judgedFromMs = -Infinity;
   wellSinceMs = -Infinity;
   servedAtMs = -Infinity;
-  /** The broker's latest probation, and when it was last seen in it. */
+  /** How long the broker had to stay healthy to end its last degradation, and when it was last seen degraded. */
   probation = { forMs: 0, atMs: -Infinity };
 
   startOver(nowMs: number): void {
@@ -79,7 +80,7 @@ class Watched {
 export class SlowBrokers {
   readonly #options: SlowBrokersOptions;
   readonly #watched = new Map<BrokerId, Watched>();
-  /** The broker that was fenced last, how often in a row, and when it last left or returned. */
+  /** The most recently fenced broker, how often in a row it was fenced, and the time of its last state change. */
   #fencings: { readonly id: BrokerId; count: number; atMs: number } | undefined;
 
   constructor(options: SlowBrokersOptions) {
@@ -103,7 +104,7 @@ export class SlowBrokers {
     if (id !== this.#options.nodeId) this.#of(id).link.add(roundTripMs, nowMs);
   }
 
-  /** While the controller's own process stalls, fencings are not held against the brokers. */
+  /** Tracks broker restarts and fencings. Fencings are ignored while the controller itself `isStalling`. */
   observe(delta: MetadataDelta, nowMs: number, isStalling: boolean): void {
     for (const { id } of delta.removedBrokers) this.#watched.delete(id);
     for (const { before, after } of delta.brokers) {
@@ -119,13 +120,14 @@ export class SlowBrokers {
         this.#fencings = isStalling ? undefined : { id, count: earlier + 1, atMs: nowMs };
       } else if (last !== undefined) {
         last.atMs = nowMs;
-        // The probation has paid for the fencings so far, but the next one is a relapse.
+        // The broker has recovered. Reset its fencing count to 1, so that one more fencing degrades
+        // it again.
         if (before.degradation && !after.degradation) last.count = 1;
       }
     }
   }
 
-  /** Returns the degradation that should begin or end now, if any. Call it several times a second. */
+  /** Returns a broker to mark as degraded (slow), or to unmark, if there is one. Call it several times a second. */
   judge(image: ClusterImage, nowMs: number): Verdict | undefined {
     const degraded = degradedBrokers(image);
     for (const { id, degradation } of degraded) {
@@ -179,7 +181,8 @@ export class SlowBrokers {
       const peers = this.#peers(image, id, cause, usualMs);
       if (!peers.areKnown || sustainedMs <= peers.limitMs) continue;
       if (this.#writesMost(image, id)) {
-        // Adding up the writes visits all partitions, so wait for a new window before the next time.
+        // Heavy writes explain the latency. Drop the samples, so that the costly `#writesMost` does
+        // not run again until enough new samples have arrived.
         watched[cause].clear();
         continue;
       }
@@ -193,7 +196,8 @@ export class SlowBrokers {
     if (degradation.cause === 'operator') return false;
     const watched = this.#of(id);
     watched.probation = { forMs: degradation.probationMs, atMs: nowMs };
-    // A broker that is gone for good must not keep the others from being degraded.
+    // Only one broker is degraded at a time, so clear the mark of a broker that has been offline
+    // for long.
     if (!isEligible(image, id)) return nowMs - watched.servedAtMs >= FORGIVEN_MS;
     const isSlow = MEASURES.some((measure) => {
       const usualMs =
@@ -206,13 +210,13 @@ export class SlowBrokers {
     return nowMs - watched.wellSinceMs >= degradation.probationMs;
   }
 
-  /** A disk's past excuses only so much, because a new controller may never have seen it well. */
+  /** The broker's baseline latency. It is capped for disks, which may have been slow since measuring began. */
   #usualMs(id: BrokerId, measure: Measure): number {
     const usualMs = Math.ceil(this.#of(id)[measure].usualMs ?? 0);
     return measure === 'disk' ? Math.min(usualMs, SLOW_MS_MIN) : usualMs;
   }
 
-  /** The highest latency that a broker's past, its distance or a busy event loop can explain. */
+  /** The latency above which a broker is slow, allowing for its baseline, network distance and event-loop delay. */
   #ownLimitMs(id: BrokerId, measure: Measure, usualMs: number): number {
     const { nodeId, roundTripMs } = this.#options;
     const busyMs = (one: BrokerId): number =>
@@ -221,7 +225,7 @@ export class SlowBrokers {
     return Math.max(SLOW_MS_MIN, SLOW_FACTOR * usualMs, explainedMs);
   }
 
-  /** The latency of a broker's peers, and the highest one of its own that they can explain. */
+  /** Returns the other brokers' median latency, and the limit above which broker `id` is slow by comparison. */
   #peers(
     image: ClusterImage,
     id: BrokerId,
@@ -234,7 +238,8 @@ export class SlowBrokers {
     const recent = peers.flatMap((peer) => peer.medianMs ?? []);
     const usual = peers.flatMap((peer) => peer.usualMs ?? []);
     const medianMs = quantile(recent, 0.5);
-    // A broker that was always the slower one stays so under a load that slows all.
+    // Raise the limit for a broker that is normally slower than its peers, since it will be under
+    // load too.
     const usualRatio = usualMs / Math.max(1, quantile(usual, 0.5));
     const factor = Math.max(SLOW_FACTOR, 2 * usualRatio);
     return { areKnown: recent.length > peers.length / 2, medianMs, limitMs: factor * medianMs };

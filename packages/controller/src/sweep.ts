@@ -11,13 +11,13 @@ import type { MetadataRecord } from './records.ts';
 import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
-/** A sweep pauses after this many topics and affected partitions. */
+/** A pass over all partitions yields each time it has handled this many topics and affected partitions. */
 const SWEEP_SLICE = 4_000;
 
-/** At each pause, a sweep yields all its records so far. They are a prefix of the decision's records. */
+/** A pass over all partitions that pauses now and then, yielding all metadata records produced so far. */
 export type Sweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
 
-/** What a sweep does to the partitions. */
+/** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
 export interface SweepRule {
   readonly conditions: Conditions;
   /** Returns the replica sets that a partition should have, or undefined if it is not affected. */

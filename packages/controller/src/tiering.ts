@@ -75,8 +75,8 @@ export function changeTiering(
       pointer: { ...pointer, version: pointer.version + 1, isTiered: false },
     }));
   }
-  // The backup of a compacted log has values that the log no longer has. Once compaction ends,
-  // nothing would remove them, and tiering would serve them again.
+  // Drop the uploaded backup when compaction is turned off. It still has values that compaction has
+  // removed from the local log, and consumers would see them again if the topic became tiered.
   if (isCompacted(before) && !isCompacted(after))
     return pointers
       .filter(([, pointer]) => !pointer.isTiered && pointer.seed === undefined)

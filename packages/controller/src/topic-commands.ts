@@ -111,7 +111,8 @@ export function decideCreateTopic(
     ? checkedAssignment(image, command)
     : chosenAssignment(image, command, defaults, racks);
   checkSpan(name, { assignment, isGiven, racks });
-  // Groups and transactions must work in a full cluster too.
+  // Internal topics are exempt from `max.broker.partitions`, because groups and transactions need
+  // them.
   if (!internal) new ReplicaBudget(image, defaults).take(name, assignment.flat());
   const replicationFactor = assignment[0]?.length ?? 0;
   const response = { topicId, partitions: assignment.length, replicationFactor };
@@ -291,8 +292,9 @@ function chosenAssignment(
 }
 
 /**
- * The brokers that a new topic may use. A site that rejoins has only one chance to store its first
- * moment, so the topic for that may have a minority of its replicas on brokers that are down.
+ * Returns the brokers that may host a new topic: normally the live ones. The mirror state topic may
+ * have a minority of its replicas on brokers that are down, because a former source cluster that
+ * becomes a mirror has only one chance to store its state there.
  */
 function brokersFor(image: ClusterImage, topic: string, factor: number): BrokerImage[] {
   const live = liveBrokers(image);
@@ -388,7 +390,7 @@ function checkReplicas(
 
 interface NewReplicas {
   readonly assignment: readonly (readonly BrokerId[])[];
-  /** The caller has chosen the brokers. */
+  /** Whether the request specified the replica assignment, instead of leaving it to the controller. */
   readonly isGiven: boolean;
   readonly racks: RackPolicy;
 }

@@ -29,25 +29,27 @@ export interface TopicDeletion {
   readonly deletedMs: number;
 }
 
-/** No replica may keep a record from its partition's offset on whose leader epoch is this or older. */
+/** A truncation of a topic: replicas drop the records from `offsets` on with leader epochs up to `afterEpochs`. */
 export interface Rewind {
-  /** The offsets by partition; -1 for a partition that was not rewound. */
+  /** The offset to which each partition was truncated; -1 if it was not. */
   readonly offsets: readonly number[];
   readonly afterEpochs: readonly number[];
 }
 
-/** What has happened to a topic's logs. `origin` says what put the topic on its timeline. */
+/** A topic's past restores and truncations. `origin` is the event that began its current branch of history. */
 export type StoredHistory = {
   /**
-   * The partitions' leader epochs just before the first and the last restore under the present name.
-   * The undo of a deletion, a promotion, a rejoin and a rewind all count as restores.
+   * The partitions' leader epochs just before the topic's first and last restore under its present
+   * name. Undeleting it counts as a restore, as does a mirror's promotion, rejoin or truncation of
+   * it.
    */
   readonly restores: readonly (readonly number[])[];
-  /** The rewinds of the topic's logs, the oldest first. */
+  /** The truncations of the topic's logs that mirrors have made, oldest first. */
   readonly rewinds: readonly Rewind[];
 } & (
   | { readonly origin: 'creation'; readonly timeline?: undefined }
-  // A `restoredMirror` was a mirror's copy at its restore point, and has kept that timeline.
+  // `restoredMirror` means that the topic was restored from a backup made while it was being
+  // mirrored.
   | { readonly origin: 'mirror' | 'restore' | 'restoredMirror'; readonly timeline: Timeline }
 );
 

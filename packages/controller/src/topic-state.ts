@@ -9,7 +9,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from './image.ts';
 import type { MirrorPhase } from './parts/mirrors.ts';
 
-/** A topic is `detached` from when its mirror deletes it until it is restored and promoted. */
+/** `detached` means that the topic's mirror has deleted it. If undeleted, it is read-only until promoted. */
 type TopicState = 'live' | 'frozen' | 'detached' | Exclude<MirrorPhase, 'promoted'>;
 
 type TopicAction =
@@ -38,14 +38,14 @@ const TABLE: Readonly<Record<TopicState, Row>> = {
   detached: SOON_WRITABLE,
 };
 
-/** The topic setting with which a planned switch stops all changes at the source. */
+/** The setting that blocks all changes to a topic, for a planned switchover to its mirror in another cluster. */
 export const FROZEN_SETTING = 'topic.frozen';
 const FROZEN_TEXT = `has ${FROZEN_SETTING}=true`;
 
 export const isFrozen = ({ topicsById }: ClusterImage, id: Uuid): boolean =>
   topicsById.get(id)?.config.get(FROZEN_SETTING) === 'true';
 
-/** Looks up the table. If a mirror's copy is also frozen, only a rewind goes before the freeze. */
+/** Returns `allowed`, or why the topic refuses the action. `rewinding` is reported first, then being frozen. */
 export function decideAction(
   image: ClusterImage,
   id: Uuid,
@@ -80,15 +80,15 @@ export function refusalByState(
   return { code: reason === 'promoting' ? 'LEADER_NOT_AVAILABLE' : 'POLICY_VIOLATION', message };
 }
 
-/** Throws the refusal that `refusalByState` returns, if there is one. */
+/** Throws an ApiError if the topic's state, such as being frozen or mirrored, forbids the action. */
 export function checkAllowed(...question: Parameters<typeof refusalByState>): void {
   const refusal = refusalByState(...question);
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
 }
 
 /**
- * Whether a refusal is that of a frozen topic, on this broker or another. Only the text tells it
- * from other policies, because released SDKs rely on the code.
+ * Whether an error was caused by `topic.frozen=true`. It matches on the message, because other
+ * errors have the code POLICY_VIOLATION too, and released SDKs depend on that code.
  */
 export const isFrozenRefusal = ({ code, message }: Refusal): boolean =>
   code === 'POLICY_VIOLATION' && message.includes(FROZEN_TEXT);

@@ -31,9 +31,9 @@ export interface NodeDeps extends Ports {
   /** The function with which mirrors read the schema registries of other clusters. */
   readonly registryGet?: RegistryGet | undefined;
   readonly sourceLogins?: SourceLogins | undefined;
-  /** The host's IP addresses. Without them, the node does not notice that it has moved. */
+  /** The host's IP addresses. If they are not given, the node cannot detect that a restart has changed them. */
   readonly ipAddresses?: readonly string[] | undefined;
-  /** The size of the heap, which the budgets for clients' state follow. Default: 4 GiB. */
+  /** The heap size, from which the memory limits for state kept on behalf of clients are derived. Default: 4 GiB. */
   readonly heapBytes?: number | undefined;
   readonly codecs: CompressionCodecs;
 }

@@ -106,7 +106,7 @@ type Environment = Ports &
     readonly isIsolated: () => boolean;
   };
 
-/** What every builder of a service or a door is given. */
+/** The common arguments of the functions that build the broker's services and protocol handlers. */
 interface Wiring {
   readonly config: NodeConfig;
   readonly node: ClientServicesDeps;
@@ -114,7 +114,6 @@ interface Wiring {
   readonly env: Environment;
 }
 
-/** The results of the builders of all services. */
 interface Services {
   readonly schemas: ReturnType<typeof buildSchemas>;
   readonly records: ReturnType<typeof buildRecords>;
@@ -337,7 +336,8 @@ function buildShares({ config, node }: Wiring, built: Built<'records'>) {
     producerIds,
     readBytes: () => fetchBudget.responses.readBytes,
     mayWrite: (actor, topic) => {
-      // The audit log and `acl suggest` learn of a user's missing right.
+      // Called only for its side effect: a denial is recorded for the audit log and for `acl
+      // suggest`.
       if (actor.user !== '') access.refusal(callerFor(actor), 'produce', 'topic', topic);
       return ownerMayWrite(access, actor, topic);
     },

@@ -58,14 +58,14 @@ export function readSecrets(
 }
 
 /**
- * Creates the cipher for restore points, if `archive.secret.file` is set. It reads the file at each
- * use, so a point only verifies if a node that starts now could restore it.
+ * Creates the cipher for restore points, if `archive.secret.file` is set. The file is read at each
+ * use, so that verifying a backup fails if the secret needed to restore it is no longer there.
  */
 function openCipher(config: NodeConfig): Cipher | undefined {
   const file = config['archive.secret.file'];
   if (file === '') return undefined;
   const atStart = readCipher(config);
-  // A pipe can be read only once.
+  // If the secret is not in a regular file, keep the first result: a pipe can be read only once.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return atStart;
   const current = (): Cipher => {
     try {
@@ -82,8 +82,8 @@ function openCipher(config: NodeConfig): Cipher | undefined {
 }
 
 /**
- * The file's encoding and line ends do not matter, because a restore may have only a copy from a
- * password manager.
+ * Builds the cipher from `archive.secret.file`. Encoding and line ends are normalized, so that a
+ * copy of the secret from a password manager gives the same key.
  */
 function readCipher(config: NodeConfig): Cipher {
   const file = config['archive.secret.file'];
@@ -176,7 +176,7 @@ function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
 
 /**
  * Tests the object store by writing, reading, listing and deleting an object. Rejects with the
- * first StoreError. A locked bucket passes, and keeps the object.
+ * first StoreError, unless an object lock has caused it. The test object then stays in the bucket.
  */
 export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
   // A node always probes with the same key, so it also removes a probe object that a crash left.
@@ -289,11 +289,10 @@ export function serveHttp(
 }
 
 /**
- * Returns a listener for images that looks up the names of nodes before they are needed. While DNS
- * is down, only a name with an earlier answer works, and a failover makes a node call names that it
- * has never called: a new controller even calls its own.
+ * Returns a metadata listener that resolves the nodes' host names in advance. During a DNS outage
+ * only cached names work, and a failover makes a node call names that it has never used before.
  *
- * It looks them up when a broker starts to serve, because until then DNS may give an old address.
+ * Names are resolved when a broker is unfenced, because until then DNS may give its old address.
  */
 export function prefetchAddresses(config: NodeConfig): (image: ClusterImage) => void {
   const voters = config['controller.quorum.voters'].map(({ address }) => address);

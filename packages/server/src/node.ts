@@ -86,7 +86,9 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
   const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
   const measured = { ...deps, timers: deps.localHealth.timers };
-  // A new node that meets another cluster has wrong settings, and must get the refusal that stops it.
+  // Calls normally name the expected cluster, and other clusters refuse them with a retriable
+  // error. A new node names none, so that a wrong configuration gets a fatal error instead of
+  // endless retries.
   const isNew = (): boolean => directory.incarnations.length <= 1 && image().brokers.size === 0;
   const expected = (): string | undefined => (isNew() ? undefined : config['cluster.id']);
   const inCluster = { ...deps, transport: expectingCluster(transport, expected) };

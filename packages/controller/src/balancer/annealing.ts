@@ -46,9 +46,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
   let best = { copies: copiesIfEven(), places: places() };
   if (best.copies <= COPIES_ENOUGH * fewest) return;
 
-  // Each broker's bytes should end up in a band around the mean; `top` is its upper end, as a
-  // multiple of the mean. The band is shifted upwards if earlier steps of the planner have left the
-  // fullest broker well above the mean.
+  // Disk usage outside a range around the mean is penalized. `top` is the range's upper limit, as a
+  // multiple of the mean. It is higher if the fullest broker is already well above the mean.
   const mean = meanOf(layout, 'bytes');
   const { share } = tolerance;
   const top = Math.min(Math.max(most() / mean, 1 + 0.45 * share), 1 + 0.7 * share);

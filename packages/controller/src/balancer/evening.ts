@@ -10,7 +10,7 @@ import { costOf, lowest } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 import { largestFirst } from './repairs.ts';
 
-/** Two brokers are even if they differ by at most `share` of the smaller value, or by `least`. */
+/** Two brokers' loads count as balanced if they differ by at most `least`, or `share` times the smaller load. */
 export interface Tolerance {
   readonly share: number;
   readonly least: number;
@@ -24,10 +24,7 @@ export const isUneven = (more: number, less: number, { share, least }: Tolerance
  * keeps the planning time linear.
  */
 const SAMPLE = 32;
-/**
- * The step by which a broker's replicas are sampled. It is a prime, so the steps visit each replica
- * once, and mix the topics.
- */
+/** The index increment for sampling a broker's list of replicas. As a prime, it visits each index only once. */
 const STRIDE = 1_000_000_007;
 /** A swap must improve the balance by more than this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
@@ -164,7 +161,7 @@ interface Pair {
   readonly heavy: Broker;
   readonly light: Broker;
   readonly mean: number;
-  /** Whether to allow only swaps that do not raise the number of replicas to copy. */
+  /** Whether to allow only replica swaps that add no data copying to the rebalance plan. */
   readonly isFree: boolean;
   readonly isApart: Measure['isUneven'];
 }
@@ -181,8 +178,8 @@ function swap(
 ): void {
   const { heavy, light, mean, isFree } = pair;
   const bytesOf = (replica: Replica | undefined): number => replica?.partition.bytes ?? 0;
-  // The least improvement that justifies a swap of replicas, in bytes. Smaller swaps would not
-  // close the gap between the brokers, and would never end, because partition sizes keep changing.
+  // The least improvement that justifies a swap of replicas, in bytes. Partition sizes keep
+  // changing, so without a minimum the balancer would always find another tiny swap to make.
   const gainLeast = isFree ? 0 : (heavy.bytes - light.bytes) / (4 * heavy.replicas);
   /**
    * Whether the balance improves enough if replica `out` goes from the fuller broker to the emptier

@@ -32,7 +32,7 @@ export interface Broker {
    */
   replicas: number;
   bytes: number;
-  /** The size of the replicas of deleted topics that are left out of the layout, and of `bytes`. */
+  /** The size of this broker's replicas of deleted but restorable topics, if they are not counted in `bytes`. */
   hiddenBytes: number;
   readonly topics: Map<StoredTopic, number>;
   /** The replicas that the planner may move away from this broker. */
@@ -67,8 +67,8 @@ export interface Replica {
 }
 
 /**
- * Thresholds for the used share of a disk. The distance between `balanced` and `filling` keeps
- * replicas from going back and forth.
+ * Disk usage thresholds, as fractions. Replicas are moved off a disk above `filling`, but onto it
+ * only up to the lower `balanced`, so that they do not move back and forth.
  */
 export const DISK_USE = {
   /**

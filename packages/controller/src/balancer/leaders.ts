@@ -23,7 +23,7 @@ interface Leader {
   readonly broker: Broker;
   count: number;
   readonly topics: Map<StoredTopic, number>;
-  /** The partitions whose leadership this broker can pass on, by the broker that would get it. */
+  /** For each other broker, the partitions in which it could replace this broker as the preferred leader. */
   readonly offers: Map<Leader, Set<Partition>>;
 }
 
@@ -50,8 +50,8 @@ export function* evenLeaders(
       else if (offer.delete(partition) && offer.size === 0) first.offers.delete(follower);
     }
   };
-  // Partitions that the plan changes anyway are counted first, so that their leaderships are the
-  // first to be passed on.
+  // List the partitions that the plan already reassigns first. They are then preferred for leader
+  // changes, which saves reassignments.
   for (const isChanged of [true, false]) {
     for (const partition of layout.partitions) {
       if (isChanged === (partition.reason !== undefined)) count(partition, 1);

@@ -29,7 +29,7 @@ export interface RunningMove {
 
 export class MoveQueue {
   waiting: readonly PlannedMove[] = [];
-  /** The running moves that the balancer has started, also under an earlier controller. */
+  /** The reassignments in progress that the balancer has started, on this controller or a previous one. */
   readonly running: Map<string, RunningMove> = new Map();
 
   constructor(image: ClusterImage) {

@@ -114,10 +114,7 @@ export interface Plan {
   readonly moves: readonly PlannedMove[];
   /** Why brokers cannot be emptied: at most one obstacle of each kind per broker. */
   readonly obstacles: readonly Obstacle[];
-  /**
-   * Messages for the operator about full disks and hand-placed partitions that the plan leaves as
-   * they are.
-   */
+  /** Messages for the operator about what the plan does not fix: full disks, and manually assigned partitions. */
   readonly notes: readonly string[];
 }
 
@@ -151,8 +148,8 @@ export function* plan(request: PlanRequest): Steps<Plan> {
 }
 
 /**
- * Rounds a broker's load so that the result changes before a plan with `EVEN_ENOUGH` would change
- * noticeably. While it and the metadata stay the same, there is no need to plan again.
+ * Rounds a broker's log size and free space, to hide changes that are too small to call for a
+ * rebalance. The balancer skips planning while these values and the metadata stay the same.
  */
 export const roughLoadOf = (load: BrokerLoad | undefined): readonly number[] =>
   load === undefined
@@ -172,10 +169,7 @@ export const isBalancers = ({ reason }: Move): boolean =>
 export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>
   reason === 'decommission' || reason === 'lost-broker';
 
-/**
- * Whether new replicas can be filled: the partition has a leader to copy from, or has never had one
- * and so is empty.
- */
+/** Whether added replicas can catch up: the partition has a leader, or never had one and so is empty. */
 export const canCopy = (partition: PartitionImage): boolean =>
   partition.leader !== NO_BROKER || isNeverLed(partition);
 

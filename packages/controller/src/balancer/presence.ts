@@ -28,7 +28,7 @@ export interface Absences {
 }
 
 export class Presence {
-  /** When a broker last came, went or restarted. */
+  /** The last time that any broker came online, went offline or restarted. */
   changedMs: number;
   readonly #awaySinceMs = new Map<BrokerId, number>();
   readonly #replicas = new Map<BrokerId, number>();

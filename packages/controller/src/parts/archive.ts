@@ -34,14 +34,14 @@ export interface ArchiveChange {
    * The id of the restore point that the cluster was restored from; empty if it was not restored.
    */
   readonly restoredFrom: string;
-  /** Committed offsets do not expire before this wall time. */
+  /** After a restore from a backup, the groups' committed offsets do not expire before this wall time. */
   readonly pausedUntilMs: number;
   /**
    * Added to the version of the metadata that clients get. A restored cluster may have the id of the
    * old one, whose clients ignore metadata with a lower version than they have seen.
    */
   readonly versionBase: number;
-  /** Producer ids with a lower serial number are from before the restore. 0 if none are fenced. */
+  /** The producer id counter just after the cluster's restore, or 0. Producers with earlier ids are fenced. */
   readonly firstProducerSerial: number;
 }
 
@@ -50,7 +50,7 @@ export interface PointChange {
   readonly id: string;
   readonly timeMs: number;
   readonly isRequested: boolean;
-  /** Whether the point lacks the newest records of partitions that had no working leader. */
+  /** Whether the restore point lacks the newest records of partitions that had no working leader. */
   readonly isPartial: boolean;
   /**
    * Where the restore point's top-level description (`PointHead`) is in the object store. A copy of
@@ -80,10 +80,7 @@ export interface ArchivePointer {
   readonly version: number;
   /** Where the list of uploaded records is in the object store; undefined if none are uploaded. */
   readonly manifest: Extent | undefined;
-  /**
-   * The start of the uploaded records. Those that the manifest lists below this offset count as
-   * deleted.
-   */
+  /** The first valid offset in the object store. Uploaded records below it count as deleted. */
   readonly startOffset: number;
   readonly endOffset: number;
   /** The leader epoch of the last uploaded batch. */

@@ -42,7 +42,8 @@ const MOVE_REASONS = [
   'disk',
   'decommission',
   'lost-broker',
-  // A move back to the old replicas, after a cancel. Needs metadata.version 12.
+  // A reassignment back to the original replicas, which undoes a cancelled one. Needs
+  // metadata.version 12.
   'cancel',
 ] as const;
 

@@ -23,7 +23,7 @@ export interface BalancerState {
 }
 
 export interface BalancerImage {
-  /** The cluster was created with a balancer, so `balancer.mode` defaults to `auto`. */
+  /** Whether `balancer.mode` defaults to `auto`. True if the version that created the cluster had the balancer. */
   readonly isAutoByDefault: boolean;
   /** The rebalance that is running: started by mode `auto`, or by a user. */
   readonly rebalance: (typeof REBALANCES)[number];

@@ -36,8 +36,8 @@ export interface BrokerImage {
    */
   readonly shuttingDown: boolean;
   /**
-   * Set while the broker is degraded: it serves and copies, but leads and is in sync only where it
-   * is needed. Only an operator's degradation outlasts a restart.
+   * Set while the broker is marked as slow. It still replicates, but is a leader or ISR member only
+   * where a partition needs it. A restart clears the mark, unless an operator has set it.
    */
   readonly degradation?: Degradation;
 }
@@ -46,11 +46,11 @@ const CAUSES = ['disk', 'link', 'fencings', 'operator'] as const;
 
 export interface Degradation {
   readonly cause: (typeof CAUSES)[number];
-  /** The cause in words, with its figures. */
+  /** Why the broker was marked as degraded, as a message for operators that includes the measurements. */
   readonly reason: string;
-  /** The latency of the disk or link before it became slow; 0 for other causes. */
+  /** The broker's disk or network latency before it became slow; 0 if it is degraded for another reason. */
   readonly usualMs: number;
-  /** How long the broker must be well before the controller ends the degradation. */
+  /** How long the broker's latencies must stay normal before the controller stops treating it as degraded. */
   readonly probationMs: number;
 }
 
@@ -94,7 +94,7 @@ export interface BrokerStateRecord {
   readonly shuttingDown: boolean;
 }
 
-/** Begins or ends the degradation of a broker. Needs metadata.version 19. */
+/** Marks a broker as degraded (too slow to lead), or clears that mark. Needs metadata.version 19. */
 export interface BrokerDegradationRecord {
   readonly kind: 'brokerDegradation';
   readonly brokerId: BrokerId;

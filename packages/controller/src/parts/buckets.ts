@@ -18,7 +18,6 @@ const BUCKETS = 251;
 export const valueIn = <K extends Key, Value>(map: Buckets<K, Value>, key: K): Value | undefined =>
   map.get(bucketOf(key))?.get(key);
 
-/** All entries of a bucketed map, sorted by key. */
 export const entriesIn = <K extends Key, Value>(map: Buckets<K, Value>): [K, Value][] =>
   sortedByKey([...map.values()].flatMap((bucket) => [...bucket]));
 

@@ -14,7 +14,7 @@ export interface CountersState {
 
 export type CounterRecord = BrokerEpochsRecord | ProducerIdsRecord;
 
-/** The next free broker epoch. Only in snapshots. */
+/** Stores the next unused broker epoch. This record occurs only in snapshots, never in the metadata log. */
 export interface BrokerEpochsRecord {
   readonly kind: 'brokerEpochs';
   readonly next: BrokerEpoch;

@@ -39,12 +39,12 @@ export interface MirrorEntry {
    */
   readonly changeId: string;
   readonly sourceClusterId: string;
-  /** This is an encoded `MirrorDefinition`, with the credentials. */
+  /** The mirror's configuration as an encoded `MirrorDefinition`, including its credentials for the source. */
   readonly definition: Uint8Array;
   readonly isPaused: boolean;
   /**
-   * Whether the mirror adds no new topics. That is so after all its topics were promoted at once,
-   * until it is altered.
+   * Whether the mirror ignores new source topics. That is so from when all its topics are made
+   * writable (promoted) together, until an administrator alters the mirror.
    */
   readonly isClosed: boolean;
   readonly removed: boolean;
@@ -61,7 +61,7 @@ export interface MirroredTopic {
    * restored, it is not copied any more, and must be prepared for promotion (sealed).
    */
   readonly mirror: string;
-  /** The topic has this name at the source. */
+  /** The topic's name in the source cluster. */
   readonly name: string;
   readonly sourceTopicId: string;
   readonly phase: MirrorPhase;
@@ -72,9 +72,9 @@ export interface MirroredTopic {
   readonly ends: readonly number[];
   /** Why the topic's last promotion was cancelled. */
   readonly problem: string;
-  /** Undefined if the topic is not part of its mirror's moment, or that is not exact. */
+  /** The topic's offsets at the mirror's failover point; undefined if that has no exact offsets for it. */
   readonly moment: TopicMoment | undefined;
-  /** The topic's last promotion, failover to a moment, or rejoin. */
+  /** Where the topic's logs diverged from the other cluster's at its last promotion, failover or rejoin. */
   readonly cut: Cut | undefined;
   readonly removed: boolean;
 }
@@ -83,41 +83,42 @@ export interface MirroredTopic {
 export interface MirrorMoment {
   readonly kind: 'mirrorMoment';
   readonly mirror: string;
-  /** It rises by one with each moment. */
+  /** Incremented each time the mirror stores a new failover point. */
   readonly version: number;
-  /** The wall time of the moment; -1 until the copy has reached the first one. */
+  /** The wall time of the source state that a failover would return to; -1 until one is fully copied. */
   readonly timeMs: number;
-  /** The producers whose commit was decided, but not yet marked in all partitions. */
+  /** The ids of producers whose transaction was committing, but did not yet have markers in all partitions. */
   readonly committed: readonly number[];
-  /** The groups, queues and sessions at the moment are stored under this id, in this many chunks. */
+  /** The id of the stored snapshot of the source cluster's consumer groups, queues and sessions. */
   readonly stateId: string;
   readonly stateChunks: number;
-  /** Whether a topic that the mirror adds was created after the moment, and so was empty then. */
+  /** Whether this failover point covers all selected source topics, so that any other topic must be newer. */
   readonly hasAllTopics: boolean;
 }
 
 /**
- * A topic's log starts, last stable offsets and high watermarks at its mirror's moment. A partition
- * that is not listed was empty. Deletions, compaction and uploads wait at these offsets.
+ * A topic's log start offsets, last stable offsets and high watermarks, by partition, in the source
+ * state that a failover returns to. A partition that is not listed was empty. Deletion, compaction
+ * and uploads do not go past these offsets.
  */
 export interface TopicMoment {
   readonly starts: readonly number[];
   readonly stables: readonly number[];
   readonly ends: readonly number[];
-  /** If false, the offsets only hold that work back, so that a later moment can be reached. */
+  /** Whether a failover can use these offsets. If not, they only limit deletion, compaction and uploads. */
   readonly isReached: boolean;
 }
 
-/** Where a topic changes its timeline. Its logs are rewound to `ends`, unless that list is empty. */
+/** Where a topic's history diverges between two clusters. Its logs are truncated to `ends`, if not empty. */
 export interface Cut extends Fork {
-  /** The wall time of the moment that a failover has chosen, or -1. */
+  /** The wall time of the source cluster's state that the failover returns to, or -1. */
   readonly timeMs: number;
-  /** A rejoining topic changes to this timeline. */
+  /** The other cluster's branch of the topic's history, which a former source adopts on becoming the mirror. */
   readonly timeline: Timeline | undefined;
-  /** The topic for the records beyond the cut. It is created only if there are any. */
+  /** The name of the topic in which the truncated records are saved. It is created only if there are any. */
   readonly savedTopic: string;
   readonly savedRecords: number;
-  /** What the operator should know, such as the groups that may repeat records. */
+  /** Warnings for the operator, such as which consumer groups may read records twice. */
   readonly notes: readonly string[];
 }
 
@@ -164,8 +165,8 @@ export interface MirrorCheckpoint {
    */
   readonly isAtGap: boolean;
   /**
-   * The source may have compacted records away for their successors below this offset. So the copy
-   * cannot go back to an earlier end.
+   * Compaction in the source cluster may have reached this offset. A failover must not truncate
+   * below it, because that could remove the only remaining record of a key.
    */
   readonly compactedTo: number;
   /**
@@ -225,8 +226,8 @@ export const awaitsRewind = ({ phase }: MirroredTopic): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
 /**
- * Returns the offset that neither compaction nor uploads may pass, because the records from there
- * on may yet be removed or aborted. Infinity if there is none.
+ * Returns the offset at which compaction and uploads of a mirrored partition must stop, because a
+ * failover may still truncate or abort the later records. Infinity if there is no such limit.
  */
 export function rewindFloorOf(state: MirrorsState, id: Uuid, partition: number): number {
   const topic = readOnlyTopic(state, id);

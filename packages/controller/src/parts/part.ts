@@ -22,7 +22,6 @@ export type FieldDefinitions<State, Records> = {
   };
 };
 
-/** One definition for each kind of record. */
 export type RecordDefinitions<Records extends { readonly kind: string }, Target> = {
   readonly [Kind in Records['kind']]: RecordDefinition<Extract<Records, { kind: Kind }>, Target>;
 };

@@ -117,7 +117,6 @@ export interface PartitionChangeRecord {
 
 /** The partitions of a topic that is being changed. */
 export interface EditedPartitions {
-  /** The name of the topic. */
   readonly name: string;
   readonly partitions: PartitionImage[];
   /** Numbers of the changed and new partitions. */
@@ -241,7 +240,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
   },
 };
 
-/** The records that rebuild the partitions of a topic. Naming each field is faster than a spread. */
+/** The snapshot records for a topic's partitions. Fields are copied one by one, as an object spread is slower. */
 export const partitionRecords = (
   topicId: Uuid,
   partitions: readonly PartitionImage[],
@@ -302,7 +301,8 @@ function setPartition(
     offline,
     replicas,
   });
-  // A healthy partition has only one list of its own, which halves the memory of the image.
+  // If all replicas are in sync, `isr` and `replicas` share one array. That halves the metadata's
+  // memory.
   const isWhole = isr.length === replicas.length && isr.every((id, at) => id === replicas[at]);
   const image: PartitionImage = {
     replicas,

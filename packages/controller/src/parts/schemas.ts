@@ -29,7 +29,7 @@ export interface SchemaReference {
 }
 
 export interface StoredSchema {
-  /** The context of the id, and of the references that name none. */
+  /** The registry context (namespace) of the schema's id. References without a context resolve in it too. */
   readonly context: string;
   readonly id: number;
   /** The schema's GUID. It equals `digest`, unless the schema was imported with another GUID. */
@@ -45,7 +45,7 @@ export interface StoredSchema {
   readonly references: readonly SchemaReference[];
   readonly metadata: string;
   readonly ruleSet: string;
-  /** Why the parser has refused this imported schema. It is empty for all others. */
+  /** The parse error, if the schema was imported although it could not be parsed. Otherwise empty. */
   readonly unchecked: string;
 }
 

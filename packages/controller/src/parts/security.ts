@@ -68,7 +68,6 @@ export type SecurityRecord =
   | Put<'roleMember', RoleMember>
   | Put<'clientQuota', Quota>;
 
-/** What a change of users, rights or quotas consists of. */
 export type SecurityChange = SecurityRecord | UserDeletion;
 
 export interface SecurityState {

@@ -417,7 +417,7 @@ export class TopicsDraft {
   }
 }
 
-/** Names each field, because a failover changes all topics, and `...rest` takes several times as long. */
+/** Avoids `...rest`, which is several times slower. That matters because a failover rebuilds every topic. */
 function topicOf(draft: TopicDraft): StoredTopic {
   const { id, name, storageName, internal, config, partitions, history, deletedMs } = draft;
   return deletedMs === undefined

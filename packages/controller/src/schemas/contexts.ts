@@ -17,7 +17,7 @@ import { schemasNamed, usesOf } from './lookups.ts';
 
 type Topics = Pick<ClusterImage, 'topicsByName'>;
 
-/** Returns the context that the topic's settings name, or undefined if they leave it open. */
+/** Returns the schema registry context (namespace) that is configured for the topic, if any. */
 export const contextOfTopic = ({ topicsByName }: Topics, topic: string): string | undefined =>
   contextSetTo(topicsByName.get(topic)?.config.get(CONTEXT_SETTING));
 
@@ -25,7 +25,7 @@ export const contextOfTopic = ({ topicsByName }: Topics, topic: string): string 
 export const subjectInTopic = (image: Topics, topic: string, subject: string): string =>
   qualified(contextOfTopic(image, topic) ?? '', subject);
 
-/** Returns `T` for the subjects `T-key` and `T-value` of the default context, or of T's context. */
+/** Maps `orders-key` or `orders-value` to `orders`, if the subject is in the default or that topic's context. */
 export function topicOfSubject(image: Topics, subject: string): string | undefined {
   const topic = /^(.+)-(?:key|value)$/.exec(unqualified(subject))?.[1];
   return topic && ['', contextOfTopic(image, topic)].includes(contextOf(subject))
@@ -34,8 +34,8 @@ export function topicOfSubject(image: Topics, subject: string): string | undefin
 }
 
 /**
- * Returns the contexts in which a subject of this name has the schema id or GUID. The default
- * context hides the others, as it does from Confluent's deserializers.
+ * Returns the registry contexts (namespaces) in which `subject` uses this schema id or GUID. If the
+ * default context is one of them, only that is returned, because Confluent's deserializers pick it.
  */
 export function contextsWithUse(
   state: SchemasState,

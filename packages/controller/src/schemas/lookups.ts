@@ -32,7 +32,7 @@ export const SUBJECT_SETTINGS = {
 export type SubjectSettingName = keyof typeof SUBJECT_SETTINGS;
 
 export interface SubjectSettings extends Readonly<Record<SubjectSettingName, string>> {
-  /** The names of the settings that are not inherited. */
+  /** The names of the settings that are set on the subject itself, and not inherited from the defaults. */
   readonly own: readonly string[];
   readonly context: string;
 }

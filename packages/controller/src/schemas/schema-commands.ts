@@ -73,8 +73,8 @@ export interface SubjectSettingsChange {
 }
 
 /**
- * A schema version or settings that a mirror copies from its source, whatever the mode of the
- * subject. Each part can be empty.
+ * A schema version, subject settings, or both, that a mirror copies from its source registry. The
+ * copy is applied even if the subject is in a read-only mode.
  */
 export interface SubjectCopy {
   readonly schema: StoredSchema | undefined;
@@ -122,7 +122,8 @@ export function basisOf(
       valueIn(state.subjects, to.subject)?.get(to.version),
     ),
   ];
-  // Brokers and controllers of different versions must arrive at the same text.
+  // List the fields explicitly: broker and controller compare this JSON, and may run different
+  // versions.
   const { compatibility, mode, normalize, own } = settingsOf(state, subject);
   return JSON.stringify([
     { compatibility, mode, normalize, own },
@@ -239,8 +240,9 @@ function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan
 }
 
 /**
- * Frees the number of a version that the source has given to the schema `id`. If its topic has
- * rejoined, the version moves to the subject of the saved records, which may need it to be read.
+ * Handles a local schema version whose number the mirror's source uses for another schema, `id`. If
+ * the topic's diverging records were saved to a separate topic after a failover, the local version
+ * moves to that topic's subject, so that they stay readable. Otherwise this throws.
  */
 function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaRecord[] {
   const { subject, version } = own;

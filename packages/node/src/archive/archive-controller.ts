@@ -171,7 +171,8 @@ export class ArchiveController implements Component {
     const step = await verifyStep(deps.objects, head, cursor, () => imageAt(deps, head));
     if (cursor === '') health.recheck(id);
     if (step.problems.length > 0) {
-      // This fails if the point has expired meanwhile, which is no damage.
+      // Throw if the restore point has expired during the check: its missing objects are then not
+      // damage.
       await findPoint(deps, head.point.id);
       if (head.point.generation === generation) await health.noteDamaged(id, step.damaged);
     }
@@ -179,8 +180,9 @@ export class ArchiveController implements Component {
   }
 
   /**
-   * Tiered logs that are whole on the disks lose nothing. But while the store works, local
-   * retention could change that at any moment, so then their uploads count as a loss too.
+   * Lists the tiered records that a reset of the archive would lose. While the object store works,
+   * this includes logs that are still complete on disk, since local retention may trim them at any
+   * time.
    */
   async #planReset(
     generation: string,
@@ -236,7 +238,8 @@ export class ArchiveController implements Component {
     const { catalog, image } = this.#deps;
     // Wait for any restore point that is being made, because it may still hold the topic.
     const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
-    // A pinned point may have the topic when all points that are still listed lack it.
+    // Also search expired restore points whose objects are kept (pinned) because a restore has used
+    // them.
     for (const topicId of await pinnedTopicIds(this.#deps, name))
       if (!ids.includes(topicId) && !image().storedTopics.has(uuid(topicId))) ids.push(topicId);
     for (const topicId of ids) await catalog.markErased(generation, topicId);

@@ -40,9 +40,9 @@ const TICK_MS = 100;
  */
 const REQUEST_MS = 15_000;
 const REQUEST_RETRY_MS = 250;
-/** A locked bucket can have thousands of expired points, and new ones must not wait for all of them. */
+/** The most expired restore points to delete in one run, so that a large backlog does not delay new ones. */
 const EXPIRED_PER_TURN = 20;
-/** Points may be partial when they have failed for this long. An ordinary failover takes less. */
+/** Once backups have failed for this long (longer than a failover), they may skip leaderless partitions. */
 const PARTIAL_AFTER_MS = 10_000;
 
 export class ArchiveKeeper {
@@ -57,8 +57,8 @@ export class ArchiveKeeper {
   readonly #holds: StoreHolds;
   readonly #tasks: ArchiveTasks;
   /**
-   * Why the store has refused to delete some expired points, by their ids. The next garbage
-   * collection lets them expire again.
+   * The object store's error for each expired restore point that it refused to delete, by the
+   * point's id. The next garbage collection clears this map, so that the deletions are retried.
    */
   readonly #undeletable = new Map<string, string>();
   readonly #failures: Counter;
@@ -72,7 +72,7 @@ export class ArchiveKeeper {
    * undefined while it is not.
    */
   #expectedMs: number | undefined;
-  /** When the attempts at a whole point began to fail, on the monotonic clock. */
+  /** Since when attempts to make a complete restore point have been failing, on the monotonic clock. */
   #failingSinceMs: number | undefined;
   #isSwept = true;
   #keptFor: string | undefined;
@@ -166,8 +166,9 @@ export class ArchiveKeeper {
     return this.turns.run(async () => {
       const { archive: former, clusterId = '' } = image();
       const next = await this.#newGeneration(dropsRemoteParts);
-      // Leaders may have uploaded to the former folder after the store was lost. An operator must
-      // be able to see it, and to release it.
+      // Register the cluster's previous folder in the object store again, so that an operator can
+      // list and release it. Leaders may have kept uploading to it after the store's contents were
+      // lost.
       if (former !== undefined) await catalog.register(former.generation, clusterId);
       return next;
     });
@@ -363,7 +364,7 @@ export class ArchiveKeeper {
     }
   }
 
-  /** False if the store refuses, for example while the object is locked. */
+  /** Unpublishes a restore point. Returns false if the object store refuses, for example due to an object lock. */
   async #withdraw(generation: string, id: string): Promise<boolean> {
     try {
       await this.#deps.catalog.withdraw(generation, id);

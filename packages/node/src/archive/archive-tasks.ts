@@ -59,6 +59,6 @@ export class ArchiveTasks {
   }
 }
 
-/** The ms since `wallMs`. A time in the future is from a wrong clock, and must not hold up a task. */
+/** The time since `wallMs`. It is an absolute value, so a future timestamp from a wrong clock blocks no task. */
 export const ageOf = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
   Math.abs(clock.wallMs() - wallMs);

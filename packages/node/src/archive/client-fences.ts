@@ -1,7 +1,7 @@
 /**
- * Fences the clients of the old cluster in a restored one. The fences are records that follow the
- * restore point's own in the coordinators' logs. Leaders load both before they lead, so no
- * coordinator ever serves without them, not even after a failover.
+ * Keeps group members and transactional producers from before a restore out of the restored
+ * cluster. Records that fence them are appended to the backups of the coordinators' logs. Leaders
+ * load those backups before they lead, so no coordinator ever serves without these records.
  */
 import { inParallel, isLost } from '@relevo/archive/objects';
 import type { ObjectBuilder } from '@relevo/archive/objects';
@@ -20,13 +20,13 @@ import { ImageCatalog } from '../coordinators/image-catalog.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { committingIn, replayBackup } from './stored-points.ts';
 
-/** A batch of fences ends with the record that passes this size. */
+/** The records that fence old clients after a restore are written in batches of about this size. */
 const BATCH_BYTES = 256 * 1024;
 
 export interface Fences {
   /** The records to add to each of the coordinators' partitions. */
   readonly records: ReadonlyMap<PartitionBackup, readonly CoordinatorRecord[]>;
-  /** The producers whose commit was decided. Undefined if damage hides some of them. */
+  /** The ids of producers whose transaction was committing. Undefined if the transaction log's backup is damaged. */
   readonly committed: readonly number[] | undefined;
   readonly warnings: readonly string[];
 }
@@ -59,7 +59,8 @@ export async function fencesFor(
         records.set(backup, [...groups.fenceMembers(wallMs)]);
       }
     } catch (error) {
-      // The damaged partition cannot be loaded either, but the other partitions can.
+      // If this partition's backup is damaged, only warn, so that the other partitions can still be
+      // restored.
       if (!isLost(error)) throw error;
       if (topic.name === TRANSACTIONS_TOPIC) committed = undefined;
       warnings.push(
@@ -70,7 +71,7 @@ export async function fencesFor(
   return { records, committed, warnings };
 }
 
-/** Adds `records` to `object`, and returns a backup that ends with them. */
+/** Returns the partition's backup with `records` appended. Their bytes go into `object`, for a later upload. */
 export function withRecords(
   { clock, crc32c }: ArchiveDeps,
   backup: PartitionBackup,

@@ -3,7 +3,7 @@ import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/fea
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 
-/** `answers` has the brokers that have described themselves, by id. */
+/** Lists why brokers may miss `erasure.deadline.ms`. `answers` has the status of those that replied, by id. */
 export function diskHolds(
   image: ClusterImage,
   deadlineMs: number,
@@ -30,7 +30,7 @@ export function diskHolds(
   );
 }
 
-/** Returns, for each broker that has one, a partition in which it does not keep up with a leader. */
+/** Maps broker ids to the name of one partition in which that broker is out of sync, or has no leader. */
 function laggingReplicas(image: ClusterImage): Map<number, string> {
   const found = new Map<number, string>();
   for (const { name, partitions } of image.topicsById.values())

@@ -1,6 +1,7 @@
 /**
- * The damage that verifying, scrubbing or reading has found in the store. What the disks still have
- * is uploaded again. The rest stays a problem until its object is back, or its records are deleted.
+ * Tracks damaged offset ranges in the object store. Records that are still on the brokers' disks
+ * are uploaded again. Other ranges are reported until they are readable again, or their records are
+ * deleted.
  */
 import { inParallel, unavailable } from '@relevo/archive/objects';
 import { firstDamage, readBack } from '@relevo/archive/read-back';
@@ -14,16 +15,16 @@ import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { DamagedSpan, Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
 
-/** More spans are not remembered. The next pass of scrubbing finds them again. */
+/** The most damaged offset ranges to remember. The next scan of the object store finds any others again. */
 const SPANS_MAX = 1000;
 const PROBLEMS_MAX = 10;
 const REPAIR_MS = 600_000;
 const REPAIRS_AT_ONCE = 4;
-/** The pause between two looks for lost objects, for each lost span. */
+/** Lost offset ranges are rechecked in the object store at this interval, multiplied by their number. */
 const RECHECK_MS = 10_000;
 
 export class KnownDamage {
-  /** Each change makes a new array. */
+  /** The damaged offset ranges. The array is replaced on each change, so that `!==` detects changes. */
   spans: readonly DamagedSpan[];
   readonly #deps: ArchiveDeps;
   readonly #generation: string;
@@ -54,7 +55,7 @@ export class KnownDamage {
     return this.spans.some((span) => this.#isDue(span));
   }
 
-  /** Takes note of damage in tiered logs. It joins the spans that it touches. */
+  /** Records damaged offset ranges of tiered logs, merging those that overlap or are adjacent. */
   add(found: readonly DamagedSpan[]): void {
     for (const span of found.filter((one) => this.#isNeeded(one))) {
       const touched = this.spans.filter((other) => touches(other, span));
@@ -69,14 +70,14 @@ export class KnownDamage {
     }
   }
 
-  /** Has new damage repaired, and looks whether lost objects are back. */
+  /** Asks leaders to upload damaged ranges again, and checks whether lost ranges have become readable. */
   async settle(): Promise<void> {
     const { catalog, clock } = this.#deps;
     await catalog.checkRegistered(this.#generation);
     const failures: unknown[] = [];
     const settle = (span: DamagedSpan): Promise<unknown> =>
       this.#remainderOf(span).then(
-        // A span that has grown meanwhile is settled in the next run.
+        // If the damaged range was merged into a larger one meanwhile, leave it for the next run.
         (rest) => this.spans.includes(span) && rest !== span && this.#replace([span], rest),
         (error: unknown) => failures.push(error),
       );
@@ -89,7 +90,7 @@ export class KnownDamage {
     if (failures.length > 0) throw failures[0];
   }
 
-  /** What is lost of a span after its repair. The same span if nothing has changed. */
+  /** Tries to repair an offset range, and returns the part that stays damaged: `span` itself if unchanged. */
   async #remainderOf(span: DamagedSpan): Promise<DamagedSpan | undefined> {
     if (!this.#isNeeded(span)) return undefined;
     const localStart = span.isLost ? span.endOffset : await this.#repair(span);
@@ -104,7 +105,7 @@ export class KnownDamage {
     return isSame ? span : { ...span, ...lost, isLost: true };
   }
 
-  /** Returns the offset from which the uploads are intact now. */
+  /** Asks the leader to upload a damaged range again. Returns the first offset that it still has on disk. */
   async #repair(span: DamagedSpan): Promise<number> {
     const { brokerCalls, image } = this.#deps;
     const { leader = NO_BROKER } =
@@ -136,8 +137,9 @@ export class KnownDamage {
 }
 
 /**
- * Narrows a span to its first and last damage. A reader knows only the offset at which it has
- * failed, so damage that goes on after the span is followed up to `limit`.
+ * Reads `span` from the object store, and returns the range from its first to its last damaged
+ * offset. If the damage continues past the end of `span`, the range is extended, at most to
+ * `limit`.
  */
 async function lostPartOf(
   { objects }: ArchiveDeps,

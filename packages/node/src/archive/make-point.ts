@@ -42,7 +42,7 @@ const UPLOAD_MS = 600_000;
 
 export interface PointWish {
   readonly isRequested: boolean;
-  /** Whether the point may do without the partitions that have no working leader. */
+  /** Whether the restore point may lack the newest records of partitions that have no working leader. */
   readonly allowPartial: boolean;
 }
 

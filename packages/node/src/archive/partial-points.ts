@@ -1,6 +1,7 @@
 /**
- * A partition without a working leader must not end the backups of all others. A partial point has
- * such a partition as the point before had it, so it is not of one moment, and never the `latest`.
+ * Lets backups continue while some partitions have no working leader. A partial restore point
+ * reuses their previous backups. So it is not a consistent snapshot, and is never chosen as
+ * `latest`.
  */
 import { partitionsOf } from '@relevo/archive/backups';
 import type { PointSummary } from '@relevo/archive/catalog';
@@ -16,7 +17,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 
 const NAMED_MAX = 10;
 
-/** Returns stand-ins for the partitions that the brokers' `lists` lack, by their names. */
+/** Returns an older backup for each partition that no broker has listed in `lists`, keyed by partition name. */
 export async function stalePartitions(
   deps: ArchiveDeps,
   image: ClusterImage,
@@ -48,7 +49,7 @@ export async function stalePartitions(
   return stale;
 }
 
-/** Whether the backup has records that a later rewind has removed. */
+/** Whether the backup has records that a mirror has since truncated from the log. */
 const hasRewound = (
   topic: LiveTopic,
   { partition, leaderEpoch, endOffset }: PartitionBackup,
@@ -57,7 +58,7 @@ const hasRewound = (
     ({ offset, afterEpoch }) => leaderEpoch <= afterEpoch && offset < endOffset,
   );
 
-/** What a partition has uploaded by itself, for when no earlier point has it. */
+/** Builds a partition's backup from its leader's regular uploads. Used if no earlier restore point has one. */
 function uploadsOf(
   { topicDefaults }: ArchiveDeps,
   image: ClusterImage,
@@ -84,7 +85,7 @@ function uploadsOf(
 export const lastWholePoint = ({ image }: ArchiveDeps): PointChange | undefined =>
   [...image().points.values()].findLast(({ isPartial }) => !isPartial);
 
-/** A warning if the point is partial. */
+/** Returns a warning if the restore point may lack records because some partitions had no leader. */
 export function partialWarnings({ id, stalePartitions: stale }: PointSummary): string[] {
   if (stale.length === 0) return [];
   const more = stale.length > NAMED_MAX ? ` and ${stale.length - NAMED_MAX} more` : '';

@@ -1,4 +1,7 @@
-/** Changes that the controller itself makes to the pointers of partitions. A leader's commit may overtake them. */
+/**
+ * The controller's own edits of archive pointers, which say what each partition has in the object
+ * store. An edit is ignored if the partition's leader has changed the pointer first.
+ */
 import type { Uuid } from '@relevo/base/ids';
 import type { PointerProposal } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -25,8 +28,8 @@ export function pointerEdit(
 }
 
 /**
- * Applies the limit that `erasure.deadline.ms` puts on the pause of retention to the pauses that
- * began before it took effect. A restored cluster gets its deadline only with the restore.
+ * Shortens running pauses of retention to the current `backup.restore.pause.ms`. A restore starts
+ * these pauses, but may also bring in an `erasure.deadline.ms` that lowers that setting.
  */
 export async function shortenPauses(deps: ArchiveDeps): Promise<void> {
   const image = deps.image();

@@ -1,4 +1,4 @@
-/** Finds the records that a reset of the archive would give up. */
+/** Finds the records that exist only in the object store, and so would be lost by a reset of the archive. */
 import { overDistance } from '@relevo/base/distance';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { labelOf } from '@relevo/controller/topic-image';
@@ -12,11 +12,11 @@ export interface RemoteOnlyRecords {
   readonly topic: string;
   readonly partition: number;
   readonly startOffset: number;
-  /** -1 if the leader does not answer. */
+  /** The first offset that the leader still has on disk; -1 if the leader does not answer. */
   readonly endOffset: number;
 }
 
-/** Unless `isStoreLost`, a tiered log that is whole on the disk is listed too, with no offsets. */
+/** Lists each tiered log's offset range that only the object store has. Omits empty ranges if `isStoreLost`. */
 export async function remoteOnlyRecords(
   deps: ArchiveDeps,
   isStoreLost: boolean,

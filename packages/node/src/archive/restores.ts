@@ -52,7 +52,10 @@ import {
   pointsWith,
 } from './stored-points.ts';
 
-/** No controller commits entries this fast, so a later restore begins above all earlier versions. */
+/**
+ * A restored cluster's metadata version starts at the wall time multiplied by this. No controller
+ * commits changes that fast, so it exceeds every version that clients saw before the restore.
+ */
 const VERSIONS_PER_MS = 100;
 
 export interface RestoredTopic {
@@ -104,10 +107,11 @@ export async function restoreCluster(
     throw notFound(`the point ${point.id} has just expired`);
 
   const backups = await partitionsOf(deps.objects, head);
-  // A plan does without the coordinators' logs, which can be large.
+  // A dry run skips reading the coordinators' logs, which can be large.
   const fences = await fencesFor(deps, source, writes ? backups : []);
-  // Leaders end the open transactions before they lead. If they waited for the coordinator, an old
-  // producer could meanwhile add records of a later transaction to one whose commit is decided.
+  // Tell the leaders which open transactions to commit, so that they write the markers before
+  // serving. Otherwise an old producer could add records of a later transaction to one that is
+  // committing.
   const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
   const restore = new Restore(deps, scope, head, backups, fences);
   const isErased = await catalog.erasures(point.generation);
@@ -210,7 +214,7 @@ class Restore {
   readonly #pointId: string;
   readonly #backups: ReadonlyMap<string, PartitionBackup>;
   readonly #fences: Fences | undefined;
-  /** Whether the groups and transactions come back too, and all are of one moment. */
+  /** Whether topics, groups and transactions are all restored, and to the same point in time. */
   readonly #isConsistent: boolean;
   readonly #seeds: ObjectBuilder;
   readonly #topics: TopicFromPoint[] = [];
@@ -269,7 +273,8 @@ class Restore {
     });
     const timeline = branch(timelineOf(source), uuidFromBytes(this.#deps.random.bytes(16)), {
       ends: backups.map(({ endOffset }) => endOffset),
-      // An old point lacks the last stable offset, but regular uploads never pass that.
+      // Backups by older versions lack `stableOffset`. The end offset of the regular uploads is a
+      // safe substitute, because those never go past the last stable offset.
       stables: backups.map(({ stableOffset, manifestEnd }) => Math.max(stableOffset, manifestEnd)),
       committed: outcomes?.committed ?? [],
       isConsistent: this.#isConsistent,

@@ -1,7 +1,7 @@
 /**
- * Keeps a restore from losing records or offsets to lower defaults of retention. The defaults may
- * come from the brokers' files, so a restore point has them in its head. A restore sets only
- * those that would be lower now, and only on the restored topics that inherit them.
+ * Keeps restored records and offsets from expiring because this cluster has shorter default
+ * retention than the backed-up one. Each restore point stores the defaults of its time. Where
+ * today's are lower, the restore sets the old values explicitly.
  */
 import type { Head } from '@relevo/archive/catalog';
 import { unavailable } from '@relevo/archive/objects';
@@ -17,10 +17,10 @@ import type { ArchiveDeps } from './archive-deps.ts';
 const OFFSETS_LIMIT = 'offsets.retention.minutes';
 const LIMITS = ['log.retention.ms', 'log.retention.bytes', OFFSETS_LIMIT] as const;
 
-/** The values of `LIMITS`, by name. */
+/** The broker settings for the retention of records and committed offsets, by setting name. */
 type Limits = ReadonlyMap<string, string>;
 
-/** Returns the limits of this node. If it is only a controller, a broker is asked for its own. */
+/** Returns this node's retention settings, or those of a live broker if this node is only a controller. */
 export async function limitsInEffect({
   settings,
   image,
@@ -39,7 +39,7 @@ export async function limitsInEffect({
   return limits;
 }
 
-/** Returns the limits that would apply once the cluster-wide settings of `source` are restored. */
+/** Returns the retention settings that would apply after restoring the backed-up metadata `source`. */
 export const limitsAfterRestore = (
   own: Limits,
   image: ClusterImage,
@@ -52,7 +52,7 @@ export const limitsAfterRestore = (
     ]),
   );
 
-/** Gives topics the limits that they had `atPoint`, where those of `now` are lower. */
+/** Sets the backup's default retention (`atPoint`) on topics that would inherit a lower one from `now`. */
 export function keepRecords(
   atPoint: Limits,
   restored: readonly LiveTopic[],
@@ -84,7 +84,7 @@ export function keepRecords(
   return { topics, warnings };
 }
 
-/** Adds the retention of offsets to the cluster-wide settings of `source`, if that of `now` is lower. */
+/** Sets the backup's retention of committed offsets in the metadata to restore, if this cluster's is shorter. */
 export function keepOffsets(
   image: ClusterImage,
   source: ClusterImage,
@@ -115,7 +115,7 @@ export function keepOffsets(
 const ofCluster = ({ brokerSettings }: ClusterImage): ReadonlyMap<string, string> =>
   brokerSettings.get(ALL_BROKERS) ?? new Map<string, string>();
 
-/** The limits at a point. One of an earlier version lacks those that came from files. */
+/** The default retention at the time of a backup. Backups by older versions lack values from config files. */
 export const limitsAt = ({ retentionLimits }: Head, source: ClusterImage): Limits =>
   new Map([...ofCluster(source), ...retentionLimits]);
 

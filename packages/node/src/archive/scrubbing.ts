@@ -1,6 +1,7 @@
 /**
- * One pass over all that the cluster needs from the store: the uploads of each partition, and then
- * what only the last restore point has. It yields after each read, so that the caller sets the pace.
+ * Reads the cluster's data back from the object store to detect damage: each partition's uploads,
+ * and then the last restore point. It yields after each read, so that the caller can limit the
+ * rate.
  */
 import { partitionsOf } from '@relevo/archive/backups';
 import { randomHex, sparesFolder } from '@relevo/archive/keys';
@@ -20,7 +21,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 /** The offsets of one partition that were read. */
 export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
 
-/** Reads the uploads from `cursor` on, in the order of topic ids and partitions. */
+/** Checks all partitions' uploaded records for damage, ordered by topic id and partition, from `cursor` on. */
 export async function* scrubUploads(
   deps: ArchiveDeps,
   cursor: PartitionPlace,
@@ -50,7 +51,8 @@ async function* scrubPartition(
   for await (const checked of readBack({ objects, onIndex }, manifest, span)) {
     const now = pointer();
     if (checked.endOffset <= now.startOffset) continue;
-    // A slow pass may outlast the objects of the manifest that it began with.
+    // Confirm the damage with the partition's current manifest (its index of uploads). During a
+    // slow scan, objects of the old manifest may simply have been garbage-collected.
     const damage = checked.problem
       ? await firstDamage({ objects }, now.manifest, checked)
       : undefined;
@@ -58,7 +60,7 @@ async function* scrubPartition(
   }
 }
 
-/** Replaces a lost copy of a manifest page. Readers would not notice it until the other is lost too. */
+/** Index pages are stored twice in the object store. If only one copy of `page` is left, this writes another. */
 async function keepTwoCopies(
   { objects, random, logger }: ArchiveDeps,
   page: Extent,
@@ -72,7 +74,7 @@ async function keepTwoCopies(
   logger.warn('scrubbing has replaced a lost copy of an index', { object: page.key });
 }
 
-/** The partitions of a point. Undefined if its head, metadata or lists are damaged. */
+/** Returns the partition backups in a restore point, or undefined if its metadata objects are damaged. */
 export function readPoint(
   { objects, catalog }: ArchiveDeps,
   point: PointChange,
@@ -85,7 +87,7 @@ export function readPoint(
   return unlessLost(read());
 }
 
-/** Reads the newest records of a point, which no regular upload has. */
+/** Checks the newest records of each backup for damage: those that were uploaded only for the restore point. */
 export async function* scrubTails(
   { objects }: ArchiveDeps,
   backups: readonly PartitionBackup[],

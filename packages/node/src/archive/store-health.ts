@@ -1,6 +1,7 @@
 /**
- * What the active controller knows about the state of its objects: it scrubs them, and has damage
- * repaired. It writes that knowledge into the cluster's heartbeats, where its successor finds it.
+ * On the active controller, scans the object store for damage and starts repairs. Findings and
+ * progress are saved in a periodic heartbeat object in the store, from which the next controller
+ * resumes.
  */
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { overDistance } from '@relevo/base/distance';
@@ -23,18 +24,18 @@ import { pointerEdit } from './pointer-edits.ts';
 import { readPoint, scrubTails, scrubUploads } from './scrubbing.ts';
 import type { Scrubbed } from './scrubbing.ts';
 
-/** A cluster counts as gone when it has missed this many heartbeats. */
+/** A cluster counts as dead once it has failed to write this many heartbeats to the object store. */
 const MISSED_HEARTBEATS = 3;
 const ASK_MS = 5000;
-/** New findings are written at once, but no more often than this. */
+/** The least time between two heartbeat objects when one is written early, as after finding damage. */
 const HEARTBEAT_PAUSE_MS = 1000;
-/** For the pace of scrubbing, a block counts with at least this size, because requests cost money too. */
+/** The scan's rate limit counts each read as at least this many bytes, because stores also bill per request. */
 const BLOCK_BYTES_MIN = 256 * 1024;
 
-/** How often dropping a damaged backup is tried while its leader's uploads get in between. */
+/** The most attempts to discard a damaged backup. An attempt fails if the leader commits an upload first. */
 const DROP_TRIES = 5;
 
-/** See `ClusterHeartbeat`. It is valid for one generation, while this node is the active controller. */
+/** The known damage and the scan's progress in the cluster's current folder (`generation`) of the object store. */
 interface State {
   readonly generation: string;
   readonly damage: KnownDamage;
@@ -107,20 +108,21 @@ export class StoreHealth {
     return problems;
   }
 
-  /** Call it when this node is not the active controller. It also ends a pass of scrubbing. */
+  /** Drops the in-memory state, and stops any scan for damage. Call it when this is not the active controller. */
   forget(): void {
     this.#loaded = undefined;
   }
 
-  /** Takes note of what brokers have failed to read. */
+  /** Records offset ranges that brokers have failed to read from the object store. */
   noteUnreadable(spans: readonly DamagedSpan[]): void {
     this.#state?.damage.add(spans);
   }
 
-  /** Takes note that a point of this cluster is damaged, in its metadata or in these spans. */
+  /** Records that a restore point is damaged, in its metadata or in the offset ranges `spans`. */
   async noteDamaged(pointId: string | undefined, spans: readonly DamagedSpan[]): Promise<void> {
     const state = this.#state ?? (await this.#load());
-    // In the wrong store, or in a directory that is not mounted, everything looks lost.
+    // Check first that this is the right object store. In a wrong or unmounted one, all objects
+    // look lost.
     await this.#deps.catalog.checkRegistered(state.generation);
     if (pointId !== undefined && pointId === this.#lastPoint?.id) state.damagedPoint = pointId;
     for (let left = spans, tries = 0; left.length > 0 && tries < DROP_TRIES; tries++)
@@ -128,7 +130,7 @@ export class StoreHealth {
     state.damage.add(spans);
   }
 
-  /** Call it when a check of this point begins anew: somebody may have put its objects back. */
+  /** Clears a restore point's damage mark before it is verified again, as its objects may have been put back. */
   recheck(pointId: string): void {
     if (this.#state?.damagedPoint === pointId) this.#state.damagedPoint = '';
   }
@@ -231,7 +233,8 @@ export class StoreHealth {
     const point = this.#lastPoint;
     const backups = point && (await readPoint(this.#deps, point));
     if (point && !backups) await this.noteDamaged(point.id, []);
-    // The records of a purged topic may have been erased.
+    // Skip permanently deleted topics: their records may have been erased on purpose, which is not
+    // damage.
     const live = backups?.filter(({ topicId }) =>
       this.#deps.image().storedTopics.has(uuid(topicId)),
     );
@@ -243,7 +246,7 @@ export class StoreHealth {
     logger.info('scrubbed the store', { tookMs: ageOf(this.#deps, state.scrubBeganMs) });
   }
 
-  /** Takes note of a read, and keeps the pace. Returns whether the pass goes on. */
+  /** Records any damage that a read found, and waits for the rate limit. Returns whether to keep scanning. */
   async #scrubbed(state: State, read: Scrubbed): Promise<boolean> {
     if (read.problem !== '' && this.#state === state) {
       this.#deps.logger.warn('scrubbing has found damage in the store', { why: read.problem });
@@ -254,9 +257,9 @@ export class StoreHealth {
   }
 
   /**
-   * Keeps later restore points from reusing damaged objects. A log that is whole on the disks loses
-   * its manifest. The pointer's new version also makes the leader upload its newest records again.
-   * Returns the spans of the logs that still have a manifest, because an upload was committed first.
+   * Keeps later restore points from reusing damaged objects, by making the leaders upload again:
+   * the whole log if it is not tiered, and otherwise its newest records. Returns the ranges to
+   * retry, because their leader committed an upload first.
    */
   async #dropBackups(generation: string, spans: readonly DamagedSpan[]): Promise<DamagedSpan[]> {
     const image = this.#deps.image();

@@ -37,7 +37,7 @@ export class StoreHolds {
     return holds.map((hold) => `erasure: ${hold}`);
   }
 
-  /** Call it when the folders in the store may have changed. */
+  /** Marks the cached list of the object store's folders as stale, so that it is read again. */
   outdate(): void {
     this.#isCurrent = false;
   }

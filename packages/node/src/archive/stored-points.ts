@@ -68,7 +68,8 @@ export async function* pointsWith(
     .filter((point) => id === LATEST || id === point.id)
     .reverse()
     .map(async (point) => {
-      // `verify` reads the published copy of the head, so that one must do for a restore too.
+      // If the restore point's root object is lost, use its published copy. `verify` checks only
+      // that copy, and a point that passes `verify` must be restorable.
       const head = await catalog.headAt(point.head).catch(async (error: unknown) => {
         const copy = isLost(error) && (await catalog.published(archive.generation, point.id));
         if (copy) return copy;
@@ -88,7 +89,10 @@ export async function* pointsWith(
   }
 }
 
-/** The ids that topics of this name have in pinned points: this cluster's, and the one that it came from. */
+/**
+ * Returns the ids that topics of this name have in pinned restore points (kept because a restore
+ * uses them). Searches this cluster's own points, and the point that it was restored from.
+ */
 export async function pinnedTopicIds(
   { catalog, image, objects }: ArchiveDeps,
   name: string,

@@ -1,4 +1,4 @@
-/** Reads the `archive.*` settings of a broker, for a node that only shares its object store. */
+/** Reads a broker's `archive.*` settings, so that a temporary broker can use the same object store. */
 import { readFileSync } from 'node:fs';
 import { savedText } from '@relevo/base/saved-text';
 import { parseAllDocuments } from 'yaml';

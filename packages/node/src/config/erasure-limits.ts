@@ -1,12 +1,12 @@
-/** How `erasure.deadline.ms` limits other settings. docs/erasure.md adds the shares up. */
+/** Caps retention times and intervals, so that deleted data is gone by `erasure.deadline.ms` (docs/erasure.md). */
 import type { ClusterImage } from '@relevo/controller/image';
 import { undoPeriodMs } from '@relevo/controller/purge-policy';
 import type { ArchiveConfig } from './archive-config.ts';
 
-/** A shorter deadline leaves no time for the work that brokers do once per second. */
+/** The lowest `erasure.deadline.ms`. Brokers do some cleanup only once a second, too seldom for a lower one. */
 const DEADLINE_MIN_MS = 40_000;
 
-/** Each of these settings is at most the deadline divided by its number. */
+/** Each of these settings is capped at `erasure.deadline.ms` divided by the number beside it. */
 const DIVISORS = [
   ['backup.retention.ms', 5],
   ['backup.interval.ms', 20],
@@ -16,14 +16,14 @@ const DIVISORS = [
 ] as const;
 const UNDO_DIVISOR = 4;
 
-/** Returns the settings as they apply under the deadline. */
+/** Returns `config` with its backup and archive durations capped so that `erasure.deadline.ms` can be met. */
 export function withErasureLimits<Config extends ArchiveConfig>(config: Config): Config {
   if (config['erasure.deadline.ms'] < 0) return config;
   const limited = DIVISORS.map(([name, by]) => [name, capped(config[name], config, by)] as const);
   return { ...config, ...Object.fromEntries(limited) };
 }
 
-/** How long deleted topics are kept under the deadline. The default depends on the image. */
+/** How long deleted topics stay restorable: `deleted.topic.retention.ms`, capped to meet the erasure deadline. */
 export const limitedUndoMs = (
   image: ClusterImage,
   config: ArchiveConfig & { readonly 'deleted.topic.retention.ms'?: number | undefined },

@@ -62,7 +62,7 @@ type Derived =
   | 'cluster.auth.required';
 type Settings = ValuesOf<typeof SETTINGS>;
 
-/** The rows of all settings, for looking up a name that is only known at run time. */
+/** The definitions of all settings, typed so that any string can be used as the key. */
 export const SETTING_ROWS: SettingRows = SETTINGS;
 export const CONFIG_KEYS: readonly string[] = Object.keys(SETTINGS);
 
@@ -152,7 +152,8 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
 function withDerived(settings: Settings, given: Readonly<Record<string, unknown>>): NodeConfig {
   return {
     ...settings,
-    // Whoever sets an expiration relies on repeats being recognised for that long.
+    // A user who sets `producer.id.expiration.ms` expects duplicate detection for that long, so
+    // producer state must not be evicted earlier.
     ...(given['producer.id.expiration.ms'] !== undefined && {
       'producer.id.min.age.ms': settings['producer.id.expiration.ms'],
     }),

@@ -1,4 +1,4 @@
-/** The row that declares a setting, and the types of its values. An error says what is valid. */
+/** Types and value schemas for defining node settings. Their error messages say which values are valid. */
 import { listText } from '@relevo/base/list-text';
 import {
   AmbiguityError,
@@ -9,7 +9,7 @@ import {
 } from '@relevo/base/quantities';
 import { z } from 'zod';
 
-/** Settings by name. Their types, their descriptions and docs/settings.md all come from these rows. */
+/** Setting definitions by name. The config types, descriptions and docs/settings.md are derived from them. */
 export type SettingRows = Readonly<Record<string, SettingRow>>;
 
 interface SettingRow {

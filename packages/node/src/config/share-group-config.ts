@@ -5,7 +5,7 @@ import type { z } from 'zod';
 import { integer } from './setting-types.ts';
 import type { SettingRows, ValuesOf } from './setting-types.ts';
 
-/** The broker's default for a numeric setting of groups has the range and default of that setting. */
+/** Builds the schema of a broker-wide default, with the same range and default as the given group setting. */
 const defaultOf = ({ schema }: typeof SHARE_ROWS.sessionTimeoutMs): z.ZodType<number> =>
   integer(schema.kind.min, schema.kind.max).default(schema.byDefault);
 

@@ -43,7 +43,7 @@ export interface BalancerCallsDeps extends BalancerDeps {
   /** Resolves when a majority has confirmed that this node is still the active controller. */
   readonly confirmed: () => Promise<void>;
   readonly quorum: () => QuorumView;
-  /** The brokers whose new IP address not all know yet. */
+  /** Returns the brokers whose IP address has changed, and for which DNS may still give the old one. */
   readonly addressesPending: () => ReadonlySet<BrokerId>;
   readonly topicDefaults: TopicSettings;
 }
@@ -100,8 +100,8 @@ export class BalancerCalls implements Duty {
   }
 
   /**
-   * Runs calls to the balancer one at a time, so that two decommissions do not both count on the
-   * same broker.
+   * Runs calls to the balancer one at a time. Otherwise two concurrent decommissions could each
+   * plan to move replicas to the broker that the other one removes.
    */
   async #inTurn(call: (balancer: Balancer) => Promise<MovePlan>): Promise<MovePlan> {
     const { confirmed, image, clock, timers } = this.#deps;

@@ -58,12 +58,9 @@ const SETTLED_MS = 5000;
  * empty broker. By then the brokers have reported the new sizes, and clients know the leaders.
  */
 const QUIET_MS = 2000;
-/**
- * The balancer looks this often even without metadata changes, because partitions change their
- * sizes without an event.
- */
+/** How often the balance is checked without a metadata change, since partitions grow without causing one. */
 const REVIEW_MS = 30_000;
-/** A plan visits every replica, so a large cluster waits longer than `QUIET_MS`: 30 s for 300,000. */
+/** Planning visits every replica, so the delay before replanning grows with their number: 30 s for 300,000. */
 const QUIET_MS_PER_REPLICA = 0.1;
 /** The planner lets timers and messages run after this many steps: about a millisecond. */
 const SLICE_STEPS = 5000;
@@ -103,7 +100,7 @@ export class Balancer {
    */
   #premises = '';
   #planAtMs = 0;
-  /** The metadata and loads in which the last review found no reason for a rebalance. */
+  /** A fingerprint of the metadata and disk usage when a rebalance was last found to be unnecessary. */
   #reviewed = '';
   /** Counts the changes of the metadata that can alter a plan. */
   #changes = 0;

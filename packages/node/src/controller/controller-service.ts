@@ -87,7 +87,7 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly publisher: MetadataPublisher;
   /** The balancer, which runs while this controller is active. Default: none. */
   readonly balancer?: Duty;
-  /** Judges the brokers by their heartbeats. Default: nobody does. */
+  /** Detects slow brokers from their heartbeats, and moves leadership away from them. Default: no detection. */
   readonly degradations?: Degradations;
   /**
    * Proposes an entry to the quorum. Resolves when it is committed and `onCommitted` has been
@@ -230,7 +230,8 @@ export class ControllerService {
   // ------------------------------------------------------------------------------ called by the quorum
 
   onCommitted(entries: readonly CommittedEntry[]): void {
-    // The `MetadataBypass` and the quorum may bring the same entries.
+    // Skip entries that are already applied. A node with a slow disk gets them twice: first
+    // straight from the active controller (`MetadataBypass`), and then from Raft.
     const fresh = entries.filter(({ index }) => index > this.#deps.publisher.image().index);
     this.#deps.publisher.applyCommitted(fresh);
     this.#streams.committed(fresh);
@@ -268,7 +269,6 @@ export class ControllerService {
 
   // ------------------------------------------------------------------------------------- asked by others
 
-  /** Whether this node is the active controller. */
   isActive(): boolean {
     return this.#state.name === 'active';
   }
@@ -311,12 +311,11 @@ export class ControllerService {
     return this.#sessions.metadataIndex(broker);
   }
 
-  /** The brokers whose last heartbeat said that not all know their new IP address. */
+  /** Returns the brokers that have reported a new IP address, for which DNS may still give the old one. */
   addressesPending(): ReadonlySet<BrokerId> {
     return this.#handBack.held;
   }
 
-  /** The routes of the service `Controller`. */
   routes(): Route[] {
     return [
       route(methods.registerBroker, (request, caller) => this.#register(request, caller)),

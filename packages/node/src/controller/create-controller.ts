@@ -39,7 +39,6 @@ export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly onFatal: (reason: StartError) => void;
 }
 
-/** The parts of a controller node. */
 export interface ControllerParts {
   readonly quorum: RaftDriver;
   readonly controller: ControllerService;
@@ -107,7 +106,7 @@ export function createController(
         controller: () => publisher.controller(),
         applyCommitted: (entries) => controller.onCommitted(entries),
         restoreImage: (image) => controller.restoreImage(image),
-        // A voter learns the active controller from Raft alone.
+        // Nothing to do: this node is in the quorum, so Raft tells it who the active controller is.
         setController: () => undefined,
       },
     },

@@ -1,6 +1,7 @@
 /**
- * Carries out the verdicts of `SlowBrokers` on the active controller, and hands the quorum's
- * leadership over if this node is the slow one. The brokers' heartbeats drive it, so it has no timer.
+ * On the active controller, marks the brokers that `SlowBrokers` finds as degraded, and unmarks
+ * them. If this node is the slow one, it gives up the Raft leadership. Broker heartbeats trigger
+ * the checks.
  */
 import type { DistanceDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
@@ -28,9 +29,13 @@ import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { quorumView } from './quorum-view.ts';
 
 const REVIEW_GAP_MS = 200;
-/** The quorum takes no proposals during a transfer, so one that fails is not repeated at once. */
+/** The least time between attempts to transfer Raft leadership, because each blocks metadata writes. */
 const TRANSFER_GAP_MS = 5_000;
-/** If the whole network is slow, each controller suspects its own link, and they must not take turns. */
+/**
+ * A controller that sees all brokers as slow resigns, since its own network link may be at fault.
+ * It does so at most this often, or leadership would rotate constantly when the whole network is
+ * slow.
+ */
 const SUSPICION_GAP_MS = 600_000;
 
 interface DegradationsDeps extends DistanceDeps, LocalHealthDeps, Pick<Ports, 'clock' | 'logger'> {
@@ -57,7 +62,7 @@ export class Degradations {
 
   takeOver(image: ClusterImage): void {
     this.#slow.takeOver(image, this.#deps.clock.monotonicMs());
-    // A controller that degrades its own broker may be replaced before it can log that.
+    // Log the degraded brokers. The previous controller may have resigned before it could log them.
     for (const broker of degradedBrokers(image)) {
       const facts = { broker: broker.id, reason: describeDegradation(broker) };
       this.#deps.logger.info('a broker is still degraded', facts);
@@ -68,7 +73,7 @@ export class Degradations {
     this.#slow.observe(delta, this.#deps.clock.monotonicMs(), stretched(this.#deps, 1) > 1);
   }
 
-  /** Notes a round trip of this node's broker, so that a standby knows that link once it takes over. */
+  /** Records this node's latency to the active controller, as a baseline for when this node becomes active. */
   noteOwnRoundTrip(roundTripMs: number): void {
     const { publisher, clock } = this.#deps;
     const active = publisher.controller();
@@ -80,7 +85,8 @@ export class Degradations {
     const { publisher, clock, settings } = this.#deps;
     const image = publisher.image();
     const nowMs = clock.monotonicMs();
-    // An older broker reports no round trips, which would pass for a fast link.
+    // Wait until all brokers are upgraded. Older ones report no network latency, and so would look
+    // fast.
     if (!knowsDegradation(image)) return;
     this.#slow.heard(id, latencies, nowMs);
     if (this.#isDeciding || nowMs - this.#reviewedMs < REVIEW_GAP_MS) return;

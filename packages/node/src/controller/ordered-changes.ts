@@ -72,7 +72,8 @@ async function outcomeOf(answer: Promise<OrderedChangeResponse>): Promise<Ordere
   try {
     return { answer: await answer, error: 0, message: '' };
   } catch (error) {
-    // The broker repeats the whole batch at the next controller.
+    // NOT_CONTROLLER fails the whole batch of admin changes, so that the broker resends it to the
+    // new controller.
     if (!(error instanceof ApiError) || isNotController(error)) throw error;
     return { answer: undefined, error: ERRORS[error.code].number, message: error.message };
   }

@@ -45,7 +45,7 @@ export const ENTRY_BYTES_MAX: number = 1024 * 1024;
  * next batch.
  */
 const IN_FLIGHT_MAX = 2;
-/** A decision that may span entries is encoded in parts of this many records. */
+/** The metadata records of a non-atomic change are encoded this many at a time, and then packed into entries. */
 const RECORDS_PER_PART = 500;
 
 export interface ProposalsDeps {
@@ -90,7 +90,7 @@ export class Proposals {
   #open: Batch = { units: [], waiters: [] };
   readonly #inFlight = new Set<Batch>();
   #flushing = false;
-  /** Whether a decision is paused, or the commands that waited for it are taking their turns. */
+  /** Whether new commands must queue, because a long command is in progress or earlier ones are still queued. */
   #isBusy = false;
   readonly #queued: Waiter[] = [];
   /** Rises with each `begin` and `end`, so that late results from an earlier term are ignored. */
@@ -186,7 +186,7 @@ export class Proposals {
     return this.#join(this.#open);
   }
 
-  /** Lets the next waiting command be decided. */
+  /** Starts the next queued controller command, if there is one. */
   #admitNext(): void {
     const waiter = this.#queued.shift();
     this.#isBusy = waiter !== undefined;
@@ -308,7 +308,6 @@ function entriesOf(units: readonly Unit[]): Uint8Array[] {
   const entries: Uint8Array[][] = [];
   let room = 0;
   for (const { records, atomic } of units) {
-    // The encoded bytes can simply be concatenated into log entries.
     for (const part of atomic ? [encodeRecords(records)] : partsOf(records, RECORDS_PER_PART)) {
       if (part.length > room || entries.length === 0) {
         entries.push([]);

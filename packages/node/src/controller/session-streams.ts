@@ -337,7 +337,8 @@ export class SessionStreams {
       return;
     }
     const { diskSyncMs, wantsShutdown } = heartbeat;
-    // No broker can have applied more than what is committed.
+    // Cap the metadata index that the broker reports: it cannot have applied more than is
+    // committed.
     const told = checked(heartbeat.metadataIndex, logIndex);
     const metadataIndex = logIndex(Math.min(told, this.#deps.image().index));
     const verdict = this.#sessions.heard(

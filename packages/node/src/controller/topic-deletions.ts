@@ -14,7 +14,7 @@ import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const REVIEW_EVERY_MS = 1000;
-/** This many purges share an entry of the metadata log, and a line in the log. */
+/** How many deleted topics are purged together, with one metadata log entry and one log message. */
 const PURGES_PER_BATCH = 100;
 
 export interface TopicDeletionsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
@@ -156,7 +156,8 @@ export class TopicDeletions {
         cause,
       });
     }
-    // After a failure, the remaining topics may no longer be due.
+    // Throw if any purge failed, so that the list of topics to purge is recomputed before more are
+    // purged.
     await Promise.all(purges);
   }
 

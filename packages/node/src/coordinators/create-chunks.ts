@@ -1,4 +1,4 @@
-/** Runs the coordinator that stores the state of mirrors' sources, and calls it from any broker. */
+/** Sets up the coordinator in which mirrors store snapshots of the source cluster's groups, queues and sessions. */
 import { brokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import { TIMELINES_LEVEL } from '@relevo/controller/features';

@@ -11,7 +11,6 @@ const HEADERLESS_OVERHEAD_MAX = 32;
 
 export interface BuiltBatch {
   readonly bytes: Uint8Array;
-  /** The number of records. */
   readonly count: number;
 }
 

@@ -49,7 +49,7 @@ const COMMIT_TIMEOUT_MS = 5_000;
  * because Kafka clients may use the same connection for other requests.
  */
 const LOAD_WAIT_MS = 500;
-/** Further calls are not postponed. A member whose leave is dropped stays until its session ends. */
+/** The most calls, such as LeaveGroup, that are kept to run once the coordinator is ready. More are dropped. */
 const POSTPONED_MAX = 2_000;
 /**
  * The shortest time between two ticks (timeout checks) of a coordinator. It prevents a busy loop if
@@ -66,7 +66,7 @@ const UNWRITTEN_TICK_MS = 1_000;
  * retention may still free space. After that they get DISK_FULL, on which new clients give up.
  */
 const SHORTAGE_GRACE_MS = 10_000;
-/** One decision of an adoption ends after this many bytes or steps. */
+/** State imported from a mirror's source is committed in batches of about this many bytes, or this many updates. */
 const [ADOPTION_BYTES, ADOPTION_STEPS] = [256 * 1024, 2_000];
 
 export type Outcome<Response> = Reply<Response>['outcome'];
@@ -108,7 +108,7 @@ export class RunningShard<Request, Response, Notice> {
    * that the state is not stale.
    */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
-  /** Calls that nobody waits for any more, and that must still be decided: see `isSentOnce`. */
+  /** Calls that could not run in time, but must still run because clients never retry them, such as LeaveGroup. */
   readonly #postponed: [Request, CallId][] = [];
   #isCatchingUp = false;
   /** The reply callbacks of the calls that the shard has accepted but not answered yet. */
@@ -140,7 +140,7 @@ export class RunningShard<Request, Response, Notice> {
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
   #nextTickMs = 0;
-  /** The ids of `commit` count down, so that they differ from those of the host's calls. */
+  /** The last call id that `commit` has used. These ids are negative, so as not to collide with requests' ids. */
   #lastCommit = 0;
 
   constructor(
@@ -173,7 +173,7 @@ export class RunningShard<Request, Response, Notice> {
     return this.#deps.partitions.led(this.#at);
   }
 
-  /** Whether this broker has a lease for the partition, from the controller or from the followers. */
+  /** Whether this broker may still act as the leader: the controller or the followers have recently confirmed it. */
   get #mayAppend(): boolean {
     const { partitions } = this.#deps;
     return partitions.hasLease() || partitions.hasExtendedLease(this.#at);
@@ -299,7 +299,8 @@ export class RunningShard<Request, Response, Notice> {
   #onceConfirmed(answer: Answer<Response>): Answer<Response> {
     const confirmation = this.#deps.partitions.confirmLeadership(this.#at);
     return (outcome) => {
-      // A closed shard sends its callers away, which needs no confirmation.
+      // A closed coordinator only answers with errors, which are safe to send without confirming
+      // leadership.
       if (this.#state === 'closed') return answer(outcome);
       void confirmation.then((isConfirmed) =>
         answer(isConfirmed ? outcome : { refusal: unconfirmedRefusal(this.#partition) }),
@@ -362,7 +363,7 @@ export class RunningShard<Request, Response, Notice> {
     return this.#postponed.length > 0 && this.isServing && this.#deps.partitions.hasLease();
   }
 
-  /** Decides one postponed call in each turn, because all at once could cost the lease again. */
+  /** Runs one postponed call per event-loop turn, so that a backlog does not delay the broker's heartbeats. */
   #catchUp(): void {
     if (this.#isCatchingUp || !this.#mustCatchUp) return;
     this.#isCatchingUp = true;
@@ -451,7 +452,8 @@ export class RunningShard<Request, Response, Notice> {
   #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
     const { sessions, clock, partitions } = this.#deps;
     try {
-      // All shards share the clock, and without a lease the others may refuse their members.
+      // Group members' session timeouts pause while the broker lacks its lease from the controller.
+      // A lease for just this partition is not enough, because all coordinators share this clock.
       const monotonicMs = sessions.nowMs(partitions.hasLease());
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);

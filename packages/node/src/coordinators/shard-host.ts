@@ -51,7 +51,7 @@ export interface ShardHostOptions<Request, Response, Notice> {
    */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
-  /** Called when a mirror has replaced some of a shard's state. */
+  /** Called after a coordinator has imported state that a mirror copied from another cluster. */
   readonly adopted?: () => void;
   /** Called when this broker no longer leads the partition. */
   readonly lost?: (partition: number) => void;
@@ -141,14 +141,14 @@ export class ShardHost<Request, Response, Notice> {
     };
   }
 
-  /** Resolves when all that the shards have accepted so far is committed. */
+  /** Resolves when all writes that this broker's coordinators have accepted so far are committed. */
   async flush(): Promise<void> {
     await Promise.all(
       [...this.#slots.keys()].map(async (partition) => this.#running(partition).commit([])),
     );
   }
 
-  /** Writes a mirror's state into a shard. `check` runs before each write, and may throw. */
+  /** Imports mirrored state into a partition's coordinator. `check` runs before each write, and throws to abort. */
   async adopt(partition: number, adoption: Adoption, check: () => void): Promise<void> {
     await this.#running(partition).adopt(adoption, check);
     this.#options.adopted?.();

@@ -1,5 +1,5 @@
 /**
- * Keeps work away from a node that has returned at another IP address, until its name leads there.
+ * Keeps work away from a node that has restarted with a new IP address, until DNS has caught up.
  * DNS may give the old address for half a minute, and nothing answers at that one.
  *
  * The node simply registers later. So it stays fenced: no election picks it, clients do not call
@@ -31,7 +31,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { ControllerAdminClient } from './admin-client.ts';
 import type { Reachability } from './reachability.ts';
 
-/** Has the host's IP addresses as the cluster last knew them. */
+/** The file in the data directory that stores the host's IP addresses, to detect a change at the next start. */
 const FILE = 'addresses';
 /** The time to live that CoreDNS has in most clusters. */
 const KUBERNETES_DNS_CACHE_MS = 30_000;
@@ -55,10 +55,10 @@ export class AddressChange {
   /** The host:port at which other nodes reach this one. */
   readonly #address: string;
   readonly #path: string;
-  /** When all caches of DNS have expired. */
+  /** The time by which DNS caches will have dropped this node's old IP address. */
   readonly #expiredMs: number;
   #isPending = false;
-  /** The image is current from this index on. */
+  /** The metadata log index that this node must reach to be up to date; Infinity until the controller has said. */
   #currentIndex = Infinity;
   /** The nodes that cannot reach this one. Undefined until they have been asked. */
   #missing: readonly number[] | undefined;
@@ -75,7 +75,7 @@ export class AddressChange {
     this.#expiredMs = deps.clock.monotonicMs() + (config['dns.cache.ms'] ?? usualMs);
   }
 
-  /** What the node waits for; undefined if all can reach it. */
+  /** A message that says why the node is not ready after a change of its IP address; undefined if it is ready. */
   get pending(): string | undefined {
     if (!this.#isPending) return undefined;
     const leftSeconds = Math.ceil((this.#expiredMs - this.#deps.clock.monotonicMs()) / 1000);
@@ -85,14 +85,15 @@ export class AddressChange {
       : `this node has a new IP address, and waits until ${who} can reach it at ${this.#address}`;
   }
 
-  /** Calls `register` once, when the broker should register. That is at once if it has not moved. */
+  /** Calls `register` when the broker should register with the controller: at once if its IP address is the same. */
   start(register: () => void): void {
     const { ipAddresses, directory, disk } = this.#deps;
     if (ipAddresses === undefined || !hasHostName(this.#address)) return register();
     this.#register = register;
     const bytes = readHint(disk, this.#path);
     const before = bytes && decodeCheckpoint(bytes);
-    // Older versions did not store their addresses, so the node may have moved since their run.
+    // If the node has run before but stored no IP addresses (an older version), assume that they
+    // changed.
     this.#isPending =
       before?.some((ip) => !ipAddresses.includes(ip)) ?? directory.incarnations.length > 1;
     if (this.#isPending) void this.#wait();
@@ -132,7 +133,8 @@ export class AddressChange {
     if (this.#isOverdue()) return true;
     const { index, brokers } = this.#deps.image();
     if (index < this.#currentIndex) return false;
-    // The others learn a new name only from the registration, and no cache has it.
+    // Do not wait if the node's host name is new too: no DNS cache has it, and other nodes learn it
+    // only when this node registers.
     const registered = brokers.get(this.#id)?.peerAddress;
     const isOnlyController = registered === undefined && this.#deps.quorum !== undefined;
     if (registered !== this.#address && !isOnlyController) return true;
@@ -150,9 +152,11 @@ export class AddressChange {
       try {
         if (this.#currentIndex === Infinity)
           this.#currentIndex = await controller.committedIndex(CONTROLLER_DEADLINE_MS);
-        // Only a current image tells whom to ask.
+        // Wait for up-to-date metadata, because it lists the nodes that must be able to reach this
+        // one.
         if (image().index >= this.#currentIndex) this.#missing = await reachability.whoCannotCall();
-        // A majority can elect this node. As the controller, it would fence those who cannot call it.
+        // Give up Raft leadership while some brokers cannot reach this node, or it would fence them
+        // as silent.
         if (this.#missing?.length && quorum?.status().isLeader) await quorum.transferLeadership();
       } catch (error) {
         logger.debug('could not check who can reach this node', { error: messageOf(error) });

@@ -88,7 +88,7 @@ const DESCRIBE_LIMITS = { deadlineMs: 4000, tryMs: 1000 };
  */
 const PLAN_LIMITS = { deadlineMs: 14_000, tryMs: 14_000 };
 
-/** A larger new topic, or a larger request, takes the controller too long to be part of a batch. */
+/** A new topic with more partitions is sent to the controller alone, as it would hold up a batch of changes. */
 const BATCHED_PARTITIONS_MAX = 100;
 const BATCHED_BYTES_MAX = 4096;
 
@@ -277,7 +277,8 @@ export class ControllerAdminClient {
 
   /** Changes a mirror. Returns an index of the metadata log that includes the change. */
   async alterMirror(change: MirrorChange): Promise<number> {
-    // A moment needs no claim: its version keeps a late one out.
+    // Storing a failover point (`moment`) needs no lock: a delayed request fails its version check
+    // anyway.
     const claim =
       change.change.case === 'moment'
         ? NO_CLAIM
@@ -295,8 +296,9 @@ export class ControllerAdminClient {
   }
 
   /**
-   * A timeout is reported to users as a cluster without a controller. So a node that stalls waits
-   * longer, but no longer than for other admin calls, because its client must still get the answer.
+   * Asks the controller to describe the cluster. An overloaded node extends the timeouts, since
+   * users see a timeout as "no controller". They are capped, so that the client still gets an
+   * answer in time.
    */
   describeCluster(): Promise<ClusterDescription> {
     const limits = {

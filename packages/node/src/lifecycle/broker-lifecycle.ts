@@ -104,7 +104,7 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
    * operator.
    */
   readonly onFatal: (error: ApiError) => void;
-  /** Whether the node has a new IP address that not all know yet. */
+  /** Whether this node's IP address has changed, and DNS may still give others the old one. */
   readonly isAddressPending?: () => boolean;
   /** Called with the time from sending each heartbeat to the reply that confirms it. */
   readonly onCounted?: (tookMs: number) => void;
@@ -198,8 +198,9 @@ export class BrokerLifecycle {
   }
 
   /**
-   * Whether the controller has fenced this broker, or has not answered in time. In the second case,
-   * followers may still extend the lease for their partitions.
+   * Whether the controller has fenced this broker, or has not answered its heartbeats in time. In
+   * the second case, the broker may keep leading partitions whose followers still confirm it as the
+   * leader.
    */
   get fenced(): boolean {
     return this.#fencedByController || this.#deps.clock.monotonicMs() >= this.#leaseEndMs;
@@ -213,7 +214,7 @@ export class BrokerLifecycle {
     return !this.fenced && (this.leaseLeftMs ?? 0) > 0;
   }
 
-  /** Whether the last heartbeat has reported a sync that takes longer than a session. */
+  /** Whether the last heartbeat has reported an fsync that takes longer than the broker's session timeout. */
   get diskHangs(): boolean {
     return this.#diskHangs;
   }

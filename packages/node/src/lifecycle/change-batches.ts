@@ -26,19 +26,20 @@ interface Batch {
 
 export class ChangeBatches {
   readonly #client: ControllerClient;
-  /** The batch that still takes changes, for each client request. */
+  /** For each client request, the batch of admin changes that is being collected and has not been sent yet. */
   readonly #open = new Map<object, Batch>();
 
   constructor(client: ControllerClient) {
     this.#client = client;
   }
 
-  /** Acts like a call of `ChangeInOrder`. `request` is any object that stands for the client's request. */
+  /** Sends an admin change to the controller, batched with others that pass the same `request` object. */
   async send(request: object, member: Member): Promise<OrderedChangeResponse> {
     let batch = this.#open.get(request);
     if (batch === undefined || batch.members.length === CHANGES_PER_BATCH_MAX) {
       const members: Member[] = [];
-      // The entries of a request advance in step, so they all arrive before this callback runs.
+      // Send the batch in a microtask. The changes of one client request run concurrently through
+      // the same `await`s, so all of them have been added by then.
       const outcomes = Promise.resolve().then(() => {
         this.#open.delete(request);
         return this.#call(members, member);

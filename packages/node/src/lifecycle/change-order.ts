@@ -36,7 +36,7 @@ export interface Arrival {
    * at a time, in the order in which the client sent them.
    */
   readonly pipeline?: symbol | undefined;
-  /** The sequence number of the last admin change that the client knew, if it has named one. */
+  /** The sequence number of the latest admin change that the client had seen, if its request includes one. */
   readonly basis?: number;
 }
 

@@ -22,7 +22,6 @@ export class ControllerLocator {
     this.#known = options.known;
   }
 
-  /** The address to try now. */
   address(): string {
     if (this.#hint !== undefined) return this.#hint;
     const known = this.#known();

@@ -75,7 +75,7 @@ export class DiskHealthCheck {
     return Math.ceil(Math.max(0, tookMs - (this.#deps.localHealth?.stalledMs(beganMs) ?? 0)));
   }
 
-  /** Measures a write without a sync: the time for which each blocking write would stop the broker now. */
+  /** Times a small write without fsync, to estimate how long a synchronous write would block the event loop. */
   async writeMs(): Promise<number> {
     const { clock } = this.#deps;
     if (this.#failed || this.#file === undefined) return 0;

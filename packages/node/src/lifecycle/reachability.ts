@@ -12,7 +12,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 
 const CALL_BACK_MS = 1500;
-/** Leaves the other node time for its call back. */
+/** Timeout for asking another node to connect back to this one. It includes that node's own timeout. */
 const ANSWER_MS = 2 * CALL_BACK_MS;
 
 export interface ReachabilityDeps extends DistanceDeps, Pick<Ports, 'transport'> {
@@ -58,7 +58,7 @@ export class Reachability {
     });
   }
 
-  /** Asks the nodes that have not called back yet. Returns those that run, and still cannot. */
+  /** Asks the other nodes to connect to this one. Returns the ids of the running nodes that still cannot. */
   async whoCannotCall(): Promise<number[]> {
     const request = { nodeId: this.#nodeId };
     const asked = [...this.#others()].map(async ([id, address]) => {
@@ -74,7 +74,7 @@ export class Reachability {
     return (await Promise.all(asked)).flat();
   }
 
-  /** A connection alone proves nothing, because the old address may belong to another node now. */
+  /** Whether node `id` answers at its address. Checks its identity, since stale DNS may lead to another node. */
   async #reaches(id: number): Promise<boolean> {
     const address = this.#others().get(id);
     if (address === undefined) return false;

@@ -7,7 +7,7 @@
 import { MetadataFollower } from './metadata-follower.ts';
 import type { MetadataFollowerDeps, MetadataFollowerOptions } from './metadata-follower.ts';
 
-/** The bypass opens when a write of the metadata log has taken this long. */
+/** If a local Raft log write takes this long, the node fetches metadata straight from the active controller. */
 const SLOW_WRITE_MS = 250;
 
 type Deps = Omit<MetadataFollowerDeps, 'known'>;

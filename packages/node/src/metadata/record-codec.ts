@@ -64,7 +64,7 @@ export const encodeSnapshot = (image: ClusterImage): Uint8Array =>
 
 const RECORDS_PER_TURN = 5000;
 
-/** Gives the same bytes as `encodeSnapshot`, but lets heartbeats pass while it encodes a large image. */
+/** Like `encodeSnapshot`, but yields to the event loop during a large image, so that heartbeats are not delayed. */
 export function encodeSnapshotInTurns(
   image: ClusterImage,
   timers: Timers,
@@ -90,7 +90,7 @@ async function inTurns(
   return concatBytes([...pieces, encode({ deletedTopicIds })]);
 }
 
-/** The images that `validateSnapshot` has decoded, until their installation takes them. */
+/** Caches the images that `validateSnapshot` has decoded, so that installing a snapshot need not decode again. */
 const validated = new WeakMap<Uint8Array, ClusterImage>();
 
 export function decodeSnapshot(bytes: Uint8Array): ClusterImage {
@@ -166,7 +166,8 @@ function bodyOf(record: LogRecord): WireBody {
       };
     }
     case 'partitionChange': {
-      // A failover has one such record for each partition, and a spread would take most of its time.
+      // Copy field by field, because an object spread is slow, and a failover encodes one record
+      // per partition.
       const value = {
         topicId: record.topicId,
         partition: record.partition,

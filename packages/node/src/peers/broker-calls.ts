@@ -274,7 +274,8 @@ export class BrokerCalls extends Connections implements Component {
   }
 
   #unknown(name: string): ApiError {
-    // Stale DNS can lead a broker to a node that is only a controller.
+    // Stale DNS may send a call meant for a broker to a controller-only node. Answer with a
+    // retriable error.
     if (!this.#deps.image().brokers.has(this.#localId))
       return new ApiError(
         'COORDINATOR_NOT_AVAILABLE',

@@ -65,7 +65,8 @@ export class CallOutbox {
    */
   add(part: CallPart): void {
     const { json } = part;
-    // A character needs up to three bytes. Only long texts are worth measuring.
+    // Assume the UTF-8 worst case of three bytes per character. Only long JSON is encoded to get
+    // its exact size.
     const jsonBytes = json.length < BATCH_BYTES ? 3 * json.length : utf8Encode(json).length;
     let bytes = PART_OVERHEAD_BYTES + jsonBytes;
     for (const attachment of part.attachments) bytes += 8 + attachment.length;

@@ -110,9 +110,9 @@ export interface OffsetLookUp extends Address {
    * The offset to look up. A number means the first record at or after that time, in ms since 1970.
    */
   readonly spec: 'earliest' | 'latest' | number;
-  /** Asks for the last stable offset of a hidden (deleted, but restorable) topic instead. */
+  /** If true and the topic is deleted but restorable, returns its last stable offset, whatever `spec` says. */
   readonly isHidden?: boolean;
-  /** Asks for the offset after the records up to this leader epoch instead; -1 if it is unknown. */
+  /** If set, `spec` is ignored, and the result is the end offset of this leader epoch, or -1 if unknown. */
   readonly endOfEpoch?: number;
 }
 

@@ -124,7 +124,6 @@ export class Link<Request, Response> {
     return cancel;
   }
 
-  /** Ends the open streams. */
   close(reason: string): void {
     for (const [broker, line] of [...this.#lines]) this.#drop(broker, line, reason);
   }

@@ -28,7 +28,7 @@ export const expectingNodes = (
   probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
 });
 
-/** Refuses calls for other clusters. That comes before the login, whose failure would stop a client. */
+/** Refuses calls meant for another cluster. This precedes the login, since clients never retry a failed login. */
 export function onlyForCluster(route: Route, clusterId: string, nodeId: number): Route {
   const own = encodeURIComponent(clusterId);
   return {

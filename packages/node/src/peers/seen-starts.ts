@@ -1,7 +1,8 @@
 /**
- * Refuses clients that remember more than this broker does. A cluster that is restored from copies
- * of its directories uses offsets, epochs and producer ids again, but never the id of a start. So
- * each call names the starts that its client has seen, and a directory that lacks one is older.
+ * Refuses clients that have seen a newer state of this broker's data directory, as after a restore
+ * from disk copies, which reuses offsets, epochs and producer ids. Each broker start has a unique
+ * id, which the directory stores. Clients send the ids that they know, so a missing id reveals a
+ * rollback.
  */
 import { isOlderCopy, incarnationAmong } from '@relevo/base/incarnation';
 import { RpcError } from '@relevo/base/ports';
@@ -11,7 +12,10 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 
-/** These calls tell a client to stop. It retries the others meanwhile, so that all end with one error. */
+/**
+ * After a rollback of the data directory, only these methods return the fatal OLDER_DATA_DIRECTORY.
+ * All others return a retriable error, so that the client ends all its calls with that one error.
+ */
 const TELLING_PATHS = new Set([
   MetadataService.watchMetadata.path,
   MetadataService.getMetadata.path,
@@ -23,7 +27,8 @@ export interface SeenStartsDeps {
 }
 
 export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStartsDeps): Route {
-  // A client logs in before it makes the call that tells it to stop.
+  // Always allow logins: a client must log in before a metadata call can tell it that the data was
+  // rolled back.
   if (route.method.path === LoginService.authenticate.path) return route;
   const { directoryId, incarnations } = directory;
   return {
@@ -31,7 +36,9 @@ export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStart
     admit: (context) => {
       const seen = incarnationAmong(context.seenStarts ?? '', directoryId);
       if (!isOlderCopy(incarnations, seen)) return route.admit?.(context) ?? context;
-      // The older copy of a single broker cannot register, and says nothing about its cluster.
+      // The error is fatal only if the controller has accepted this broker, which shows that the
+      // whole cluster was rolled back. A single broker with an outdated data directory cannot
+      // register.
       const isRegistered = [...image().brokers.values()].some(
         ({ incarnationId }) => incarnationId === incarnations.at(-1),
       );

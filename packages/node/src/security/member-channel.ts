@@ -39,7 +39,7 @@ import type { SecretTroubles } from './secret-troubles.ts';
  * buffered bytes, `send` returns false to signal back-pressure.
  */
 const WAITING_BYTES_MAX = 8 * 2 ** 20;
-/** Older versions lack these calls. Their callers expect that, and must see UNIMPLEMENTED. */
+/** Methods that older nodes lack. UNIMPLEMENTED is returned unchanged for them, because their callers handle it. */
 const OPTIONAL_CALLS = new Set([DiscoveryService.identify.path, DiscoveryService.callBack.path]);
 
 export interface MemberChannelDeps {

@@ -130,7 +130,7 @@ export class FetchDoor {
     };
   }
 
-  /** Records can reach a client before the metadata does, and it must know which starts they are from. */
+  /** The ids of the brokers' current runs. Clients get them with the records, to detect a later data rollback. */
   #starts(caller: Caller): string {
     const brokers = this.#deps.topics.brokers(caller);
     return brokers.map(({ start }) => start).join(' ');

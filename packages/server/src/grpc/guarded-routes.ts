@@ -69,7 +69,8 @@ class Guard {
     const isForOperators = BEFORE_RESTORE.some((pattern) => pattern.test(path));
     const admit: Route['admit'] = (asked) => {
       if (!isForOperators) this.#deps.sessions.checkServesClients();
-      // A transport that makes calls wait for the thread has noted their arrival itself.
+      // Keep the arrival time if the transport has set one, because it may have queued the call
+      // since then.
       const context = { ...asked, arrivedMs: asked.arrivedMs ?? this.#deps.clock.monotonicMs() };
       const login = this.#door.loginOf(context);
       return login instanceof Promise

@@ -63,7 +63,8 @@ export class LoginDoor {
       return this.#deps.logins.withHeader(this.#applicant(context), authorization);
     const ticket = this.#tickets.get(authorization);
     if (ticket?.origin === origin) return ticket.login;
-    // The error can be retried, because a client that has just reconnected looks like one behind a proxy.
+    // The ticket is not valid on this connection. The error is retriable, as the client may just
+    // have reconnected.
     throw new ApiError(
       'LOGIN_UNAVAILABLE',
       'the login has ended, or was made on another connection: log in again. ' +

@@ -49,7 +49,8 @@ export function metadataRoutes({
     route(get, async (request, context) => {
       names.reached(context);
       const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);
-      // A client gives up on an unknown topic, which a restore may yet bring back.
+      // Refuse topic lookups while the cluster awaits a restore: "unknown topic" would make the
+      // client give up.
       if (wanted !== undefined) sessions.checkServesClients();
       const metadata = await topics.describe(grpcCaller(context), wanted);
       return answers.get(metadata, () => ({ ...metadata, topics: metadata.topics.map(entryOf) }));

@@ -63,7 +63,8 @@ export function createMirrorServices(deps: Deps): MirrorServices {
     },
     abortTransactions: async (producerIds) => {
       const open = await listTransactions(transactions, { producerIds, states: ['Ongoing'] });
-      // One may end by itself meanwhile. The caller sees in the partitions which are still open.
+      // Ignore errors, as a transaction may have ended meanwhile. The caller checks which ones are
+      // still open.
       await Promise.allSettled(
         open.transactions.map(({ transactionalId }) =>
           transactions.call(transactionalId, 'abortTransaction', { transactionalId }),

@@ -2,7 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import type { TransactionCoordinators } from '@relevo/transactions/coordinator/transaction-coordinators';
 
-/** Finds the open transactions that a cut touches, and has their coordinators fence them. */
+/** Returns a function that aborts the open transactions of given topics or producers, and fences the producers. */
 export const transactionFence =
   (coordinators: TransactionCoordinators): CreateMirrorsDeps['fenceTransactions'] =>
   async ({ topics = [], producerIds = [] }) => {
@@ -17,7 +17,8 @@ export const transactionFence =
         coordinators
           .call(transactionalId, 'abortTransaction', { transactionalId, isCut: true })
           .catch((error: unknown) => {
-            // The transaction has ended meanwhile, and so before the cut.
+            // INVALID_TXN_STATE means that the transaction has already ended, so there is nothing
+            // to abort.
             if (!(error instanceof ApiError && error.code === 'INVALID_TXN_STATE')) throw error;
           }),
       ),

@@ -68,7 +68,7 @@ export function localState(deps: Deps): CreateMirrorsDeps['localState'] {
   };
 }
 
-/** A site that gets its queue back keeps the owner that it knows, unless another user has taken over. */
+/** Returns the user whose rights apply to an imported queue's dead letters. Reuses the local entry if it matches. */
 function ownerOf(
   { image, access }: Deps,
   { group, settings, owner: user }: Entry<'settings'>,

@@ -80,13 +80,13 @@ export interface GroupLag
 }
 
 export interface Overload {
-  /** `thread`, or the kind of state whose budget is nearly full. */
+  /** What is overloaded: `thread` for the event loop, or the name of a memory budget that is nearly used up. */
   readonly resource: string;
   readonly problem: string;
   readonly advice: string;
 }
 
-/** How much of its disk a broker uses, and what it is short of. Older brokers do not send `overloads`. */
+/** A broker's disk usage, and its overloaded resources. Older brokers do not send `overloads`. */
 export interface ResourceUse {
   readonly usedBytes: number;
   readonly freeBytes: number;

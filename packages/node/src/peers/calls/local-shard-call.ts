@@ -1,4 +1,4 @@
-/** Names the topic of coordinators that other brokers reach only through methods in `proto/`. */
+/** Declares an empty set of inter-broker JSON calls, for coordinators that have their own protobuf methods. */
 import type { CallTable } from '@relevo/coordination/shard';
 import { callByKind } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
