@@ -17,7 +17,7 @@ interface Minute {
 }
 
 const TIME = /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)/;
-/** The minute under which lines count until the first line with a time. */
+/** The placeholder minute for log lines that come before the first line with a timestamp. */
 const NO_TIME = '0000-00-00 00:00';
 const LEVEL = /\b(debug|info|notice|warn|error|fatal)/i;
 

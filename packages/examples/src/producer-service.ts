@@ -88,7 +88,7 @@ export function producerService(relevo: Relevo, options: ProducerServiceOptions)
       return server;
     },
   });
-  // Without this parser, fastify rejects text/plain with 415.
+  // Remove fastify's built-in parser, so that a text/plain body is rejected with 415.
   app.removeContentTypeParser('text/plain');
   app.setErrorHandler(failed);
   app.setNotFoundHandler(({ method, url }, reply) =>

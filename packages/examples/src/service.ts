@@ -36,7 +36,8 @@ export async function runService(
   try {
     const settings = readSettings(process.env);
     const relevo = await connect(settings, logger, stop.signal);
-    // This leaves the service 5 s to finish its requests, and ends it within the 30 s of Kubernetes.
+    // On a stop, give the service 5 s to finish, and then the client 20 s to close. Together that
+    // is less than the 30 s after which Kubernetes kills the process.
     stop.signal.addEventListener('abort', () =>
       setTimeout(() => void relevo.close({ timeoutMs: 20_000 }), 5_000).unref(),
     );

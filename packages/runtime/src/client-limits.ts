@@ -72,7 +72,7 @@ export class ConnectionLimiter {
     return this.#clientCalls;
   }
 
-  /** Notes a connection. If there are too many of unknown owners, one of the others is closed. */
+  /** Registers a new connection. If too many peers are not yet known as clients or nodes, it disconnects one. */
   connected(peer: string, connection: ClientConnection): void {
     // A client may use a port again before the end of its last connection is noticed here.
     this.disconnected(peer);
@@ -80,13 +80,13 @@ export class ConnectionLimiter {
     this.#owned.unknown += 1;
     if (this.#owned.unknown <= UNKNOWN_MAX) return;
     const idle = this.#oldest('unknown', 'idle');
-    // If no other one is idle, the oldest is closed. They are authenticating or will be refused,
-    // and a node needs only one round trip to authenticate.
+    // If only the new connection is idle, close the oldest unidentified one. That is unlikely to be
+    // a cluster node's, because a node authenticates within one round trip.
     this.#close(idle === peer ? this.#oldest('unknown', 'any') : idle);
   }
 
   /**
-   * A client has used a connection that has no calls, for another protocol than gRPC. Returns false if clients have
+   * Records activity on a client connection that does not use gRPC. Returns false if clients have
    * too many connections, and this one must be closed.
    */
   used(peer: string): boolean {
@@ -137,7 +137,7 @@ export class ConnectionLimiter {
     from.connection.close();
   }
 
-  /** A client call arrives on the connection. False: clients have too many connections. */
+  /** Counts the connection as a client's. At the limit it closes an idle one, or returns false if none is idle. */
   #admit(from: Open): boolean {
     if (from.of !== 'unknown') return true;
     if (this.#owned.client >= this.#limits.connections) {
@@ -150,8 +150,9 @@ export class ConnectionLimiter {
   }
 
   /**
-   * Counts a call, which must be released later, or returns why it is refused. With `isQueued`,
-   * HTTP/2 enforces the connection's limit, and may admit a call just before another is released.
+   * Counts a new call, which must be released later, or returns why it is refused. `isQueued` skips
+   * the per-connection limit, because HTTP/2 enforces it, and may start a call just before the
+   * previous one is released here.
    */
   open(peer: string, audience: 'client' | 'cluster', isQueued = false): RpcError | undefined {
     const from = this.#connections.get(peer);

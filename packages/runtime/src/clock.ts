@@ -4,7 +4,7 @@ import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 
 /** Maximum delay of `setTimeout`, about 24 days. Longer delays are shortened to it. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
-/** Timers shorter than this are taken to pace work. Longer ones are treated as timeouts. */
+/** An SDK timer of at least this length counts as a timeout: pending input is read before it fires. */
 const TIMEOUT_MS_MIN = 100;
 
 export class SystemClock implements Clock {

@@ -12,15 +12,15 @@ export type FindNative = typeof nativeLibrary;
 
 export interface CodecLibrary<Packed = Buffer> {
   compress(plain: Buffer): Uint8Array | Promise<Uint8Array>;
-  /** The caller has made sure that the result has at most `maxBytes`. */
+  /** Decompresses `packed`. The caller has already checked that the output fits into `maxBytes`. */
   decompress(packed: Packed, maxBytes: number): Uint8Array | Promise<Uint8Array>;
 }
 
 /** A fast level, as in Kafka's clients. */
 const ZSTD_LEVEL = 3;
 /**
- * The native LZ4 library frees large results too late. From this size on it is not used to
- * decompress, and compresses on the event loop.
+ * From this size on, the native LZ4 library is not used to decompress, and is called synchronously
+ * to compress. The reason is that it frees the memory of large results too late.
  */
 const LZ4_LARGE_BYTES = 2 << 20;
 

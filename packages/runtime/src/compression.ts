@@ -30,7 +30,7 @@ const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 
 /** The output of gzip is collected in pieces of up to this size. */
 const GZIP_PIECE_BYTES = 1 << 20;
-/** Snappy decompression yields after this much output. Each call also counts as `SNAPPY_CALL_BYTES`. */
+/** Snappy yields to the event loop after this many output bytes. Each block adds `SNAPPY_CALL_BYTES` to them. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
 
@@ -137,7 +137,7 @@ async function gzipDecompress(
   maxBytes: number,
   { onProblem }: DecompressOptions,
 ): Promise<Uint8Array> {
-  // The stream ends with the size of its last member.
+  // The last four bytes of gzip data state the uncompressed size of its last member.
   const stated = bytes.length < 4 ? 0 : bytes.readUInt32LE(bytes.length - 4);
   const chunkSize = Math.min(
     Math.max(stated + 1, zlib.constants.Z_DEFAULT_CHUNK),

@@ -152,7 +152,7 @@ interface ProcessStat {
   readonly started: string;
 }
 
-/** While a process is being killed, its main thread may end before others that still have its files open. */
+/** Whether a process has several threads. After a kill, they may outlive its main thread and keep files open. */
 function hasOtherThreads(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).length > 1;

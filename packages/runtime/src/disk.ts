@@ -98,7 +98,7 @@ class NodeFile implements DiskFile {
     try {
       futimesSync(this.#open('touch'), wallMs / 1000, wallMs / 1000);
     } catch {
-      // Setting the time needs ownership and file system support. Without it, the file looks newer.
+      // This fails without ownership or file system support. The file then keeps its newer time.
     }
   }
 
@@ -261,7 +261,7 @@ const blockBytes = (stats: { readonly bsize: number; readonly frsize?: number })
   stats.frsize ?? stats.bsize;
 
 export class NodeDisk implements Disk {
-  /** Errors of the `SpaceFreer`'s directory syncs. Linux reports them only once, so the next sync throws them. */
+  /** Errors of background syncs, by directory. Linux reports an error only once, so the next sync rethrows it. */
   readonly #unreported = new Map<string, unknown>();
   readonly #freer = new SpaceFreer({
     isInUse,

@@ -46,8 +46,8 @@ export interface DialOptions extends ConnectionOptions {
   /** The client id that is sent with each call, for quotas and the audit log. */
   readonly clientId?: string;
   /**
-   * Called once per channel. Its result gives the header `authorization` for a call of a method, when the channel is
-   * connected. If that rejects, the call fails with the same error.
+   * Called once per channel, and returns a function that supplies each call's `authorization`
+   * header once the channel is connected. If that function rejects, the call fails with its error.
    */
   readonly login?: ((channel: Channel) => Authorize) | undefined;
 }
@@ -320,15 +320,17 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
 
   #onStatus(status: StatusObject): void {
     const error = fromGrpcStatus(status, this.#options.address);
-    // Only the peer sends Relevo's error codes, and it may do so without headers.
+    // A Relevo error code proves that the peer has answered, even if it sent no response headers.
     if (error?.code !== undefined) this.#connection?.heard();
     this.#connection?.verify(this.#options.node);
-    // A certificate is judged once per connection, so correcting it or the peer's CAs helps only on a new one.
+    // The peer checks our certificate only in the TLS handshake. Close the connection, so that a
+    // corrected certificate or CA list takes effect.
     if (error?.code === 'CLUSTER_AUTHORIZATION_FAILED' && this.#options.usesCertificate)
       this.#connection?.close();
     if (error === undefined) this.onPeerEnd();
     else if (error.code === 'INCONSISTENT_CLUSTER_ID' && error.status === 'UNAVAILABLE') {
-      // Another cluster has the peer's address. Without the code, callers retry as after any failure to connect.
+      // A node of another cluster now has this address. Drop the error code, so that callers retry
+      // as after any failure to connect.
       void this.#connection?.checkAddress();
       this.finish(new RpcError('UNAVAILABLE', `${this.#options.address}: ${error.message}`));
     } else this.finish(error);

@@ -92,7 +92,7 @@ export class GrpcConnection {
     return this.#ended;
   }
 
-  /** Checks the address after an answer, unless the peer is known to be the expected node. */
+  /** Checks in DNS whether the expected node has moved, unless the peer has confirmed that it is that node. */
   verify(expectedNode: string | undefined): void {
     if (expectedNode !== undefined && expectedNode !== this.confirmedNode) void this.checkAddress();
   }
@@ -225,7 +225,8 @@ export class GrpcConnection {
       !this.#dialNext() &&
       this.#attempts.every(hasFailed)
     ) {
-      // grpc-js tells why a channel has failed only to its calls, which it ends in this turn.
+      // Start the waiting calls on the failed channel. grpc-js fails them at once with the cause,
+      // which it reports in no other way.
       this.#ended = true;
       this.#startCalls(attempt);
       closeSoon(channel);
@@ -258,7 +259,7 @@ export class GrpcConnection {
     this.#silenceTimer ??= setTimeout(() => void this.#checkSilence(ip), SILENCE_MS).unref();
   }
 
-  /** Whether a recent call has had no reaction. For older ones, keepalive finds a dead peer. */
+  /** Whether a recent call is still unanswered. Longer silences are left to the keepalive pings. */
   #isSilent(): boolean {
     const sinceMs = this.#unansweredSinceMs ?? -Infinity;
     return !this.#ended && performance.now() - sinceMs < KEEPALIVE_INTERVAL_MS;
@@ -273,7 +274,7 @@ export class GrpcConnection {
     else this.#watchSilence(ip);
   }
 
-  /** DNS alone does not prove a move: a load balancer's name may give its addresses in turn. */
+  /** Whether DNS no longer lists `ip` and `ip` is silent. DNS alone may just be rotating a balancer's addresses. */
   async #hasMovedFrom(ip: string): Promise<boolean> {
     const ips = (await addressesOf(this.#peer.host)) ?? [];
     if (ips.length === 0 || ips.includes(ip) || !this.#isSilent()) return false;

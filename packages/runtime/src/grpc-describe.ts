@@ -55,7 +55,6 @@ export interface DescribeOptions {
 }
 
 interface DescribeDeps extends DescribeOptions {
-  /** Logs packages that cannot be loaded. */
   readonly logger: Logger;
   /** Loads the health and reflection handlers. Default: they are imported from their npm packages. */
   readonly load?: typeof loadHandlers;
@@ -174,7 +173,7 @@ async function loadHandlers(
   };
   for (const [path, handler] of handlers) handlers.set(path, refreshing(handler, refresh));
   const files: PackageDefinition[string] = {
-    // The services only use the bytes; this format requires nothing else.
+    // Only `fileDescriptorProtos` is read. This format is chosen because it allows an empty `type`.
     format: 'Protocol Buffer 3 EnumDescriptorProto',
     type: {},
     fileDescriptorProtos: DESCRIPTORS.map((file) => Buffer.from(file, 'base64')),

@@ -23,7 +23,7 @@ export class Frame {
       return bytes.subarray(HEADER_BYTES);
     });
     if (bytes === undefined) {
-      // The codec passes on bytes that were encoded before.
+      // The codec returned existing bytes instead of asking for a buffer, so copy them.
       bytes = asBuffer(memory.take(HEADER_BYTES + encoded.length));
       bytes.set(encoded, HEADER_BYTES);
     }

@@ -39,7 +39,7 @@ export function withoutRetryBuffer(channel: Channel): void {
   internalChannel.createRetryingCall = internalChannel.createLoadBalancingCall;
 }
 
-/** Credentials that leave the TLS handshake to `secure`. Those of grpc-js take few options, and cannot change. */
+/** Credentials that let `secure` do the TLS handshake. grpc-js's own lack options, and cannot be updated. */
 export function credentialsWith(secure: (socket: Socket) => Promise<Socket>): ChannelCredentials {
   return new (class extends ChannelCredentials {
     override _isSecure = (): boolean => true;
@@ -74,7 +74,7 @@ interface Decoder {
   write(data: Buffer): readonly Buffer[];
 }
 
-/** The lowest layer of a call. A server's has `stream`, and a client's has the other two. */
+/** grpc-js's lowest call layer. Servers have `stream`; clients `http2Stream` and `sendMessageWithContext`. */
 interface WireCall {
   decoder: Decoder;
   readonly stream?: Http2Stream;
@@ -100,7 +100,7 @@ export function replaceDecoder(call: object, decoder: Decoder): void {
   wireOf(call).decoder = decoder;
 }
 
-/** Writes messages that have their headers, past the upper layers of a client's call. */
+/** Writes already framed gRPC messages to a client's call, bypassing the upper layers of grpc-js. */
 export type DirectWriter = (messages: Buffer, done: () => void) => void;
 
 export function directWriterOf(call: object): DirectWriter {

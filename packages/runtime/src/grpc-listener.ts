@@ -83,14 +83,14 @@ export class GrpcListener implements Listener {
   readonly #sockets: Set<Socket> = new Set();
   /** The state of each accepted connection, by its HTTP/2 session. */
   readonly #accepted = new WeakMap<object, AcceptedConnection>();
-  /** The limit of calls that each session begins with. */
+  /** The limit of concurrent streams that each new HTTP/2 session announces to its peer. */
   readonly #announced: number;
-  /** Set while a connection is handed to grpc-js, which makes its session at once. */
+  /** The origin of the connection that is being passed to grpc-js, for the session that it creates at once. */
   #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
   /** Clients and nodes get separate memory pools for large requests, because client calls may wait for nodes. */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
-  /** Calls from nodes have their own event-loop budget: their bursts are spread out, but wait for no client. */
+  /** Clients and cluster nodes have separate budgets of event-loop time, so that nodes never wait for clients. */
   readonly #budgets: Readonly<Record<Audience, ThreadBudget>>;
   readonly #shared: SharedPort | undefined;
   #address: string;
@@ -246,7 +246,7 @@ export class GrpcListener implements Listener {
     const cancel = (): void => {
       const error = new RpcError('UNAVAILABLE', `${this.#address} is shutting down`);
       for (const call of [...this.#calls]) call.cancel(error);
-      // Closing sessions wait for their peers to close too, which a frozen peer never does.
+      // Force the connections shut soon: a graceful close waits for the peer, which may be frozen.
       cutting = setTimeout(() => this.#cut(), CANCEL_FLUSH_MS);
     };
     const cancelling = setTimeout(cancel, graceMs);
@@ -312,7 +312,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #turnstile: Turnstile;
   /** The method as the `ThreadBudget` reports it, such as `gRPC Produce/Stream`. */
   readonly #requestName: string;
-  /** The call waits for its turn to be admitted. */
+  /** True until the `ThreadBudget` gives this call the event-loop time to start. */
   #isNew = true;
   #queueLimit: QueueLimit | undefined;
   #context: CallContext;
@@ -320,7 +320,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #requested = false;
   /** The caller's `user-agent` header, for the log. */
   #userAgent: string | undefined;
-  /** Releases a large message's place in the `RequestMemoryPool`. It is set while one arrives or waits. */
+  /** Frees the room that this call's large message holds or waits for in the `RequestMemoryPool`, if any. */
   #endTurn: (() => void) | undefined;
 
   constructor(
@@ -370,7 +370,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   #begin(): void {
-    // The user is unknown so far, so the request is charged to the budget separately.
+    // Wait for event-loop time. The user is still unknown, so this step is accounted separately.
     if (!this.#hasTurn('gRPC call start')) return;
     this.#isNew = false;
     this.#guard(() => this.#admit(this.#context));
@@ -413,12 +413,12 @@ class ServerCall extends GrpcStream<unknown, unknown> {
 
   #takeTurns(arrivals: RequestMemoryPool): void {
     const stream = http2StreamOf(this.#call);
-    // The server's own limit still applies to what a compressed message expands to.
+    // This limits the size on the wire. grpc-js has its own limit for the size after decompression.
     const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? MESSAGE_BYTES_MAX);
     stream.on('data', () => {
       const bytes = reader.messageBytes;
       if (bytes <= LARGE_MESSAGE_BYTES) return;
-      // A paused stream still has an earlier message to deliver.
+      // Do not reserve memory twice, nor while the stream is paused to deliver an earlier message.
       if (this.#endTurn !== undefined || this.finished || stream.isPaused()) return;
       const message: LargeMessage = {
         bytes,

@@ -23,7 +23,7 @@ export const SILENCE_MS = 500;
 /** How often pings look for half-open connections. Higher protocols have their own, much faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
-/** A connection that does not even take the reset of a stream in this time is closed. */
+/** If the reset of a stream cannot be sent within this time, the whole connection is closed. */
 export const RESET_TIMEOUT_MS = 1000;
 /** Time for cancelled calls to inform their callers before the connections are closed. */
 export const CANCEL_FLUSH_MS = 250;

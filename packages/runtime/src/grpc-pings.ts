@@ -51,7 +51,7 @@ export class Pings {
     this.#after(KEEPALIVE_INTERVAL_MS, () => this.send());
   }
 
-  /** Waits for a ping's answer in short steps, so that a stall of this process counts as only one step. */
+  /** Times a ping with many short timers, so that a stall of this process is not counted as the peer's silence. */
   #wait(silentMs: number): void {
     this.#isWaiting = true;
     this.#after(SILENCE_MS, () => {

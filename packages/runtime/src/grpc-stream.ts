@@ -75,7 +75,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract isConnected(): boolean;
   /** Called just before a received message is passed to the handler. */
   protected delivering(): void {}
-  /** Calls `deliver` if the stream has time for a message. False: it must wait for `wake`. */
+  /** Calls `deliver`, or returns false if the stream has used up its time in this event-loop turn. */
   protected inTurn(deliver: () => void): boolean {
     return this.#allowance.use(deliver);
   }

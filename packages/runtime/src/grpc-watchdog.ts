@@ -13,7 +13,7 @@ import { Pings } from './grpc-pings.ts';
 
 /** A longer gap between two checks means that the process was frozen or blocked. */
 const FROZEN_MS = 2000;
-/** The old connection gets this much time before a new one is tried, and again after that has answered. */
+/** How long a silent connection may take to answer: before a test connection is opened, and again after that. */
 const HEAD_START_MS = 300;
 /** Waiting calls are reported after this many checks in a row, then ever more rarely. Short bursts are normal. */
 const CHECKS_AT_LIMIT = 3;
@@ -66,7 +66,7 @@ export class Watchdog {
   #giveUp(why: string): void {
     const session = this.#session;
     this.#watched.onDead(why);
-    // An orderly close would wait for the peer.
+    // Destroy the session, because a graceful close would wait for an answer that never comes.
     session?.destroy();
   }
 
@@ -101,7 +101,7 @@ export class Watchdog {
   }
 }
 
-/** Waits, and then reads the input, because the process may have been blocked again. */
+/** Sleeps, and then lets the event loop read its sockets, in case an answer arrived while it was blocked. */
 async function headStart(): Promise<void> {
   await sleep(HEAD_START_MS, undefined, { ref: false });
   await new Promise(setImmediate);

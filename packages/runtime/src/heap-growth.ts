@@ -19,7 +19,7 @@ const BUSY_COLLECTIONS = 4;
 const BUSY_WITHIN_MS = 5_000;
 /** A collection does not count if the live heap has grown by this factor, as it does while state is loaded. */
 const LOADING_FACTOR = 1.1;
-/** How long the busy limit applies. It makes collections rare, so only lowering it shows if it is needed. */
+/** How long a busy broker keeps the higher heap limit. It is then lowered, to see whether it is still needed. */
 const BUSY_FOR_MS = 60_000;
 
 export class HeapGrowth {

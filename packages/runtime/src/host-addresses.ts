@@ -5,7 +5,7 @@ import type { HostPort } from '@relevo/base/host-port';
 import type { ProbeResult } from '@relevo/base/ports';
 import { networkInterfaces } from 'node:os';
 
-/** Callers share a running lookup, because each one blocks a thread that the disk needs too. */
+/** Running DNS lookups by host. Callers share them, because each blocks a pool thread that disk I/O needs too. */
 const lookups = new Map<string, Promise<readonly string[] | undefined>>();
 /** The last addresses that DNS gave for each name, with the oldest answer first. */
 const answers = new Map<string, readonly string[]>();

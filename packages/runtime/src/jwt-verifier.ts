@@ -22,7 +22,7 @@ export interface JwtOptions {
   readonly audience: readonly string[];
   /** The claim that is compared with `audience`. */
   readonly audienceClaim: string;
-  /** Keys of this age are loaded again. */
+  /** The age at which the identity provider's cached keys are downloaded again. */
   readonly refreshMs: number;
 }
 

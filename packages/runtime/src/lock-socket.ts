@@ -61,7 +61,7 @@ function shortened(directory: string, path: string): { readonly path: string; cl
 function listenAt(directory: string, path: string): LockSocket | undefined {
   const short = shortened(directory, path);
   const server: Server = createServer((socket) => socket.destroy());
-  // Whether it listens is known synchronously, so the event is not needed.
+  // Ignore the error event: `server.listening` below shows at once whether `listen` has failed.
   server.on('error', () => undefined);
   server.listen(short.path);
   if (!server.listening) {

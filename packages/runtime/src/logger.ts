@@ -36,7 +36,8 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
   const sink = pretty ? prettySink(fd) : jsonSink(fd);
   const root = pino(
     {
-      // The children of pino do not follow the level of their parent, so `PinoLogger` filters.
+      // Let pino pass everything. `PinoLogger` filters, so that a level change reaches child
+      // loggers.
       level: 'debug',
       messageKey: 'event',
       base: null,
@@ -147,7 +148,7 @@ const OWN_KEYS: ReadonlySet<string> = new Set(['level', 'time', 'event']);
 
 /** Merges sets of log fields. In a conflict, the earlier set keeps the key and the later gets `key_`. */
 function merged(layers: readonly LogFields[]): LogFields {
-  // The fields of the children come first in the line.
+  // Insert in reverse order, so that the loggers' bound fields are printed before the call's own.
   const line = new Map<string, unknown>();
   for (const layer of layers.toReversed())
     for (const [key, value] of Object.entries(layer))

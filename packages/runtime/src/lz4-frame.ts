@@ -13,7 +13,7 @@ const [HAS_DICTIONARY, HAS_CHECKSUM, HAS_SIZE, HAS_BLOCK_CHECKSUMS, IS_INDEPENDE
 ];
 const UNCOMPRESSED_BIT = 0x8000_0000;
 const MIN_MATCH = 4;
-/** The format demands so many literals after the last match. Java relies on it. */
+/** An LZ4 block must end with at least this many literal bytes. Java's decoder relies on that. */
 const LAST_LITERALS = 5;
 /** LZ4 coding yields to the event loop after this many uncompressed bytes. */
 const TURN_BYTES = 1 << 20;
@@ -24,7 +24,7 @@ const WRITTEN_HEADER = Buffer.from('04224d18604082', 'hex');
 const WRITTEN_BLOCK_BYTES = 64 * 1024;
 
 export interface Lz4Frame {
-  /** The first frame without its empty blocks, at which the library would stop. */
+  /** The input's first LZ4 frame. Its empty blocks are removed, because the LZ4 library would stop at them. */
   readonly frame: Buffer;
   readonly size: number;
 }
@@ -67,7 +67,7 @@ export function readLz4Frame(
   return { frame: frame.subarray(0, kept), size };
 }
 
-/** Writes a frame with a library that knows only blocks. */
+/** Builds an LZ4 frame, with a `compress` function that handles only single blocks. */
 export async function encodeLz4Frame(
   plain: Uint8Array,
   compress: (block: Uint8Array) => Uint8Array,
@@ -121,7 +121,7 @@ export async function decodeLz4Frame({ frame, size }: Lz4Frame): Promise<Buffer>
   return plain;
 }
 
-/** Writes at `from`, and returns the end. Matches must not reach below `floor`. */
+/** Decodes a block into `plain` at `from`, and returns its end there. Matches may refer back as far as `floor`. */
 function decodeBlock(
   block: Buffer,
   plain: Buffer,
@@ -147,7 +147,7 @@ function decodeBlock(
     at = end + 2;
     const stop = to + extended(token & 15) + MIN_MATCH;
     if (stop - to <= SHORT_COPY) while (to < stop) plain[to++] = plain[source++] ?? 0;
-    // A match may overlap its own output, which then doubles with each copy.
+    // A match may overlap the bytes that it produces, so copy only what exists, and repeat.
     for (let length; to < stop; to += length) {
       length = Math.min(to - source, stop - to);
       plain.copyWithin(to, source, source + length);

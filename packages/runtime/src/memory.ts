@@ -17,9 +17,9 @@ export function newBytes(length: number): Uint8Array {
 }
 
 /**
- * Keeps free blocks for a while. A busy broker needs hundreds of arrays of 1 MiB and more per
- * second. If some of them survive, V8 soon allocates all of them in the old generation, and then
- * collects all garbage after every 64 MiB. That can take more time than all other work together.
+ * A pool of large buffers. A busy broker needs hundreds of 1 MiB and more per second. Without a
+ * pool, V8 soon allocates them all in the old generation, and runs a full garbage collection after
+ * every 64 MiB. That can take more time than all other work together.
  */
 export class NodeMemory implements Memory {
   /** The free blocks, with the most recently returned one last. */
@@ -29,7 +29,7 @@ export class NodeMemory implements Memory {
 
   take(length: number): Uint8Array {
     if (!isReused(length)) return newBytes(length);
-    // With few different sizes, a free block usually fits.
+    // Round up to a power of two, so that the pool is likely to have a free block of that size.
     const size = 2 ** Math.ceil(Math.log2(length));
     const at = this.#free.findLastIndex((block) => block.byteLength === size);
     const [block] = at === -1 ? [] : this.#free.splice(at, 1);

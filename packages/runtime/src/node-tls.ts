@@ -78,8 +78,8 @@ export class NodeTls {
   }
 
   #server(requestCert: boolean): Server {
-    // A bad certificate is refused by the protocol above, which can tell the client why.
-    // HTTP clients offer the first two protocols, and gRPC clients only the second.
+    // Accept bad certificates here: the application protocol refuses them, and can say why.
+    // `http/1.1` comes first because HTTP clients also offer `h2`, which is meant for gRPC.
     const options = {
       requestCert,
       rejectUnauthorized: false,
@@ -140,7 +140,7 @@ export class NodeTls {
     const kept = new Set(material.authorities.map(({ fingerprint256 }) => fingerprint256));
     const hasDropped = before.authorities.some(({ fingerprint256 }) => !kept.has(fingerprint256));
     if (!hasDropped) return;
-    // Running handshakes still use the dropped CA.
+    // Abandon the running handshakes, because they still trust the CA that was just removed.
     this.#handshakes.clear();
     const verdicts = new Map<string, boolean>();
     for (const { chain, distrust } of this.#verified) {

@@ -20,13 +20,13 @@ export async function otherProtocolAt(
 ): Promise<'Kafka' | 'HTTP' | undefined> {
   const ask = (question: Buffer | string): Promise<Buffer> => firstAnswer(address, question, tls);
   const first = await ask(HTTP2_QUESTION);
-  // Kafka's port closes without a word. Other answers come from gRPC, TLS or an unknown service.
+  // A Kafka port sends nothing back, and an HTTP port a status line. Anything else is neither.
   if (first.length > 0 && !String(first).startsWith('HTTP/')) return undefined;
   const readiness = `GET /readyz HTTP/1.1\r\nhost: ${address}\r\n\r\n`;
   const isKafka = isKafkaAnswer(await ask(KAFKA_QUESTION));
   // A status from 500 on can come from a proxy or from a shared port whose broker is still starting.
   if (!isKafka && !/^HTTP\/1\.[01] [1-4]/.test(String(await ask(readiness)))) return undefined;
-  // A shared port may have opened since the first question.
+  // Try HTTP/2 again: a port for several protocols may have begun to serve gRPC in the meantime.
   if (isHttp2Answer(await ask(HTTP2_QUESTION))) return undefined;
   return isKafka ? 'Kafka' : 'HTTP';
 }

@@ -9,7 +9,7 @@ const ARRIVING_BYTES_MAX = 80 * 1024 * 1024;
 /** While other messages wait, a caller must send `PROGRESS_BYTES_MIN` within this time. */
 const RATE_WINDOW_MS = 2_000;
 const PROGRESS_BYTES_MIN = 256 * 1024;
-/** How many rate checks a complete message may wait for its handler, which may be blocked by a slow reader. */
+/** A fully received message may wait for its handler through this many periodic checks. Then its call fails. */
 const IDLE_REVIEWS_MAX = 15;
 
 export interface LargeMessage {
@@ -32,7 +32,7 @@ export class RequestMemoryPool {
   #bytes = 0;
   #reviews: NodeJS.Timeout | undefined;
 
-  /** `onTurn` may be called within this call. */
+  /** Queues a message for memory. If there is room, its `onTurn` is called before this returns. */
   add(message: LargeMessage): void {
     this.#waiting.add(message);
     this.#admit();

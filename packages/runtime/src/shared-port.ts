@@ -34,7 +34,7 @@ export interface PortTls {
   readonly node: NodeTls;
   readonly threadBudget: ThreadBudget;
   readonly asksForCertificate: boolean;
-  /** Plaintext is served too. */
+  /** Whether the port also accepts connections without TLS. */
   readonly isOptional: boolean;
 }
 
@@ -110,8 +110,8 @@ export class SharedPort {
     const isTls =
       this.#options.tls !== undefined && (await peek(plain, ([first]) => first)) === TLS_HANDSHAKE;
     if (isTls) {
-      // The limits for undecided connections pause during the wait. Otherwise a long queue would
-      // end each handshake just as it begins.
+      // Suspend the timeout and the connection limit while the handshake is queued. Otherwise a
+      // long queue would make them close each connection just as its handshake begins.
       decided();
       await this.#handshakeTurn(plain, host);
       if (plain.destroyed) return;
@@ -140,7 +140,7 @@ export class SharedPort {
 
   async #handshakeTurn(socket: Socket, host: string): Promise<void> {
     addWithinLimit(this.#queued, socket);
-    // Each port has its own share, so that a node does not wait behind the handshakes of clients.
+    // Budget event-loop time per port, so that a node does not wait behind clients' handshakes.
     const request = `TLS handshake at ${this.address}`;
     await this.#options.tls?.threadBudget.turn({ ...NO_CLIENT, host }, request);
     this.#queued.delete(socket);

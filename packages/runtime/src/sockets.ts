@@ -209,8 +209,8 @@ const addressOf = (host: string | undefined, port: number | undefined): string =
   addressText(hostOf(host), port);
 
 /**
- * What stands in front of the first bytes: nothing, perhaps a header of the PROXY protocol, or one that somebody
- * else has read.
+ * The state of a connection's PROXY protocol header: none is expected, one may still come, or it
+ * was already read and had these addresses.
  */
 type Opening = 'none' | 'unread' | ToldAddresses;
 

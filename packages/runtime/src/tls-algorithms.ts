@@ -12,7 +12,7 @@ export interface TlsAlgorithms {
   readonly cipherSuites: readonly string[];
 }
 
-/** Java lists this signal among its suites. OpenSSL sends it by itself. */
+/** A pseudo cipher suite that Java configurations list. It is ignored, because OpenSSL sends it by itself. */
 const RENEGOTIATION_SIGNAL = 'TLS_EMPTY_RENEGOTIATION_INFO_SCSV';
 
 /** Builds TLS options; as in Java, a version without a suite is off. Throws if no handshake could succeed. */

@@ -11,7 +11,7 @@ import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 
-/** Returns why peers would refuse `material`, by check, most useful first. `working` is what is in use now. */
+/** Returns why peers would refuse the new TLS files, most useful first. `working` has the files now in use. */
 export async function problemsOf(
   material: TlsMaterial,
   working: TlsMaterial,
@@ -21,7 +21,8 @@ export async function problemsOf(
   const problems = new Map<string, string>();
   const add = (check: string, problem: string): void =>
     void problems.set(check, `the certificate in ${files.certificate} ${problem}`);
-  // A handshake reports one error, which hides the others if the working files have it too.
+  // A test handshake reports only its first error, which may be an old, tolerated one that hides a
+  // new one. So each likely cause is also checked separately.
   const error = await handshakeError(material);
   if (error !== undefined) {
     for (const link of chain) {
@@ -42,7 +43,8 @@ export async function problemsOf(
   if (error !== undefined) add('handshake', `fails in a handshake: ${error}`);
   const missing = hosts.filter((host) => !isFor(leaf, host));
   for (const host of missing) add(`host ${host}`, `does not name the host ${host}`);
-  // Only the working certificate tells which names the clients of MQTT or a load balancer use.
+  // Clients may use host names that are not configured, such as a load balancer's. So the new
+  // certificate must have a configured host, or one from the certificate now in use.
   if (missing.length === hosts.length && !keepsAHost(leaf, working.leaf))
     add('hosts', `names none of the hosts ${hostsOf(working.leaf).join(', ')}`);
   if (nodeSubjects.length === 0) return problems;
@@ -75,7 +77,7 @@ async function handshakeError({ context }: TlsMaterial): Promise<string | undefi
   }
 }
 
-/** Finds an intermediate CA of the `known` chain that `chain` needs but lacks. It needs no root CA. */
+/** Finds an intermediate CA that `chain` needs but lacks, by looking in `known`. Root CAs are ignored. */
 const omittedIssuer = (
   chain: readonly X509Certificate[],
   known: readonly X509Certificate[],

@@ -25,7 +25,7 @@ export class TlsRenewal {
   readonly #timer: NodeJS.Timeout;
   #material: TlsMaterial;
   #refusal: string | undefined;
-  /** The contents of the files at the last poll, and when they were last used or refused. */
+  /** The contents of the TLS files at the last poll. `#handled` has the contents last accepted or refused. */
   #polled: string;
   #handled: string | undefined;
   /** When a refused certificate becomes valid. */
@@ -69,7 +69,8 @@ export class TlsRenewal {
     this.#retryMs = Infinity;
     const refusal = await this.#adopt(contents);
     if (refusal !== undefined) {
-      // A bad certificate must not keep a dropped CA trusted, nor a bad CA file hold up a renewal.
+      // Try the new certificate and the new CA file separately, so that a bad one of them does not
+      // hold up the other.
       await this.#adoptHalf(contents, this.#material.contents);
       await this.#adoptHalf(this.#material.contents, contents);
       this.#logger.warn('the changed TLS files are not used until they are complete', {

@@ -113,7 +113,7 @@ function serve(
 function watchProgress(webSocket: WebSocket, socket: NetSocket, onProgress: () => void): void {
   let pendingBytes = 0;
   for (const event of ['message', 'ping', 'pong']) webSocket.on(event, () => (pendingBytes = 0));
-  // The library reads each chunk between these two listeners.
+  // `ws` parses each chunk between these two listeners, so the second sees only unfinished data.
   socket.prependListener('data', ({ length }: Buffer) => (pendingBytes += length));
   socket.on('data', () => {
     if (pendingBytes > CONTROL_FRAME_BYTES_MAX) onProgress();

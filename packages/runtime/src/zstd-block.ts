@@ -136,7 +136,7 @@ function bitsAt(bytes: Uint8Array, at: number, count: number): number {
   return ((low | (high << 16)) >>> (at & 7)) & ((1 << count) - 1);
 }
 
-/** `weights`: the number of states of each symbol; -1 is one state at the end of the table. */
+/** Builds an FSE decoding table. `weights` has each symbol's number of states; -1 means one, placed at the end. */
 function tableOf(log: number, weights: readonly number[]): Table {
   const size = 2 ** log;
   const symbols = times(size, 0);

@@ -22,7 +22,7 @@ const COMPRESSED_BLOCK = 2;
 /** Measuring yields to the event loop after this much output. Each block adds a fixed cost for its tables. */
 const TURN_BYTES = 512 * 1024;
 const BLOCK_BYTES_MIN = 1024;
-/** Released SDKs assume the maximum size for each compressed block, and refuse a sum above this. */
+/** Older SDKs refuse zstd data that would exceed this size if each block decompressed to its maximum. */
 const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 
 /** Rejects with a BatchError if the data is malformed. */

@@ -102,7 +102,8 @@ export function brokerConfigs(
         'listener.http': httpAddresses[index],
         'listener.kafka': kafkaAddresses[index],
         'listener.mqtt': mqtt ? mqttPorts.map(addressOf)[index] : 'none',
-        // An added broker asks all earlier ones, as the first voters may be decommissioned.
+        // An added broker bootstraps from all earlier ones, as the first voters may be
+        // decommissioned.
         ...(index < count
           ? {
               'controller.quorum.voters': voters.map((voter, at) => `${at + 1}@${voter}`).join(','),

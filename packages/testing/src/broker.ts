@@ -97,8 +97,8 @@ export class Broker {
   }
 
   /**
-   * Resolves when the broker serves clients, or when `isPossible` says that other brokers prevent
-   * that for now. Rejects like `listen`, or after the start timeout.
+   * Resolves when the broker serves clients, or when `isPossible` returns false because too many
+   * other brokers are down. Rejects like `listen`, or after the start timeout.
    */
   async ready(isPossible: () => boolean): Promise<void> {
     const { startTimeoutMs } = this.#options;

@@ -51,7 +51,7 @@ export interface DataDirectoryOptions {
   readonly kafkaPorts: readonly number[];
   readonly httpPorts: readonly number[];
   readonly mqttPorts: readonly number[];
-  /** Whether to use these ports although an earlier cluster has left others. */
+  /** Whether to use the ports given here, even if an earlier cluster has saved its own in the directory. */
   readonly mustMove: boolean;
 }
 

@@ -12,8 +12,8 @@ export interface ClusterOptions {
   /** The broker count, 1 to 9. Below three, only broker 1 is a controller. Default: 3, or `zones` if that is more. */
   readonly brokers?: number;
   /**
-   * The brokers take this many zones in turn, named a, b, c and so on. Consumers with a `rack` read
-   * in their own. Default: no zones.
+   * The number of zones, named a, b, c and so on. Brokers are assigned to them round-robin.
+   * Consumers with a `rack` read from a replica in that zone. Default: no zones.
    */
   readonly zones?: number;
   /**

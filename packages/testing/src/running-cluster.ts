@@ -17,7 +17,7 @@ const TOPIC_WAIT_MS = 500;
 const POLL_MS = 3;
 const PARTITION_MAX = 2 ** 31 - 1;
 
-/** Creates the brokers of `data`, without the first `from`. */
+/** Creates the brokers that the data directory lists, starting at index `from`. */
 export type BrokerMaker = (
   data: DataDirectory,
   from: number,

@@ -50,7 +50,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   }
 }
 
-/** Fails the start if the object store refuses access, since logs are silent by default. It may be down, though. */
+/** Throws if the object store refuses access, which brokers would only log. An unreachable store is tolerated. */
 async function checkStore([config]: readonly NodeConfig[]): Promise<void> {
   if (!config?.['archive.store']) return;
   const store = openStore(config, AbortSignal.timeout(PROBE_TIMEOUT_MS));

@@ -74,7 +74,7 @@ const tokensOf = (identity: Identity, http: StoreHttp): TokenCredential => ({
     const abortSignal = AbortSignal.timeout(TOKEN_TIMEOUT_MS);
     try {
       const credential = await credentialOf(identity, http);
-      // All calls wait for this one token, and some credentials ignore the signal.
+      // Enforce the timeout here: some credentials ignore the signal, and would block all requests.
       return await new Promise((resolve, reject) => {
         abortSignal.addEventListener('abort', () => reject(abortSignal.reason));
         credential.getToken(scopes, { abortSignal }).then(resolve, reject);

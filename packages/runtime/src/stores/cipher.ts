@@ -31,7 +31,7 @@ export const createCipher = (current: Uint8Array, earlier: readonly Uint8Array[]
         decipher.final();
         return new Uint8Array(plain);
       } catch {
-        // The tag does not fit this secret.
+        // Authentication failed with this secret, so try the next one.
       }
     }
     return undefined;

@@ -18,7 +18,7 @@ import { acquireThread, releaseThread } from './store-threads.ts';
 const TIMEOUT_MS = 60_000;
 /** A temporary file of this age belongs to a process that has died. */
 const STALE_MS = 3_600_000;
-/** A deletion may remove the empty folder that a write has just created. */
+/** A write is tried this often, because a concurrent deletion may remove the empty folder that it just created. */
 const RENAME_ATTEMPTS_MAX = 10;
 const PAGE_KEYS_MAX = 256;
 const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
@@ -94,8 +94,8 @@ export class DirectoryStore implements ObjectStore {
         try {
           await rmdir(folder).catch(unlessMissing);
         } catch {
-          // The folder is not empty. Without the sync, a power cut could bring back a restore point
-          // whose records are gone.
+          // The folder is not empty, so stop here. Sync the deletion, or a power cut could bring
+          // back a deleted restore point whose records are gone.
           return syncFolder(folder);
         }
       }

@@ -227,7 +227,7 @@ export class S3Store implements ObjectStore {
       new StoreError('REFUSED', `${answer}; ${advice}`);
     const ofCredentials = CREDENTIAL_ADVICE.get(code);
     if (ofCredentials !== undefined) {
-      // The file with the credentials may have changed.
+      // Reload the credentials for the next request, because their file may have changed.
       this.#signer = undefined;
       return refusal(ofCredentials);
     }
@@ -259,7 +259,7 @@ export function bucketUrl(bucket: string, options: S3Options): string {
   const { endpoint, region, addressingStyle = 'auto' } = options;
   const amazon = `https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`;
   const server = endpoint.replace(/\/+$/, '') || amazon;
-  // Certificates do not cover a host name with a bucket that has a dot.
+  // `auto` keeps a bucket with a dot out of the host name: no wildcard certificate would match.
   const isVirtual =
     addressingStyle === 'auto'
       ? /^[a-z\d-]+$/.test(bucket) &&

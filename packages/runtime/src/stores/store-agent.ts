@@ -57,7 +57,7 @@ export class StoreAgent extends https.Agent {
       method: 'CONNECT',
       path: host,
       headers: username ? { 'proxy-authorization': `Basic ${login}` } : {},
-      // In Node.js 24, this agent's options name its protocol, which a plain agent would take over.
+      // The HTTP agent must not get `this.options`: in Node.js 24 they set the protocol to HTTPS.
       agent: protocol === 'https:' ? new https.Agent(this.options) : new http.Agent(),
       signal,
     });

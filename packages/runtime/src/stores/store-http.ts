@@ -134,8 +134,8 @@ export class StoreHttp {
   }
 
   /**
-   * Returns since when all answers were slow-downs, or Infinity. Calls share that time, so they fail
-   * fast behind a load balancer that answers 503 for a store that is down.
+   * Returns since when the store has answered only with 503 or 429, or Infinity. All calls share
+   * this time, so new calls fail fast if a load balancer keeps answering 503 for a dead store.
    */
   #trackSlowDown(response: Response): number {
     const [nowMs, known] = [performance.now(), this.#slowDown];

@@ -4,7 +4,7 @@
  */
 import { StoreError } from '@relevo/base/object-store';
 
-/** The command line's launcher sets this if the pool may have started before it changed UV_THREADPOOL_SIZE. */
+/** The `process` key for the original UV_THREADPOOL_SIZE. The launcher sets it if its change may be too late. */
 const EARLIER_SIZE = Symbol.for('relevo.earlierThreadPoolSize');
 const POOL_SIZE_DEFAULT = 4;
 const POOL_SIZE_MAX = 1024;

@@ -1,6 +1,8 @@
 /**
- * Watches a store and the clusters that use it. The roots are the committed pointers, the listed points and the pins. Each new
- * root is compared with the committed batches (B1, B2), and each write and deletion with what the roots reach (B3).
+ * Checks the archive in an object store. Each upload and restore point must match the committed
+ * batches (B1, B2). No write or deletion may harm an object that a root still references (B3).
+ * Roots are the partitions' upload pointers, the restore points, and the pins that protect a
+ * restore.
  */
 import { Buffer } from 'node:buffer';
 import { bytesEqual } from '@relevo/base/bytes';
@@ -42,7 +44,7 @@ export interface ModelPoint {
   /** True if the restore point lists stale partitions, whose backups are older than the point itself. */
   readonly isPartial: boolean;
   readonly partitions: readonly ModelPartition[];
-  /** The producers whose commit was decided, but not complete. */
+  /** The ids of the producers whose transaction was decided as a commit, but not yet completed. */
   readonly decided: ReadonlySet<number>;
   /** The restore point has every batch that was committed before this time. */
   readonly completeUntilMs: number;
@@ -82,7 +84,7 @@ export class ArchiveChecker {
     });
   }
 
-  /** Lists the cluster's objects that nothing references, except erasure marks and the newest heartbeat. */
+  /** Lists the cluster's unreferenced objects. Those in `erased/` and the newest heartbeat are meant to stay. */
   garbage({ image }: Watched): string[] {
     const roundOf = (key: string): number => Number(key.split('-').at(-2));
     const heartbeat = this.store
@@ -100,7 +102,7 @@ export class ArchiveChecker {
       );
   }
 
-  /** Lists the pins that failed restores left behind: those of any point but the one the cluster came from. */
+  /** Lists the pins that failed restores left behind. A pin protects a restore point's objects from deletion. */
   strayPins({ image: { archive } }: Watched): string[] {
     const walk = new BucketWalk(this.store);
     return this.store
@@ -119,7 +121,8 @@ export class ArchiveChecker {
     const own = [...this.#clusters.keys()].find(({ hosts }) => hosts.includes(host))?.image.archive
       ?.generation;
     const [folder, name, topicKey = ''] = key.split(/[/-]/);
-    // A new cluster writes its identity before it commits its generation.
+    // A new cluster writes to `clusters/` before its metadata has its archive generation. So any
+    // key there is allowed, except that of another cluster's generation.
     const isOwn =
       folder === 'clusters'
         ? [...this.#clusters.keys()].every(
@@ -143,7 +146,7 @@ export class ArchiveChecker {
     }
   }
 
-  /** Records what a new pin protects: nothing if its restore point is already deleted, so the restore must fail. */
+  /** Records the objects that a new pin protects from deletion: none if its restore point is already deleted. */
   #pinned(key: string): void {
     const walk = new BucketWalk(this.store);
     const head = walk.pin(key);
@@ -203,7 +206,7 @@ export class ArchiveChecker {
     const seed = walk.seed(pointer);
     if (seed !== undefined) {
       const [first = cluster] = this.#clusters.keys();
-      // The seed's own object holds records that fence old clients. They follow the restored ones.
+      // A restore appends records that fence old clients. Find them: the original log lacks them.
       const fences = walk.blocks(seed).find(({ extent }) => extent?.key === pointer.seed?.key);
       partitions.restored(
         at,
@@ -217,7 +220,8 @@ export class ArchiveChecker {
     const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
     const what = `the upload of ${partitionName(labelOf(topic), partition)}`;
     const stored = walk.batches(pointer);
-    // This manifest was checked before the rewind, and is replaced before anybody leads.
+    // After a rewind (a truncation by the operator), the manifest still lists the removed records.
+    // Skip it: it was checked before, and the next leader replaces it.
     if (listsRewound(pointer)) return;
     checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
@@ -247,7 +251,7 @@ export class ArchiveChecker {
     });
     const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
-      // Skip a topic that was restored on its own: it may have been hidden at the restore point.
+      // Skip a topic that was restored on its own: it may not have been visible yet at that time.
       const [epoch] = lastRestoreOf(topic) ?? [];
       const cameWithCluster = origin?.partitions.some(
         (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,
@@ -314,7 +318,10 @@ function checkCopy(
     throw new Error(`wrong-upload: ${what} differs from the log at offset ${baseOffsetAt(wrong)}`);
 }
 
-/** The producers whose first marker from `end` on is a commit. An upload may end before a marker that compaction has relied on. */
+/**
+ * Returns the producers whose first transaction marker from offset `end` on is a commit. Compaction
+ * may have treated their records as committed, although the upload ends before the marker.
+ */
 function committedLater(commits: readonly Commit[], end: number): Set<number> {
   const producers = new Set<number>();
   for (const { batch } of commits.toReversed()) {

@@ -24,11 +24,11 @@ const HEAD_PREFIX_BYTES = 5;
 type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
   Partial<Pick<PartitionBackup, 'tail'>>;
 
-/** The copies that erasures have made of an object in `tails/`. Any of them can stand in for it. */
+/** The keys of the copies of a `tails/` object that omit erased topics. Each can replace the original. */
 export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
   key.includes('/tails/') ? store.keys(`${key.replace('/tails/', '/redacted/')}/`) : [];
 
-/** For a copy of an index or a redacted copy, the key of the object that it was made from. */
+/** Maps the key of a derived object, such as an index or a redacted copy, to the key of its original. */
 export const originalOf = (key: string): string =>
   key
     .replace('/indexes/', '/ranges/')
@@ -83,7 +83,7 @@ export class BucketWalk {
     return PointHeadCodec.decode(this.#object(key).subarray(HEAD_PREFIX_BYTES));
   }
 
-  /** The partitions of a point, with the names of their topics. */
+  /** Reads the partition backups of a restore point, each with the name of its topic. */
   partitions({
     metadata,
     topics,

@@ -9,7 +9,7 @@ export interface Commit {
   readonly batch: Uint8Array;
   /** When the high watermark passed this batch. */
   readonly atMs: number;
-  /** True if a rewind has shortened this empty batch. The replicas rewrite it at different times. */
+  /** True if the log was truncated in the middle of this empty batch. Replicas rewrite it at different times. */
   readonly isShortened?: boolean;
 }
 

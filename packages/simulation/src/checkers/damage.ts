@@ -6,7 +6,7 @@ import type { ReplicaOnDisk } from './replica-checker.ts';
 export class Damage {
   /** The damaged nodes that run on an older copy of their disk. */
   readonly olderCopies: Set<number> = new Set();
-  /** The damaged nodes whose files may be wrong. The others were wiped, or have only met errors. */
+  /** The ids of nodes whose files may be corrupt, as opposed to nodes that were wiped or only got I/O errors. */
   readonly injured: Set<number> = new Set();
   readonly #nodes: number[] = [];
 
@@ -14,7 +14,7 @@ export class Damage {
     return this.#nodes.includes(id);
   }
 
-  /** The node that a fault may damage: `wanted`, unless `nodesMax` others are damaged. */
+  /** Picks the node to damage: `wanted`, or an already damaged one if `nodesMax` nodes are damaged. */
   target(wanted: number, nodesMax = 1): number {
     if (this.has(wanted) || this.#nodes.length < nodesMax) return wanted;
     return defined(this.#nodes[wanted % nodesMax], 'a damaged node');

@@ -34,7 +34,7 @@ export function durableText(
   return node?.kind === 'file' ? utf8Decode(node.durable.view()) : undefined;
 }
 
-/** The files for whose names `numberOf` has a number, in the order of these numbers. */
+/** Returns a directory's durable files, sorted by the number that `numberOf` reads from each name, if any. */
 export function numberedFiles(
   directory: DirectoryNode | undefined,
   numberOf: (name: string) => number | undefined,

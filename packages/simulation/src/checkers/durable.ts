@@ -70,7 +70,8 @@ export function holdsBatch(
   { name, topicId, deletedEnd = 0 }: CheckedLog,
   header: Uint8Array,
 ): boolean {
-  // A rewind below the log start empties the log in steps. Meanwhile, the disk does not show what had been deleted.
+  // An operator's rewind is emptying this log, so its files do not show where it started. Only
+  // batches that are known to be deleted pass.
   const directory = durableDirectory(disk, directoryOf(dataDir, name));
   if (durableText(directory, REWIND_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
@@ -130,7 +131,7 @@ function durablePartition(
   const stated = durableText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
   const logStart = /^\d+(?=\n)/.exec(stated ?? '')?.[0];
   const log = durableLog(directory, Number(logStart ?? 0), entries);
-  // Only a log that was emptied may start later than the checkpoint says.
+  // A log that starts after its checkpointed start has lost segments, unless it was truncated.
   const lacksSegments =
     log.start > Number(logStart ?? Infinity) && !directory.durable.has(TRUNCATION_FILE);
   return lacksSegments ? undefined : { topicId, ...log };

@@ -96,8 +96,8 @@ export class GroupLedger {
   }
 
   /**
-   * A committed offset must not pass a record that nobody has processed, and not be below `confirmed`: what members had been
-   * told before somebody asked for it.
+   * Checks a group's committed offset. All records below it must be processed. It must be at least
+   * `confirmed`, the highest commit that was acknowledged before this offset was fetched.
    */
   committed(partition: number, offset: number, confirmed = 0): void {
     const { doneBelow } = this.#of(partition);

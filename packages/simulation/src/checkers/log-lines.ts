@@ -21,7 +21,7 @@ const OWN_DAMAGE: ReadonlySet<string> = new Set([
 ]);
 
 export class LogLineChecker {
-  /** Directories that were set aside and logged, so they may stay: `broker-1 orders-0`. */
+  /** The directories that brokers have logged as kept for inspection, in the form `broker-1 orders-0`. */
   readonly kept: Set<string> = new Set();
   /** Replicas reported as offline, by broker. */
   readonly #offline = new Map<string, Set<string>>();
@@ -47,7 +47,8 @@ export class LogLineChecker {
       if (known.has(name)) yield `L4: ${process} reported twice that ${name} is offline`;
       known.add(name);
     } else if (event === 'replica roles changed') {
-      // A role change can recreate a log that had no directory. Large changes list no names.
+      // A role change can recreate a missing log, which may then be reported offline again. If many
+      // roles change, the log line names no partitions, so forget them all.
       if (Array.isArray(partitions)) for (const each of partitions) known.delete(String(each));
       else known.clear();
     } else if (event === 'a partition directory was set aside') {

@@ -106,7 +106,7 @@ export class LogRecorder {
     );
   }
 
-  /** The log below a committed offset, even if retention has deleted it: what was replicated, and not overwritten later. */
+  /** Returns the batches below the committed offset `end`, including those that retention has deleted. */
   committedBelow(partition: string, end: number): Appended[] {
     const all = this.appended(partition).filter(
       ({ offset, replicatedMs }) => offset < end && replicatedMs < Infinity,
@@ -162,7 +162,7 @@ export function watchAppends(
   });
 }
 
-/** Calls `listener` at the sync that makes the journal drop entries, by a release entry or a file's deletion. */
+/** Calls `listener` at each sync that durably discards entries of the broker's write-ahead journal. */
 export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
   /** For each path that awaits a sync, a function that tells whether its change is durable. */
   const awaited = new Map<string, () => boolean>();
@@ -192,7 +192,8 @@ export function storedLog(replica: ReplicaOnDisk, partition: string): Batch[] {
   const stored = logBatches(replica, partition);
   const files = [...new Set(stored.map(({ file }) => file))];
   return stored.flatMap(({ bytes, file, baseOffset }) => {
-    // A compacted file overlaps the segments that it replaces until they are deleted. Recovery would keep those.
+    // A newly compacted file overlaps the old segments until they are deleted. Prefer the old
+    // segments' batches, as a recovery would.
     const next = files[files.indexOf(file) + 1];
     if (next !== undefined && baseOffset >= Number.parseInt(next, 10)) return [];
     const { isControl, recordCount } = readBatchHeader(bytes, 0);

@@ -34,7 +34,7 @@ export function* checkMoves(
 
 const copiesOf = ({ isr, elr }: PartitionImage): number => isr.length + elr.length;
 
-/** Whether a move has reduced the in-sync replicas, not counting those that stay but fell out of sync. */
+/** Whether a reassignment has shrunk the ISR. Replicas that are still assigned but fell behind are excused. */
 function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boolean {
   const old = before.move?.from ?? before.replicas;
   if (after.replicas.length < old.length) return false;
@@ -50,7 +50,7 @@ export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: Replic
       if (replicas.some((replica) => replica === broker)) return [];
       const name = partitionName(topic, number);
       const directory = directoryOf(dataDir, name);
-      // A crash may leave an empty directory. A broker only removes that once it has `durable-logs`.
+      // Allow an empty directory: a crash may leave one, and the broker does not always remove it.
       return view.exists(directory) && view.list(directory).length > 0
         ? `M3: broker ${broker} still has a log of ${name}`
         : [];

@@ -58,12 +58,12 @@ interface Ledger extends PartitionAddress {
   readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
-  /** The highest log start that a leader has shown, or the end of the tiered part at a rewind. */
+  /** The offset below which records may be missing from disks, because they were deleted or tiered. */
   deletedEnd: number;
-  /** The leader epoch that the last rewind has ended; -1 if there was none. */
+  /** The last leader epoch before an operator last rewound (truncated) the partition, or -1 if none did. */
   rewoundEpoch: number;
   commits: Commit[];
-  /** By the epoch of an unclean election, or the first after a rewind: what was committed until then. */
+  /** The committed batches just before each unclean election or rewind, keyed by the leader epoch after it. */
   readonly formerCommits: Map<number, readonly Commit[]>;
   /** The batches that the partition was restored with. They are kept here until the replicas have committed them. */
   seed?: readonly Commit[] | undefined;
@@ -122,7 +122,7 @@ export class PartitionChecker {
     }
   }
 
-  /** The batch that a broker has last written at an offset, unless a power cut has undone the truncation before it. */
+  /** Returns the broker's batch at an offset. If it has written several there, the one still on its disk wins. */
   #batchAt(broker: number, name: string, offset: number): Uint8Array | undefined {
     const batches = this.#written.get(`${broker} ${name}@${offset}`) ?? [];
     const replica = this.#deps.replicas[broker];
@@ -138,7 +138,7 @@ export class PartitionChecker {
     this.#inherited = new Set([...this.#written.keys()].map((key) => key.split(' ')[1]));
   }
 
-  /** A new partition begins with these batches of a restore point. */
+  /** Tells the checker that a restored partition starts with these batches. */
   restored(
     at: Pick<HeldPartition, 'topicId' | 'topic' | 'number'>,
     batches: readonly Uint8Array[],
@@ -258,7 +258,7 @@ export class PartitionChecker {
     return hasRemotePart(pointer) && nextOffsetAt(header) <= pointer.endOffset;
   }
 
-  /** The unclean election of `leaderEpoch` has lost all but the first `kept` batches. */
+  /** Records an unclean election: the model drops all committed batches but the first `kept`. */
   #takeBack(ledger: Ledger, kept: number, leaderEpoch: number): void {
     this.#keepOnly(ledger, ledger.commits.slice(0, kept));
     if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
@@ -280,7 +280,7 @@ export class PartitionChecker {
       if (!this.#awaitingLeader.has(ledger)) yield* this.#checkElectable(ledger, rule);
   }
 
-  /** Asks a broker about all partitions that it believes it leads (P7), and in a rack also about the others (P8). */
+  /** Checks a broker's answers to reads: as a leader (P7), and as a follower if it has a rack (P8). */
   probe(broker: number): void {
     const io = this.#brokers.get(broker);
     const rack = this.#deps.image().brokers.get(brokerId(broker))?.rack;
@@ -304,7 +304,8 @@ export class PartitionChecker {
         atLeastOne: true,
       }),
     ]);
-    // An answer that waited through a rewind may be from either side of it.
+    // Skip the check if an operator truncated the log meanwhile: the old and new end are both
+    // valid.
     if (ledger.rewoundEpoch !== rewoundEpoch) return;
     count('checked: ends of logs');
     if (latest?.kind === 'found' && latest.offset < end)
@@ -355,7 +356,7 @@ export class PartitionChecker {
     const topic = this.#deps.image().storedTopics.get(ledger.topicId);
     const state = topic?.partitions[ledger.partition];
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
-    // `led` is undefined if the log has failed in this same event.
+    // The broker's leader state. It is undefined if the log failed right after this commit.
     const led = io.ledForMarkers(ledger);
     // A leader that does not know of an unclean election or a rewind commits records that are already lost.
     if ((led?.leaderEpoch ?? -1) < uncleanEpochOf(ledger)) return;

@@ -1,4 +1,4 @@
-/** Watches replicas fall quiet and wake, and checks that they notice what their files have lost meanwhile (L7). */
+/** Checks that an idle replica, which closes its files, notices damage to them when it reopens them (L7). */
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { Partition } from '@relevo/replicas/partition';
@@ -24,7 +24,7 @@ export function replicasOn(cluster: Brokers, id: number): Partition[] {
 
 export const hasClosedFiles = ({ isAwake, log }: Partition): boolean => !isAwake && log.needsCheck;
 
-/** Counts the changes of all replicas in the coverage table, until the run ends. */
+/** Counts for the coverage report how often replicas go idle, wake up, and close or recheck their files. */
 export async function countQuiescence(cluster: Brokers): Promise<never> {
   const { world } = cluster;
   const [quiet, closed] = [new WeakSet<Partition>(), new WeakSet<Partition>()];
@@ -45,9 +45,9 @@ export async function countQuiescence(cluster: Brokers): Promise<never> {
 }
 
 /**
- * Call it when closed files have got damage that the check at waking must find. Fails the run if the
- * replica leads, subscribes or appends before it has reported that. Resolves when it has reported,
- * or when its broker has stopped, or the records were deleted.
+ * Call it after damaging the closed files of an idle replica. Fails the run if the replica leads,
+ * follows or appends before it has reported the damage. Resolves when it has reported it, or when
+ * its broker has stopped, or the records were deleted.
  */
 export async function expectNotice(
   cluster: Brokers,

@@ -86,7 +86,7 @@ export class QuorumChecker {
     }
   }
 
-  /** Votes must stand, and a majority must still have the last committed entry. */
+  /** Checks that no voter's stored term or vote was undone, and that a majority has the last committed entry. */
   *checkDisks(): Generator<string> {
     for (const voter of this.#intact(this.voters)) {
       const now = storedVote(voter);
@@ -145,7 +145,7 @@ export class QuorumChecker {
     return this.#disks.filter(({ broker }) => voters.includes(broker) && !this.#damage.has(broker));
   }
 
-  /** Whether `intact` voters make a majority together with the damaged ones, which may have been part of it. */
+  /** Whether `intact` voters plus all damaged ones are a majority. Damaged disks get the benefit of the doubt. */
   #isMajority(intact: number, voters: readonly number[]): boolean {
     return intact + voters.length - this.#intact(voters).length > voters.length / 2;
   }

@@ -38,7 +38,7 @@ export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string
     isOnlyCopy,
   )) {
     const file = offsetFileName(segment ?? 0, LOG_SUFFIX);
-    // After a truncation, the log goes on in a later segment while the entries wait for their release.
+    // Skip journal entries of earlier segments: they are leftovers from before a truncation.
     if (file >= (stored.at(-1)?.file ?? '')) stored.push(...batchesIn(records, file));
   }
   return stored;
@@ -72,7 +72,6 @@ export function directoryOf(dataDir: string, name: string): string {
   return `${dataDir}/${partitionDirectory(parsed.topic, parsed.partition)}`;
 }
 
-/** The whole batches of one file. */
 export function batchesIn(bytes: Uint8Array, file: string): StoredBatch[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const batches: StoredBatch[] = [];

@@ -15,7 +15,7 @@ export interface Account {
   readonly password: string;
 }
 
-/** What is true of a user or of the role. */
+/** One access rule of a user or role: a role membership, a password, or an allowed or denied task. */
 export type Fact = `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${Task}`}`;
 
 interface Version {
@@ -31,7 +31,7 @@ export class Revocations {
   /** Brokers that were fenced at some time during the current change. */
   readonly #excused = new Set<number>();
 
-  /** `boundMs`: how long after its commit a change holds on the nodes that have not got it. */
+  /** `boundMs` after its commit, an access change must hold even on nodes that have not received it. */
   constructor(boundMs: number) {
     this.#boundMs = boundMs;
   }

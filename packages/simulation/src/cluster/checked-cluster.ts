@@ -42,7 +42,7 @@ export class CheckedCluster extends SimulatedCluster {
   readonly recorder: LogRecorder;
   /** Nodes that are not expected to run. */
   readonly absent: Set<number> = new Set();
-  /** The storage names that a purged topic has had. */
+  /** The on-disk names of the topics that were deleted for good. A new topic may reuse such a name. */
   readonly #purgedNames = new Set<string>();
 
   constructor(world: World, options: CheckedOptions = {}) {
@@ -220,7 +220,7 @@ export class CheckedCluster extends SimulatedCluster {
     return this.image.topicsByStorageName.get(storageName);
   }
 
-  /** Whether the broker's log of this name is of a purged topic. A broker that lags still writes to it. */
+  /** Whether the broker's log belongs to a topic deleted for good. With stale metadata, it still writes there. */
   #isPurged(name: string, broker: number): boolean {
     const { topic } = addressIn(name);
     if (!this.#purgedNames.has(topic)) return false;

@@ -20,7 +20,7 @@ import { simulatedRegistryGet } from './simulated-registry.ts';
 
 const DATA_DIR = '/var/lib/relevo';
 const GRPC_PORT = 9093;
-/** The bound of liveness checks, in virtual time. */
+/** How long a run waits for something that must eventually happen, in virtual time. */
 export const WITHIN_MS = 60_000;
 
 export interface ClusterOptions {
@@ -40,9 +40,7 @@ export interface ClusterOptions {
   readonly voters?: readonly number[];
   /** A broker's settings that differ from the defaults, by their configuration names. */
   readonly settings?: (id: number) => Readonly<Record<string, string>>;
-  /**
-   * A broker's secrets, read at each start. It uses the first for its own proofs. Default: none.
-   */
+  /** A broker's cluster secrets, read at each start. It authenticates with the first. Default: none. */
   readonly secrets?: (id: number) => readonly string[];
   /** Entries between two metadata snapshots. Default: the production value. */
   readonly snapshotEntries?: number | undefined;
@@ -50,7 +48,7 @@ export interface ClusterOptions {
   readonly startOptions?: (id: number) => StartOptions;
   /** Further components of each broker. */
   readonly components?: (id: number, ports: Ports, parts: BrokerParts) => readonly Component[];
-  /** Called where a broker cannot start or go on; default: the run has failed. */
+  /** Called when a broker fails to start, or exits with an error. Default: the run fails. */
   readonly onEnded?: (id: number, reason: unknown) => void;
 }
 
@@ -73,7 +71,7 @@ export class SimulatedCluster {
   readonly name: string | undefined;
   readonly store: SimulatedStore | undefined;
   readonly ids: readonly number[];
-  /** What `controller.quorum.voters` is for nodes that read their settings now. */
+  /** The node ids for `controller.quorum.voters`. A change applies when a node next reads its settings. */
   voters: readonly number[];
   readonly #options: ClusterOptions;
   readonly #brokers: readonly Broker[];

@@ -1,4 +1,4 @@
-/** Drills of the archive. Its checker compares each pointer and each point with what was committed. */
+/** Scripted failures of tiered storage and backups. Each upload is compared with the committed records. */
 import { defined } from '@relevo/base/assert';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import { storedLog } from '../checkers/log-recorder.ts';
@@ -36,10 +36,10 @@ const TIERED = { 'remote.storage.enable': true };
 const LARGE = 'x'.repeat(1024);
 /** The last byte of a batch's leader epoch, which the CRC of the batch does not cover. */
 const EPOCH_AT = 15;
-/** Time enough for a checkpoint and a compaction. */
+/** How long an upload is delayed: long enough for a checkpoint and a compaction to happen meanwhile. */
 const STALL_MS = 10_000;
 
-/** Returns a function that writes to the topic. */
+/** Creates a compacted topic, and returns a function that writes a record to it. */
 async function createCompacted({
   client,
   world,
@@ -129,7 +129,7 @@ async function removedTombstone(drill: Drill): Promise<void> {
   await client.admin.backups.create();
 }
 
-/** A leader's pointer reaches the controller after its successor has uploaded more. */
+/** An old leader's report of an upload reaches the controller after the new leader has uploaded more. */
 async function latePointer(drill: Drill): Promise<void> {
   const stalled = stallUpload(drill, 100);
   await drill.createTopic([1, 2, 0], TIERED);

@@ -121,7 +121,7 @@ async function earlyRepeat(drill: Drill): Promise<void> {
   await sent;
 }
 
-/** A leader has lost records without a trace. It must not tell the end of its log before it has heard its follower (P7). */
+/** A leader has silently lost records. It must not answer ListOffsets until its follower has reported (P7). */
 async function shortLogEnd(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2]);
   await drill.send(3);
@@ -184,7 +184,7 @@ async function earlierLogStart(drill: Drill): Promise<void> {
   await Promise.all([failOver(), drill.within('the consumer gets a record', read())]);
 }
 
-/** A new leader begins with an aborted transaction. A group commits the offset after it, and must be able to go on there (C2). */
+/** A leader epoch starts with an aborted transaction. A group must be able to resume right after it (C2). */
 async function commitAfterMarkers(drill: Drill): Promise<void> {
   const { client } = drill;
   await drill.createTopic([1, 2, 0]);
@@ -207,7 +207,7 @@ async function commitAfterMarkers(drill: Drill): Promise<void> {
   await drill.within('the next member gets the last one again', readToLast());
 }
 
-/** A record must not get a receipt if a part of it is not written. */
+/** Sending a record with an unknown field must fail, because that field's data would be lost silently. */
 async function misspelledField(drill: Drill): Promise<void> {
   await drill.createTopic([0]);
   const record = { topic: TOPIC, value: null, payload: 'an order' };

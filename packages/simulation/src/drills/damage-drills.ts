@@ -25,7 +25,7 @@ async function flipAtRest(
   await drill.boot(id);
 }
 
-/** A voter's file says that a peer has started more often than it has. That peer must not be taken for an older copy. */
+/** A bit flip raises a voter's count of a peer's restarts. The peer's disk must not be taken for an old backup. */
 async function damagedPeerStarts(drill: Drill): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const [leader, follower] = drill.roles();

@@ -1,6 +1,7 @@
 /**
- * The stage of a drill: three production nodes, a client, and a topic with one partition. Besides the cluster's checkers, it
- * checks every few milliseconds that each in-sync replica has all acknowledged records on disk (P6).
+ * The setup of a scripted failure test: three production nodes, a client, and a topic with one
+ * partition. Besides the cluster's checkers, it checks every few milliseconds that each in-sync
+ * replica has all acknowledged records on disk (P6).
  */
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
@@ -48,7 +49,7 @@ export class Drill {
   readonly cluster: CheckedCluster;
   readonly prng: Prng;
   readonly #script: DrillScript;
-  /** Broker epochs whose disks are gone. The controller learns that at the next registration. */
+  /** The broker epochs in which a disk was wiped. Such a broker may stay in the ISR until it registers again. */
   readonly #wiped = new Set<number>();
   readonly #changedSettings = new Map<number, Readonly<Record<string, string>>>();
   #client: Relevo | undefined;
@@ -153,12 +154,12 @@ export class Drill {
     this.#wiped.add(defined(this.cluster.image.brokers.get(brokerId(id)), `broker ${id}`).epoch);
   }
 
-  /** Stops watching P6 on the disks. Call it before a replica that is in sync loses records. */
+  /** Stops checking that in-sync replicas have all acknowledged records. Call it before destroying some. */
   expectLosses(): void {
     this.#mayLoseRecords = true;
   }
 
-  /** The disk of a broker that is down loses all but `kept` batches, without a trace. P6 is not watched any more. */
+  /** Silently cuts a stopped broker's log down to its first `kept` batches, and calls `expectLosses`. */
   shortenLog(id: number, kept = 1): void {
     this.world.note('fault', hostOf(id), `the log loses all but ${kept} batches`);
     this.expectLosses();
@@ -222,7 +223,7 @@ export class Drill {
     return durableEnd(disk, dataDir, `${TOPIC}-0`) >= this.#acknowledgedEnd;
   }
 
-  /** Epoch and offset name one record (P2), so a receipt must have the epoch of the stored batch. */
+  /** Checks that the leader epoch in a producer's acknowledgement is that of the stored batch (P2). */
   #checkReceipt(offset: number, leaderEpoch: number): void {
     const { disk, dataDir } = this.cluster.replica(this.partition.leader);
     const batch = storedBatches(disk, dataDir, `${TOPIC}-0`).find(

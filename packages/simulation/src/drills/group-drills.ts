@@ -61,7 +61,7 @@ async function unawareCoordinator(drill: Drill): Promise<void> {
   check(offsets?.get(0) !== 1, 'P7: a replaced coordinator has returned an old offset');
 }
 
-/** The coordinator has no lease until long after the deadline of a rebalance. The rebalance must still end. */
+/** The coordinator is cut off until long after a rebalance's deadline. The rebalance must still end afterwards. */
 async function lateRebalance(drill: Drill): Promise<void> {
   const [member] = await connectTwo(drill);
   const join = async (): Promise<void> => {
@@ -76,7 +76,7 @@ async function lateRebalance(drill: Drill): Promise<void> {
   await drill.within('the rebalance ends', joined);
 }
 
-/** The coordinator cannot write. Its successor would not know an assignment that it hands out now (G1). */
+/** A coordinator that cannot store an assignment must not hand it out: its successor would not know it (G1). */
 async function unwrittenAssignment(drill: Drill): Promise<void> {
   const members = await connectTwo(drill);
   await drill.kill((drill.partitionOf(OFFSETS).leader + 1) % 3);

@@ -47,7 +47,7 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
   };
 }
 
-/** A new replica catches up, is removed, deletes its log, and is added again. The leader learns of both at once. */
+/** A new replica is removed, deletes its log, and is added again. The leader sees both changes at once. */
 async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1]);
@@ -107,7 +107,7 @@ async function lateCancel(drill: Drill, move: Move): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A move lies in the socket of a frozen broker while the operator cancels it through another one. */
+/** A frozen broker reads a reassignment request only after the operator has cancelled it via another broker. */
 async function lateMove(drill: Drill, move: Move): Promise<void> {
   const frozen = drill.cluster.process(2);
   await drill.createTopic([1]);
@@ -151,7 +151,7 @@ async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
   await removeUnaware(drill, () => move(CANCEL));
 }
 
-/** Broker 1 leads, and hears nothing of `remove`. It is asked for the end of its log while clients write (P7). */
+/** Runs `remove` while leader 1 is cut off, and checks that it reports no stale end offset meanwhile (P7). */
 async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Promise<void> {
   const { world, cluster } = drill;
   const repair = world.cut(hostOf(1), [hostOf(0), 'client']);

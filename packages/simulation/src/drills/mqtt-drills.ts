@@ -54,7 +54,7 @@ async function laggingRetained(drill: Drill): Promise<void> {
   check(received[0]?.payload === 'new', 'D5: the lamp gets the old value');
 }
 
-/** A broker takes a session, but misses the answer. It asks again after the device has connected elsewhere. */
+/** A broker claims an MQTT session, but misses the reply. It retries after the device has connected elsewhere. */
 async function unansweredConnect(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);

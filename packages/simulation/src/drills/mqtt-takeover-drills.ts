@@ -9,7 +9,7 @@ import { MQTT_SETTINGS, mqttAddressOf } from '../workloads/mqtt/mqtt-workload.ts
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
-/** The device starts at FIRST, and goes on at NEXT. LEADER has the topic. */
+/** Broker ids: a device connects to FIRST, and then reconnects to NEXT. LEADER leads the topic's partition. */
 const [NEXT, FIRST, LEADER] = [0, 1, 2];
 /** How long a drill waits for late effects. It is longer than a coordinator waits for a silent broker. */
 const AFTERMATH_MS = 8_000;

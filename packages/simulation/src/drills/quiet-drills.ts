@@ -1,4 +1,4 @@
-/** Drills of replicas that have fallen quiet and closed their files (L7). */
+/** Scripted failures of idle replicas, which have closed their files (L7). */
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
@@ -49,7 +49,7 @@ async function untilHealed(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** The next record wakes a damaged leader or follower. */
+/** An idle replica's closed files are damaged, and the next append makes it reopen them. */
 async function appendAfterDamage(drill: Drill): Promise<void> {
   await damageWhileQuiet(drill, drill.prng.pick(REPLICAS));
   await untilHealed(drill);

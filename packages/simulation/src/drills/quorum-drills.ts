@@ -67,7 +67,7 @@ async function frozenController(drill: Drill): Promise<void> {
   await untilElected(drill, others);
 }
 
-/** Only the old leader knew that a topic is committed. The new one is asked before it can commit anything (K3). */
+/** A new controller is asked about a topic before it has learned that the old one committed its creation (K3). */
 async function slowFirstCommit(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   const [old, one, other] = drill.roles();
@@ -156,7 +156,7 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
   check(count === 3, `too-few-replicas: the topic has ${count} of 3`);
 }
 
-/** A decommission removes a voter that has no successor, and is then cancelled. The node must vote again. */
+/** A decommission removes a voter without a replacement, and is then cancelled. The node must vote again. */
 async function vacantVote(drill: Drill): Promise<void> {
   const [leader, leaving] = drill.roles();
   const { brokers } = drill.client.admin;

@@ -129,7 +129,7 @@ async function allReplicasDown(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A replica gives way to one with a longer log, which loses its disk before the first is in sync again. */
+/** A leader hands over to a replica with a longer log, which loses its disk before the old leader is in sync. */
 async function gaveWay(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2]);
@@ -156,7 +156,7 @@ async function gaveWay(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** After a restart of all brokers, the two that have lost records meet first. A producer is waiting. */
+/** All brokers restart, and the two that have lost records come up first, while a producer waits to write. */
 async function twoShortLogs(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2, 0]);

@@ -1,11 +1,11 @@
-/** Faults of brokers and clients. Most wait for a step of the workload, and hit the broker that has just written it. */
+/** Faults of brokers and clients. Most wait until a certain kind of batch is written, and hit its leader. */
 import type { Appended } from '../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 
-/** The steps that faults wait for, by their names in the coverage table. */
+/** Tests for the batches whose writing triggers a fault, keyed by their names in the coverage report. */
 export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
 
 const TRIGGER_MS = 700;
@@ -33,7 +33,7 @@ export class Faults {
     this.#prng = cluster.world.prng.split('faults');
   }
 
-  /** Waits for a step of the workload. Returns the broker to hit. */
+  /** Waits for a batch that matches a random trigger. Returns its leader, or a random broker after a timeout. */
   async aim(triggers: Triggers): Promise<number> {
     const world = this.#world;
     const [trigger, matches] = this.#prng.pick(Object.entries(triggers));
@@ -75,8 +75,8 @@ export class Faults {
   }
 
   /**
-   * Restarts the preferred leader of a partition, and cuts its stand-in off from other brokers just before the
-   * hand-back. The stand-in then has a lease and clients, but does not know that it was replaced.
+   * Restarts a partition's preferred leader, and cuts off the interim leader just before leadership
+   * moves back. The interim leader still has clients, and does not know that it was replaced.
    */
   async hideElection(preferred: number, standIn: () => number | undefined): Promise<void> {
     const world = this.#world;
@@ -88,7 +88,7 @@ export class Faults {
     await world.sleep(this.#prng.between(0, cluster.config(preferred)['leader.handback.delay.ms']));
     const id = standIn() ?? preferred;
     const controller = cluster.node(id)?.quorum()?.controllerId ?? id;
-    // A broker that is cut off only from the controller may still reach the coordinators.
+    // Usually cut it off only from the controller, so that it can still call the coordinators.
     const others =
       controller >= 0 && controller !== id && this.#prng.chance(0.7)
         ? [hostOf(controller)]

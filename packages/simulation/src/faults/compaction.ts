@@ -65,8 +65,8 @@ export function compact({ disk, directory, keeps, merged = 1 }: Compaction): voi
 }
 
 /**
- * What is left of the batches of a segment. The last one, and the last one of each leader epoch,
- * stay without records if necessary.
+ * Compacts the batches of a segment. Batches that become empty are dropped, except the last one of
+ * each leader epoch.
  */
 export function compacted(
   batches: readonly Uint8Array[],

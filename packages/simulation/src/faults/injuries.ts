@@ -6,9 +6,7 @@ import { hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
 export type Injury =
-  /**
-   * Flips a bit of one of the last batches, in the part covered by its CRC. A recovery reads these.
-   */
+  /** Flips a CRC-protected bit in one of the last batches, which are those that log recovery reads. */
   | 'bitFlip'
   /** Overwrites the start of one batch with zeros: 512 bytes, or the whole batch if it is shorter. */
   | 'lostSector'

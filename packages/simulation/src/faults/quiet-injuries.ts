@@ -1,4 +1,4 @@
-/** Damages the closed files of a quiet replica, while its broker runs. */
+/** Damages the files that an idle replica has closed, while its broker runs. */
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { expectNotice } from '../checkers/quiet-checker.ts';

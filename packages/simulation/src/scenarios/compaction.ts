@@ -30,7 +30,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
     'log.cleaner.dedupe.buffer.size': '65536',
     'log.cleaner.io.max.bytes.per.second': prng.pick(['65536', '1000000', '1000000000']),
   };
-  // One broker may compact much later than the others.
+  // The id of a broker that compacts much later than the others. The higher ids match no broker.
   const late = prng.integer(0, 5);
   const rig = await start({
     settings: (id) => ({ ...settings, ...(id === late && LATE) }),
@@ -72,7 +72,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
     const isCompacting = (): boolean =>
       disk.lookup(directory) !== undefined &&
       disk.list(directory).some(({ name }) => name.includes('.compacted'));
-    // Only what is below the last checkpoint is compacted.
+    // Wait up to two checkpoint intervals, because only checkpointed records are compacted.
     const endMs = world.nowMs + 2 * CHECKPOINT_MS;
     while (!isCompacting() && world.nowMs < endMs) await world.sleep(0.2);
     world.count('cutsWhileCompacting', Number(isCompacting()));

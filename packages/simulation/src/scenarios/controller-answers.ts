@@ -122,7 +122,7 @@ const existsAlready = (call: Promise<unknown>): Promise<boolean | undefined> =>
       (error instanceof RpcError && error.code === 'TOPIC_ALREADY_EXISTS') || noAnswer(error),
   );
 
-/** A node that reports an error has not answered. */
+/** Turns an RpcError into undefined, which means "no answer to check". Rethrows other errors. */
 function noAnswer(error: unknown): undefined {
   if (!(error instanceof RpcError)) throw error;
   return undefined;

@@ -225,7 +225,8 @@ class DamagedVotersRun {
   /** Lets the voters `has` and `damaged` commit entries that the voter `missed` lacks, then takes both down. */
   async #missed(damaged: Voter, missed: Voter, has: Voter): Promise<void> {
     const older = damaged.process.disk.snapshot();
-    // Restart the voter: a copy is only recognized as older if there has been a later start.
+    // Restart the voter: the disk copy above is recognized as outdated only by its lower start
+    // count.
     await this.#powerCycle(damaged);
     await this.#world.sleep(500);
     await this.#cut(missed);
@@ -245,8 +246,8 @@ class DamagedVotersRun {
   }
 
   async #wipedTwice(damaged: Voter): Promise<void> {
-    // The cluster waits for the old disk for about three seconds. Each later step takes about 200
-    // ms.
+    // Aim the second wipe at the voter's re-admission. That begins after about three seconds, in
+    // which the cluster waits for the old disk, and each of its steps takes about 200 ms.
     for (const afterMs of [0, this.#prng.between(2_500, 4_500)]) {
       await this.#world.sleep(afterMs);
       await this.#cut(damaged);
@@ -298,7 +299,7 @@ class DamagedVotersRun {
     try {
       await this.#world.until('the older copy is reported', isReported, 1000);
     } catch {
-      // No running voter can tell that the copy is older.
+      // A timeout is fine: it means that no running voter can tell that the disk is outdated.
     }
   }
 

@@ -1,7 +1,7 @@
 /**
- * One of three brokers becomes slow, pauses again and again, or is degraded by an operator. Writes must
- * become fast again. Then a second broker dies or loses its disk, and nothing may be lost. The profiles
- * test the rest of the judgement: what must degrade nobody, and how long a probation lasts.
+ * One of three brokers becomes slow, pauses repeatedly, or is marked as degraded by an operator.
+ * Writes must become fast again. Then a second broker dies or loses its disk, and nothing may be
+ * lost. Other profiles test when no broker may be marked as degraded, and how long the mark stays.
  */
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
@@ -165,7 +165,7 @@ async function probation(stage: Stage): Promise<void> {
   slowDisk(stage, victim, 0);
 }
 
-/** A leader that has not heard of its degradation must stay in sync, or its log's end would be stale. */
+/** A degraded broker that still believes it leads must stay in the ISR, or it would report stale end offsets. */
 async function unawareLeader({ world, cluster, client }: Stage): Promise<void> {
   const id = brokerId((cluster.controller + 1) % 3);
   const led = cluster.partitions(TOPIC).findIndex(({ leader }) => leader === id);
@@ -184,7 +184,7 @@ async function unawareLeader({ world, cluster, client }: Stage): Promise<void> {
   await client.admin.brokers.endDegradation(id);
 }
 
-/** Waits until the victim leads nothing, and is in sync exactly where it is needed. */
+/** Waits until the slow broker leads nothing, and is in the ISR only of the topics that cannot do without it. */
 function untilSpared({ cluster, victim }: Stage): Promise<void> {
   return cluster.until(() => {
     const wrong = cluster.controller === victim ? ['the slow broker leads the quorum'] : [];

@@ -38,7 +38,7 @@ const TRIGGERS: Readonly<Record<FaultTrigger, ((line: LogLine) => unknown) | und
     event === 'truncated to follow the leader' ? fields['leader'] : undefined,
 };
 
-/** One in this many acknowledgements is checked against the disks, which may be damaged later. */
+/** For one in this many acknowledgements, the run checks at once that the record is durable on disk. */
 const DURABILITY_CHECK_EVERY = 64;
 /** The default of min.insync.replicas. */
 const MIN_IN_SYNC = 2;
@@ -52,7 +52,7 @@ export interface FailoverOptions extends RunOptions {
   readonly hasProxies?: boolean;
   /** The cluster's secrets. Default: one that all brokers have. */
   readonly secrets?: readonly string[];
-  /** Runs something else from the creation of the topic on. The function that it returns is called after the faults. */
+  /** Starts an extra workload once the topic exists. The function that it returns is called after the faults. */
   readonly companion?: (rig: Rig) => Promise<(() => Promise<void>) | void>;
 }
 
@@ -80,7 +80,8 @@ class FailoverRun {
     this.#plan = plan;
     this.#options = options;
     const { secrets = [CLUSTER_SECRET], speaksKafka = false, hasProxies = false } = options;
-    // Small logs share a journal by default. Damage needs logs with files of their own.
+    // Small logs live in a shared journal by default. Turn that off if faults must damage log
+    // files.
     const isDamaged = plan.rounds.flat().some(({ kind }) => isDamagedRestart(kind));
     const settings = isDamaged ? { 'log.young.bytes.max': '0' } : {};
     this.#cluster = new CheckedCluster(world, {

@@ -25,7 +25,7 @@ const REPLICAS = [
   [0, 1, 2],
   [1, 2, 0],
 ];
-/** The first and last byte of the base offset, length, leader epoch and magic, which no CRC covers; of the CRC; of the rest of the header. */
+/** Inclusive byte ranges of a batch header: base offset, length, leader epoch, magic, CRC, and the rest. */
 const HEADER_PARTS = [
   [0, 7],
   [8, 11],

@@ -1,7 +1,7 @@
 /**
- * Random operations on three logs that share a journal, with kills, power cuts and a full disk,
- * against a plain model. Synced records survive, no others appear, and readers always get all.
- * Neither a kill nor a full disk marks a log.
+ * Runs random operations on three logs that share a write-ahead journal, with kills, power cuts and
+ * a full disk. Synced records must survive, no others may appear, and readers must get them all.
+ * Neither a kill nor a full disk may get a log marked as truncated.
  */
 import { defined } from '@relevo/base/assert';
 import { bytesEqual, concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
@@ -84,7 +84,7 @@ class History {
     for (const model of this.#models) this.#open(model);
   }
 
-  /** Actions that do not wait for the disk. It may go on hanging, so that files stay incomplete. */
+  /** The actions that do not wait for disk I/O, and so can run while the disk hangs. */
   readonly #quick: Readonly<Record<string, Action>> = {
     truncate: (log, model) => this.#truncate(log, model),
     beginSync: (log) => void log.sync().catch(() => undefined),
@@ -160,7 +160,7 @@ class History {
     this.#open((this.#models[partition] = newModel(partition, this.#prng.pick(LATER_IDS))));
   }
 
-  /** A further log goes offline while a record is only in the journal. */
+  /** Opens an extra log, and fails it with a write error while one of its records is only in the journal. */
   async #failAnother(): Promise<void> {
     const log = this.#open(newModel(10 + this.#failed.length, FIRST_ID));
     await log.make();
@@ -202,7 +202,7 @@ class History {
     }
     await this.#world.sleep(0);
     this.#disk.clearFaults();
-    // The directory counts as full until the second space check without a refused write.
+    // Check the free space twice: only the second check after a refused write ends the full state.
     for (let left = 2; left > 0; left--) this.#directory.space.check();
     await this.#checkReads(this.#directory.log(model.name) ?? this.#open(model), model);
   }
@@ -225,7 +225,7 @@ class History {
     this.#disk.releaseLocks(this.#owner);
     if (how === 'power cut') this.#disk.crash();
     this.#mayBeTorn ||= how === 'power cut';
-    // Pending results now reach a dead process.
+    // Let the hung I/O finish. The process is already dead, so it sees none of the results.
     this.#disk.unhang();
     await this.#world.sleep(0);
     const replayed = withJournal(this.#disk.port(), ROOT).disk;

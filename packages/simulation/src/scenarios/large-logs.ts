@@ -19,7 +19,7 @@ const CHECKPOINT_MS = 5_000;
 
 export const largeLogsRun: Scenario = scripted('large-logs', async ({ world, prng, start }) => {
   const partitions = prng.integer(2, 5);
-  // With small segments a recovery can start late in the log. With large ones, at this size, it reads everything.
+  // With small segments, recovery can skip the older ones. With one large segment it reads it all.
   const settings = { 'log.segment.bytes': String(prng.pick([1_000_000, 2 ** 30])) };
   const rig = await start({ settings: () => settings });
   const { cluster } = rig;

@@ -62,7 +62,7 @@ export const largeTopicsRun: Scenario = scripted('large-topics', async ({ world,
   }
 
   async function disturb(): Promise<void> {
-    // One entry takes a few milliseconds, a large topic some dozens.
+    // Aim at the topic's creation, which takes from a few to some dozens of milliseconds.
     await world.sleep(prng.between(0, prng.pick([20, 100, 400])));
     const id = prng.chance(0.7) ? cluster.controller : prng.pick(cluster.ids);
     const kind = prng.pick(['kill', 'powerCut', 'freeze', 'nothing'] as const);

@@ -33,7 +33,7 @@ const CALL_BYTES = 100;
 
 type Asked = { readonly counter: string; readonly add: boolean };
 
-/** Counters that are part of one partition. Each change also writes the sum, in the same decision. */
+/** The counters stored in one partition. Each change of a counter is written together with the new sum. */
 class LedgerShard implements Shard<Asked, number, never> {
   readonly #counters = new Map<string, number>();
 
@@ -111,11 +111,11 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
         resolve('response' in outcome ? outcome.response : undefined),
       );
     });
-    // A broker that dies answers nothing.
+    // Time out, because a broker that dies never calls back.
     return Promise.race([answer, world.sleep(ANSWER_MS).then(() => undefined)]);
   }
 
-  /** Counts up, or reads, at whichever broker serves the partition. */
+  /** Increments or reads a random counter of the partition, and checks that the value is not stale. */
   async function call(number: number): Promise<void> {
     const counter = prng.pick(COUNTERS);
     const known = answered.get(`${number}/${counter}`) ?? [];

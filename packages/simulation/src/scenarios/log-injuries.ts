@@ -70,11 +70,11 @@ class InjuriesRun {
   readonly #options: RunOptions;
   /** Expected values, by offset. */
   #values: Map<number, string> = new Map();
-  /** The end of what was reported as synced. */
+  /** The offset below which the log has reported all records as synced. */
   #synced = 0;
-  /** The end of what the checkpoints cover. */
+  /** The log's recovery point at the last checkpoint, as an offset. */
   #checkpointed = 0;
-  /** The highest possible log start, and the lowest that a checkpoint allows. */
+  /** After a restart, the log start offset must lie between `#startAtLeast` and this. */
   #start = 0;
   #startAtLeast = 0;
   /** The log was emptied, and no checkpoint has its new start yet. */
@@ -103,7 +103,7 @@ class InjuriesRun {
     const { injuries, noticed, failedWrites, powerCuts } = this.#counts;
     return {
       acknowledged: this.#acknowledged,
-      // These fields have other meanings here: injuries, noticed injuries, and disk failures.
+      // This scenario has no clients or elections, so it reuses their fields for its own counts.
       unknown: injuries,
       failed: noticed,
       failoverMs: [],
@@ -261,12 +261,12 @@ class InjuriesRun {
   }
 
   async #checkpoint(directory: LogDirectory, log: PartitionLog): Promise<void> {
-    // Often there are unsynced records above the high watermark, which this checkpoint does not sync
-    // either.
+    // Often checkpoint with a high watermark below the log end, so that the records above it stay
+    // unsynced.
     const { syncedEndOffset, recoveryPoint, logEndOffset } = log;
     const isBehind = syncedEndOffset > recoveryPoint && this.#prng.chance(0.5);
     const highWatermark = isBehind ? syncedEndOffset : logEndOffset;
-    // Keep copies for the injury `older` only if a power cut can no longer remove their contents.
+    // Save file copies for the fault that restores old files, but only if all records get synced.
     if (!isBehind) this.#keepOlder();
     await directory.checkpoint(new Map([[NAME, highWatermark]]));
     this.#syncedTo(log.syncedEndOffset);
@@ -298,7 +298,7 @@ class InjuriesRun {
       return;
     }
     this.#note(`truncate to ${end}`);
-    // Drop the saved copies: a single file from before a truncation would look valid.
+    // Drop the saved file copies: restoring one from before a truncation could not be detected.
     this.#older.clear();
     this.#cut(end);
     this.#epoch++;
@@ -310,7 +310,7 @@ class InjuriesRun {
     this.#note(`restart at ${at}`);
     this.#values.clear();
     this.#synced = at;
-    // No record was synced since the log was emptied. If its metadata is lost, it is created again.
+    // The emptied log has no synced records, so it may be recreated at 0 if its metadata is lost.
     this.#checkpointed = 0;
     this.#start = at;
     this.#startAtLeast = 0;
@@ -452,7 +452,7 @@ class InjuriesRun {
     this.#checkpointed = Math.min(this.#checkpointed, end);
     this.#start = start;
     this.#epoch = Math.max(this.#epoch, log.latestEpoch) + 1;
-    // Write a checkpoint now, or damage that is found late would be blamed on the next injury.
+    // Write a checkpoint now, or damage that is found late would be blamed on the next disk fault.
     await this.#checkpoint(directory, log);
   }
 

@@ -56,7 +56,7 @@ async function restartAll(cluster: CheckedCluster, prng: Prng): Promise<void> {
   loseEnds(cluster, victim, prng);
   // Often start the victim first, when no other replica can take over yet.
   if (prng.chance(0.5)) ids.sort((a, b) => Number(b === victim) - Number(a === victim));
-  // The other replicas of a partition may come late, if the victim can lead it without them.
+  // Sometimes start a partition's other replicas late, so that the damaged one is alone at first.
   const held = cluster
     .partitions(TOPIC)
     .filter(({ replicas }) => replicas.some((id) => id === victim));

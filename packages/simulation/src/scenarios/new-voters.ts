@@ -20,7 +20,7 @@ const LATER = [3, 4, 5];
 const BROKER = 6;
 const OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'stop', 'pause', 'isolate', 'deaf', 'mute'];
 const ATTEMPTS = 20;
-/** Node 3 and the broker have the list of the first voters. Node 5 only knows the broker. */
+/** How new nodes find the quorum: node 3 by the original voter list, 4 via node 1, and 5 via a plain broker. */
 const SETTINGS: Readonly<Record<number, Readonly<Record<string, string>>>> = {
   3: { 'process.roles': 'broker,controller' },
   4: { 'process.roles': 'broker,controller', 'controller.quorum.bootstrap.servers': addressOf(1) },

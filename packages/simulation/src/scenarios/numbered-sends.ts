@@ -34,7 +34,7 @@ const PARTITIONS = 2;
 const DAY_MS = 86_400_000;
 /** A producer id is a serial number and 21 random bits. */
 const SALTS = 2 ** 21;
-/** Serial numbers that brokers will assign later: the first ones of the first blocks of a thousand. */
+/** The serial numbers of producer ids that will be assigned soon. Brokers reserve them in blocks of 1,000. */
 const SERIALS_TO_COME = [0, 1, 2, 3, 4, 5].flatMap((block) =>
   [1, 2, 3].map((n) => block * 1000 + n),
 );
@@ -85,10 +85,7 @@ export const numberedSendsRun: Scenario = scripted(
   },
 );
 
-/**
- * Writes batches of one record to every leader, as first calls under ids that are not assigned
- * yet.
- */
+/** Writes a batch with sequence 0 to every leader, under producer ids that are not assigned yet. */
 async function forge(caller: Caller, topicId: string): Promise<void> {
   const { ports, channels, prng, world } = caller.deps;
   if (prng.chance(0.5)) {
@@ -150,7 +147,7 @@ interface CallerDeps {
   readonly written: Written[];
 }
 
-/** A program that knows only the proto files. */
+/** A producer that makes raw gRPC calls, without the SDK. */
 class Caller {
   readonly name: string;
   readonly deps: CallerDeps;

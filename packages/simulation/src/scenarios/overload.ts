@@ -15,7 +15,7 @@ import { failoverRun } from './failover.ts';
 
 const OVERLOAD_MS = 120_000;
 const PARTITIONS = 3;
-/** No partition may be without a new record for longer than this many of the longest stalls. */
+/** The longest time that a partition may go without a new record, as a multiple of the longest node stall. */
 const GAP_STALLS_MAX = 10;
 
 export const overloadRun: Scenario = (seed, options) => {

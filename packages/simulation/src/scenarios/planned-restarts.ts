@@ -25,7 +25,7 @@ export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world,
     addressChanges,
   });
   const { cluster, client } = rig;
-  // A partition with one replica makes its broker register before all can reach it.
+  // A broker with a partition's only replica registers at once, before all nodes can reach it.
   const isNeeded = prng.chance(0.3);
   if (isNeeded)
     await client.admin.createTopic({ topic: 'single', assignment: cluster.ids.map((id) => [id]) });
@@ -62,7 +62,7 @@ export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world,
     await cluster.untilReady([id]);
   }
   await cluster.untilWhole();
-  // Each partition gets a write after the last hand-back.
+  // Keep writing, so that each partition gets a record after its preferred leader is back.
   await world.sleep(WRITE_MAX_MS);
   await Promise.all(writers.map((stop) => stop()));
   await untilRead();

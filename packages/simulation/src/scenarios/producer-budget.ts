@@ -30,7 +30,7 @@ const STEPS = 60;
 const MIN_AGE_MS = 10_000;
 /** The budget of this heap holds about 100 producers. */
 const HEAP_BYTES = 320_000;
-/** Limit for the producers that are lasting or have an open transaction. */
+/** Limits the batches of producers that the logs must not evict, such as those with an open transaction. */
 const KEPT_MAX = 12;
 
 export const producerBudgetRun: Scenario = async (seed) => {

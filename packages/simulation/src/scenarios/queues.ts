@@ -48,7 +48,8 @@ export const queuesRun: Scenario = staged(async (world) => {
   stage.phase = 'faults';
   for (let round = prng.integer(1, 2); round > 0; round--) {
     const writer = await faults.aim(TRIGGERS);
-    // The leader of the jobs is also a target, because it waits for the triggering write.
+    // Faults may also hit the job partition's leader, which waits for the write that triggered
+    // them.
     const leader = healthyLeader() ?? writer;
     const running = [...workload.clients]
       .filter(() => prng.chance(0.25))

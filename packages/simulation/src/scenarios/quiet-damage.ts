@@ -40,7 +40,7 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
   world.logListeners.add(({ level, event, process }) => {
     if (level === 'error' || event === REPAIRED) fresh.push(`${process}: ${event}`);
   });
-  // Two of five may be down, and the quorum still works.
+  // Use five brokers, so that the quorum still works while two replicas are down.
   const rig = await start({ brokers: 5, settings: () => settings });
   const { cluster } = rig;
   const config = {
@@ -96,7 +96,7 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
     const isRepaired = repairs.chance(0.5);
     if (!isRepaired) cluster.process(victim).disk.fail({ operation: 'open', path: /\.repaired/ });
     flipInBatch(cluster, victim, partitionName(TOPIC, 0), prng);
-    // The flip is in records that the other replicas have. They do not get what is written now.
+    // Write only after the bit flip, so that it hits records that the stopped replicas have too.
     if (mayWrite) await write(0, 10);
     const staysInUse = leads || isRepaired ? away.length === 2 : 2 - away.length < minIsr;
     const [waits, ends] = isRepaired ? [NO_COPY, REPAIRED] : [STAYS_IN_USE, LEAVES];

@@ -1,6 +1,7 @@
 /**
- * Each script replaces a leader that hears no controller, in a way that only one rule of the extended lease notices (P9, G4).
- * Node 3 is the only controller. `--profile` chooses the script; without it, the seed does.
+ * A leader that reaches no controller may extend its lease under several conditions (P9, G4). Each
+ * script replaces such a leader so that only one of them stops it. Node 3 is the only controller.
+ * `--profile` chooses the script; without it, the seed does.
  */
 import { defined } from '@relevo/base/assert';
 import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
@@ -18,7 +19,7 @@ import { TOPIC, connectClient } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
 const [LEADER, FOLLOWER, SUCCESSOR, CONTROLLER] = [0, 1, 2, 3];
-/** Longer than a lease and its extension. */
+/** Long enough for a leader's lease to expire, even if it was extended. */
 const WAIT_MS = 3_500;
 const OFFSETS = '__consumer_offsets';
 const UNCLEAN = { 'unclean.leader.election.enable': true };
@@ -39,7 +40,7 @@ export const REPLACEMENTS: Readonly<Record<string, (rig: Rig) => Promise<void>>>
     await createTopic(rig);
     await dropSuccessor(rig);
     const { monitor } = rig.cluster;
-    // The network splits when the controller has accepted the proposal, and before it can answer.
+    // Split the network when the controller has added the successor to the ISR, before it replies.
     monitor.imageListeners.add(function splitOnJoin(): void {
       if (!isInSync(rig, SUCCESSOR)) return;
       monitor.imageListeners.delete(splitOnJoin);
@@ -107,7 +108,7 @@ function split({ world }: Rig, others: readonly number[] = [SUCCESSOR, CONTROLLE
   world.network.partition([LEADER, FOLLOWER].map(hostOf), others.map(hostOf));
 }
 
-/** Keeps the successor away until all know that it is out of sync. */
+/** Isolates the future leader until it has left the ISR, and the current leader knows that. */
 async function dropSuccessor(rig: Rig): Promise<void> {
   const end = await beginOutage(rig.cluster, SUCCESSOR, 'isolate', []);
   const isKnown = (): boolean =>
@@ -123,7 +124,7 @@ async function forceElection({ world }: Rig): Promise<void> {
   await admin.alterTopicConfig({ topic: TOPIC, set: UNCLEAN });
 }
 
-/** The leader serves without a controller. When that returns, the leader is cut off from `others`. */
+/** Checks that the leader serves while the controller is down. Then cuts it off from `others`, to be replaced. */
 async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<void> {
   const { world, cluster, client } = rig;
   const topic = await createTopic(rig);
@@ -140,7 +141,7 @@ async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<
   await topic.write(0);
 }
 
-/** A heartbeat reaches the old coordinator just after the new one has begun to count the member's session. */
+/** A member's heartbeat reaches the old coordinator just after the new one has started its session timer. */
 async function replaceCoordinator(rig: Rig): Promise<void> {
   const { world, cluster } = rig;
   await createTopic(rig);

@@ -56,7 +56,7 @@ export const slowGroupsRun: Scenario = scripted('slow groups', async ({ world, p
   );
   let isWritten = false;
 
-  /** Reads one partition for a group, a few records at a time. It forgets in between where it was. */
+  /** Reads one partition for a group, a few records at a time, each time from the committed offset. */
   async function readSlowly({ commits, partition }: (typeof readers)[number]): Promise<void> {
     const own = world.prng.split(`${commits.group}-${partition}`);
     const name = `group ${commits.group} in ${TOPIC}-${partition}`;
@@ -73,7 +73,7 @@ export const slowGroupsRun: Scenario = scripted('slow groups', async ({ world, p
   }
 
   await Promise.all(readers.map(({ commits, partition }) => commits.commit(partition, 0)));
-  // A group is protected as soon as the leaders have heard of it.
+  // Wait until the leaders know the groups' offsets. Only then does retention spare unread records.
   await world.sleep(2 * REPORT_INTERVAL_MS);
   const reading = readers.map(readSlowly);
   const writers = topic.partitions.map((partition) =>

@@ -28,7 +28,7 @@ const LATEST = -1;
 /** How many records before the end a plain consumer begins. */
 const LAST_RECORDS = 3;
 
-/** Settings with which a new controller fences an isolated one's broker long before that one notices its isolation. */
+/** Short sessions let a new controller fence the old, isolated one's node before that node notices anything. */
 const SHORT_SESSIONS = {
   'broker.session.timeout.ms': '450',
   'broker.heartbeat.interval.ms': '100',
@@ -54,7 +54,7 @@ export const staleReadsRun: Scenario = scripted('stale-reads', async ({ world, p
   const assignment = cluster.ids.map((first) => [first, (first + 1) % 3, (first + 2) % 3]);
   const { topicId } = await rig.client.admin.createTopic({ topic: TOPIC, assignment });
   const topic = new WrittenTopic(rig, TOPIC);
-  /** The partition where the next fault happens. It gets most questions. */
+  /** The partition that the next fault hits. Most queries go to it. */
   let asked = 0;
   await Promise.all(topic.partitions.map((partition) => topic.write(partition)));
   const writers = topic.partitions.map((partition) =>

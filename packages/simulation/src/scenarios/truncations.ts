@@ -35,7 +35,7 @@ export const truncationsRun: Scenario = scripted('truncations', async ({ world, 
     await producer.close();
   }
 
-  /** A plain consumer that resumes from its old position must be told too. */
+  /** Checks that a raw `Consume` call that resumes after a truncated record fails with LOG_TRUNCATED. */
   async function askPlainly(offset: number, leaderEpoch: number): Promise<void> {
     const from = { case: 'offset', value: offset } as const;
     const call = consumePlainly(channel, { topic: TOPIC, from, leaderEpoch, stopAtEnd: true });

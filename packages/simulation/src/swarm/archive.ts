@@ -1,6 +1,7 @@
 /**
- * The workload `archive`: an operator tiers the topics of the other workloads, makes points, and restores topics and clusters.
- * At the end it deletes records, waits for the garbage collection, and reads all that was restored once more.
+ * The workload `archive`: an operator tiers the other workloads' topics, creates restore points,
+ * and restores topics and clusters. At the end it deletes records, waits for the object store's
+ * garbage collection, and reads all restored data again.
  */
 import { defined } from '@relevo/base/assert';
 import type { LiveTopic } from '@relevo/controller/image';
@@ -148,7 +149,7 @@ export class ArchiveWorkload {
 
   async #createPoint({ world, client }: Rig): Promise<string> {
     const askedMs = world.nowMs;
-    // A point takes about ten round trips between the nodes.
+    // Allow for distant nodes: creating a restore point takes about ten round trips between them.
     const timeoutMs = world.overDistance(CALL.timeoutMs);
     const { id } = await client.admin.backups.create({ timeoutMs });
     const { completeUntilMs } = defined(this.#checker.points.get(id), 'a new point is listed');
@@ -213,7 +214,7 @@ export class ArchiveWorkload {
     this.#clusters.push(restoreCluster(this.#swarm, this.#checker, options));
   }
 
-  /** What is garbage now must be gone after three collections, and the last point must still be intact. */
+  /** Checks that garbage collection deletes all unreferenced objects, and leaves the last restore point intact. */
   async #checkCollection(rig: Rig): Promise<void> {
     const { world, cluster, client } = rig;
     await withRetries(world, 'a point is made', () => this.#createPoint(rig));

@@ -1,4 +1,4 @@
-/** Draws the plan of a seed. Each seed enables only a few kinds of steps, so that these meet each other often. */
+/** Generates a run's plan from a seed. Each seed enables only a few kinds of faults, so these often coincide. */
 import { drawTopic } from '../workloads/topic-plan.ts';
 import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import { Prng } from '../world/prng.ts';
@@ -31,9 +31,9 @@ const COMPACTION_MS = 6_000;
 const TIERING_MS = 3_000;
 /** About what a change of the voters takes, with its rolling restart. */
 const VOTER_CHANGE_MS = 4_000;
-/** The share of the runs in which replicas fall quiet after half a second. */
+/** The share of the runs in which a replica counts as idle after only half a second without work. */
 const QUIET_SHARE = 0.2;
-/** Faults that take effect at once, and so can hit a short moment. */
+/** Faults that take effect at once, and so can be aimed at a brief event such as an election. */
 const SUDDEN: readonly StepKind[] = [
   'kill',
   'powerCut',
@@ -61,7 +61,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const prng = new Prng(seed).split(`swarm/${name}`);
   const profile = PROFILES[name];
   const workloads = drawWorkloads(prng, profile);
-  // The checkers of these workloads measure locks and timeouts to a few milliseconds.
+  // These workloads check timeouts to a few milliseconds, so faults that skew timing are left out.
   const isTimed = workloads.includes('transactions') || workloads.includes('queues');
   const kinds = profile.kinds.filter((kind) => {
     if (kind === 'slowCpu' || kind === 'rollingUpgrade') return !isTimed;
@@ -153,11 +153,12 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
         ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
       }),
       ...(hasArchive && drawArchiveSettings(archive)),
-      // Uploads of tiny ranges keep up only if the brokers know of the distance.
+      // Tell the brokers the latency between racks, or their many tiny uploads would fall behind.
       ...((hasArchive || isDistant) &&
         distance && { 'cluster.round.trip.ms': String(2 * distance.rackDistanceMs) }),
     },
-    // Old timestamps are refused or roll segments, so no records would stay only in the journal.
+    // `isSettled` runs need records that are only in the write-ahead journal. Old timestamps would
+    // prevent that, because they are refused or roll the segment.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: isQuiet ? 0 : prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, ...distance, steps }),
@@ -271,7 +272,7 @@ function drawSteps(
   );
   const aimed = triggers.map((trigger) => ({
     ...draw(prng.pick(prng.chance(0.7) ? sudden : faults)),
-    // Wait for the trigger from the time of another step, because steps cause most triggers.
+    // Start waiting when another fault begins, because faults cause most of the trigger events.
     atMs: prng.pick(timed).atMs,
     trigger,
   }));
@@ -325,7 +326,7 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
   return [...(prng.chance(0.85) ? [added] : []), ...moves, ...aimed];
 }
 
-/** The first injury comes before all other faults, while the replicas are still quiet. */
+/** Plans damage to the files of idle replicas. The first comes at time 0, before other faults wake them. */
 const drawQuietDamage = (prng: Prng, durationMs: number): Step[] =>
   Array.from({ length: prng.integer(1, 3) }, (_, at) => ({
     kind: 'quietDamage',
@@ -347,7 +348,7 @@ const drawRackSteps = (prng: Prng, durationMs: number): Step[] =>
 export const drawPreferredRacks = (prng: Prng): string =>
   prng.shuffled(RACKS).slice(0, prng.integer(1, 2)).join();
 
-/** Faults of the store, and faults of a node that is just using it. */
+/** Plans faults of the object store, and faults that hit a node during an upload or a garbage collection. */
 function drawStoreSteps(prng: Prng, durationMs: number): Step[] {
   const draw = (kinds: readonly StepKind[]): Step => ({
     kind: prng.pick(kinds),

@@ -16,7 +16,7 @@ export const LOSSY_TOPIC = 'lossy';
 export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
   const { world, plan, cluster, client } = swarm;
   const prng = world.prng.split('lossy');
-  // After an unclean election one replica has all there is, so its disk must stay intact.
+  // Never combine unclean elections with disk damage: the elected replica holds the only copy.
   const hasDamage = plan.steps.some(({ kind }) => isDamage(kind));
   const isUnclean = !hasDamage && plan.steps.some(({ kind }) => kind === 'uncleanElection');
   const { topicId } = await client.admin.createTopic({
@@ -61,7 +61,7 @@ export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
     });
     return repeat(async () => {
       const sent = send(producer, acks);
-      // Without idempotence, only waiting keeps the order.
+      // The acks=1 producer is not idempotent, so it keeps the order by sending one at a time.
       if (acks === 'leader') await sent;
       else unsettled.push(sent);
       await world.sleep(prng.exponential(40));

@@ -1,4 +1,4 @@
-/** A profile says what the plans of its seeds are drawn from. */
+/** A profile lists the faults, workloads and cluster layouts from which a seed's random plan is chosen. */
 import {
   DAMAGE,
   DISK_FAULTS,
@@ -51,7 +51,7 @@ export interface Profile {
   readonly voterChanges?: number;
   /** The chance that replicas are moved in a run. Default: 0. */
   readonly moves?: number;
-  /** The chance that a plan `isSettled`. Default: 0. */
+  /** The chance that a run's faults wait until new logs have moved from the journal to their own files. Default: 0. */
   readonly settled?: number;
   /** Whether the nodes start on recorded data directories, and are upgraded. Default: false. */
   readonly isUpgrade?: boolean;
@@ -65,11 +65,11 @@ export interface Profile {
   readonly hasSites?: boolean;
   /** Whether nodes return from a restart at other IP addresses. Default: false. */
   readonly changesAddresses?: boolean;
-  /** See `SwarmPlan`. Default: false. */
+  /** Whether a run ends by checking damaged nodes' directories too, and stopping all nodes cleanly. Default: false. */
   readonly isInspected?: boolean;
-  /** Default: all, and mostly the smallest. */
+  /** The cluster layouts to pick from. Default: all, with the smallest picked most often. */
   readonly layouts?: readonly Layout[];
-  /** Default: a few seconds. */
+  /** How long the workloads run. Default: a few seconds. */
   readonly durationMs?: number;
 }
 
@@ -187,7 +187,8 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   upgrades: {
     description:
       'a rolling upgrade from the data directories of an earlier version, while nodes fail',
-    // Nothing is damaged, because one recorded topic has a single replica.
+    // No fault may destroy data, because one topic in the old data directories has a single
+    // replica.
     kinds: [...OUTAGES, ...DISK_FAULTS, ...OPERATIONS],
     workloads: RECORDS,
     isUpgrade: true,

@@ -12,7 +12,7 @@ const PARTITIONS = 3;
 const replicasOf = ({ cluster }: Swarm, id: number): Partition[] =>
   replicasOn(cluster, id).filter(({ topic }) => topic === TOPIC);
 
-/** Resolves when all replicas have closed their files, so that the faults meet quiet ones. */
+/** Starts a workload that is mostly idle. Resolves when all its replicas have closed their files. */
 export async function startQuiet(swarm: Swarm): Promise<() => Promise<void>> {
   const { world, cluster } = swarm;
   const prng = world.prng.split('quiet');
@@ -52,7 +52,7 @@ export const damageQuietReplica: Action = async (context) => {
   return isDone ? undefined : 'skipped';
 };
 
-/** Waits until `holds` has been true of each replica. Frequent scrubs wake them at different times. */
+/** Waits until `holds` has been true once for each replica. It may never be true for all at the same time. */
 function untilEach(swarm: Swarm, what: string, holds: (one: Partition) => boolean): Promise<void> {
   const done = new Set<Partition>();
   return swarm.cluster.until(() =>

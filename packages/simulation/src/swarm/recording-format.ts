@@ -5,7 +5,7 @@ export interface Place {
   readonly offset: number | undefined;
 }
 
-/** What the swarm needs of a file in `test/upgrade`. */
+/** The data directories that an earlier release wrote, with their expected records. Read from `test/upgrade`. */
 export interface Recording {
   readonly commit: string;
   /** `broker-1/orders-0/…` → content in base64. */

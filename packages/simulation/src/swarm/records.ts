@@ -71,7 +71,7 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
     for (const { id: topicId, deletion } of cluster.image.hiddenTopics.values()) {
       if (!topics.deletedIds.has(topicId)) continue;
       await client.admin.purgeTopic(deletion.name, { topicId }).catch((error: unknown) => {
-        // The hidden topic may just have expired and been purged by the cluster.
+        // Ignore the error if the cluster has just purged the soft-deleted topic by itself.
         if (!cluster.image.deletedTopics.has(topicId)) throw error;
       });
     }

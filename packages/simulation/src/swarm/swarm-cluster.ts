@@ -17,7 +17,7 @@ import { MIN_RACKS, RACKS, isDecommission, isVoterChange, rackOf } from './swarm
 import type { SwarmPlan } from './swarm-plan.ts';
 
 const RESTART_MS = 300;
-/** After this many failed starts on a damaged disk that works, an operator gives the node an empty one. */
+/** After this many failed starts on damaged files, the simulated operator gives the node an empty disk. */
 const STARTS_MAX = 3;
 const OLD_FEATURES = new Map([[METADATA_VERSION, { min: 0, max: TRANSACTIONS_LEVEL - 1 }]]);
 /** Settings for a cluster that starts on recorded data directories, whose old records must not expire. */
@@ -42,7 +42,7 @@ export class SwarmCluster extends CheckedCluster {
   readonly dead: Set<number> = new Set();
   /** The dead brokers for which a leader has logged that it waits. */
   readonly requested: Set<number> = new Set();
-  /** Partitions with a throttled move whose outcome is unknown. It may still start, until a later move succeeds. */
+  /** The names of partitions that may be throttled, because a reassignment call had an unknown outcome. */
   readonly unsureLimits: Set<string> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
@@ -136,7 +136,7 @@ export class SwarmCluster extends CheckedCluster {
     this.boot(id);
   }
 
-  /** SIGTERM, inside `keepDown`. Another step may kill the node meanwhile. */
+  /** Stops a node as SIGTERM does, and waits until it has exited or was killed. Call it inside `keepDown`. */
   async terminate(id: number): Promise<void> {
     const process = this.process(id);
     await this.until(() =>
@@ -155,7 +155,7 @@ export class SwarmCluster extends CheckedCluster {
     }
   }
 
-  /** Waits until the cluster uses what all its nodes support. */
+  /** Waits until the cluster is healthy, and has raised its metadata version to what the nodes support. */
   untilFeatures(): Promise<void> {
     const wanted = TRANSACTIONS_LEVEL - (this.outdated.size > 0 ? 1 : 0);
     return this.until(() =>
@@ -169,7 +169,8 @@ export class SwarmCluster extends CheckedCluster {
     const isBroker = id < this.#plan.brokers || id === this.spare;
     const isOnlyVoter = !isBroker && this.voters.includes(id);
     const { steps } = this.#plan;
-    // Before the upgrade, a controller cannot join unless the voters list it.
+    // While any node runs the old version, only those in `controller.quorum.voters` can be
+    // controllers.
     const mayJoin = this.outdated.size === 0;
     const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {

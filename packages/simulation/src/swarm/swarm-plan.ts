@@ -141,13 +141,13 @@ export interface Step {
   /** When the step begins, counted from the start of the workloads. */
   readonly atMs: number;
   readonly lastsMs: number;
-  /** The node that the step hits. A number is taken modulo the node count; `leader` is that of any partition. */
+  /** The node to hit: an id modulo the node count, a random partition's leader, or the active controller. */
   readonly node: number | 'leader' | 'controller';
-  /** From `atMs` on the step waits for this moment, and hits the node that it concerns. */
+  /** An event, such as an election, that the fault waits for from `atMs` on. It then hits the node concerned. */
   readonly trigger?: Trigger;
   /** Seeds the step's own choices. */
   readonly seed: number;
-  /** In a plan with two sites, `atMs` counts from this phase of a round. A fault of the `link` parts the sites. */
+  /** With two sites: the round and phase from which `atMs` counts, and which site or link the fault hits. */
   readonly during?: {
     readonly round: number;
     readonly phase: RoundPhase;
@@ -155,10 +155,10 @@ export interface Step {
   };
 }
 
-/** The phases of a two-site round. The operator begins the first three; a mirrored topic enters the others. */
+/** The phases of one change of sites: the three stages of the operator's work, and a mirrored topic's states. */
 export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
 
-/** One change of sites: the standby takes over, and the old site rejoins. After a drill, the standby itself rejoins. */
+/** One change of sites: the standby takes over, and the old site mirrors it. A `drill` is undone afterwards. */
 export interface Round {
   readonly kind: 'switch' | 'failover' | 'drill';
   readonly loadMs: number;
@@ -168,7 +168,7 @@ export interface Round {
   readonly isLate: boolean;
 }
 
-/** A site loses its power in the middle of a command. Commands run at the copy. */
+/** A power cut of a whole site during a mirror command. Commands are sent to the mirroring site, `copy`. */
 export interface SiteLoss {
   readonly round: number;
   readonly command: 'create' | 'switch' | 'failover' | 'rejoin';
@@ -210,7 +210,7 @@ export interface SwarmPlan extends Layout {
   readonly network: LinkProfile;
   readonly diskLatency: DiskLatency;
   readonly clockDrift: number;
-  /** The size of clock jumps. */
+  /** How far a clock fault moves a node's wall clock. */
   readonly clockJumpMs: number;
   readonly snapshotEntries: number;
   /** The broker settings that all nodes get. */
@@ -225,7 +225,7 @@ export interface SwarmPlan extends Layout {
   readonly damagedMax?: number;
   /** At the end, the directories of damaged nodes are checked too, and all nodes must stop cleanly. */
   readonly isInspected?: boolean;
-  /** Whether the steps wait until logs have their own files, so that faults hit buffered appends. Default: false. */
+  /** Whether faults wait until new logs have their own files, so that they hit buffered appends. Default: false. */
   readonly isSettled?: boolean;
   /** Which recorded data directories the nodes start on, modulo their count. It needs `RECORDED_LAYOUT`. */
   readonly recording?: number;

@@ -25,7 +25,7 @@ const OLDEST = 8;
 /** Called when the faults are over. Stops the workload, and rejects if it finds an anomaly. */
 export type Finish = () => Promise<unknown>;
 
-/** The workloads that are not listed use the topics of the plan: see `records.ts`. */
+/** The function that starts each workload. `records.ts` starts those that are missing here. */
 export const STARTERS: Readonly<
   Partial<Record<WorkloadName, (swarm: Swarm) => Finish | Promise<Finish>>>
 > = {

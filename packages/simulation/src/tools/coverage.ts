@@ -71,7 +71,7 @@ export class RunCoverage {
   }
 }
 
-/** The sum over many runs. A scenario announces what it could reach with a count of 0. */
+/** Sums the coverage counters of many runs. A counter at 0 marks a case that is possible but was never reached. */
 export class Coverage {
   readonly #all = new Map<string, { runs: number; times: number }>();
 

@@ -70,7 +70,7 @@ export async function runJob(
         message: messageOf(error),
         stack: cause instanceof Error ? (cause.stack ?? '') : '',
       },
-      // A scenario without a world keeps its own transcript.
+      // A scenario that uses no `World` produces no observed lines, and brings its own transcript.
       transcript: lines.length > 0 ? lines : own,
       cpuMs: cpuMs() - before,
     };

@@ -17,7 +17,7 @@ export interface Planner<Drawn> {
   /** The plan that the scenario draws for this seed. */
   draw(seed: number | string, profile: string | undefined): Drawn;
   run(seed: number | string, plan: Drawn, options: RunOptions): Promise<RunFigures>;
-  /** Plans with less in them, in the order in which to try them. */
+  /** Returns reduced variants of a failing plan, in the order in which to try them. */
   smaller(plan: Drawn): Drawn[];
   describe(plan: Drawn): string[];
 }

@@ -30,7 +30,7 @@ export async function shrink<Plan>(
   return { plan, runs: tried.size, isMinimal: true };
 }
 
-/** The list without all of its items, without each half, each quarter, and so on down to single items. */
+/** Returns shorter variants of a list: empty, without one half, without one quarter, and so on to one item. */
 export function shorter<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
   const lists: Item[][] = [];
   for (let size = items.length; size >= 1; size = Math.floor(size / 2)) {
@@ -39,7 +39,7 @@ export function shorter<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
   return lists.filter((list) => list.length >= lengthMin);
 }
 
-/** The counts from 1 that are below this one. */
+/** Returns the numbers from 1 to `count - 1`. */
 export const lower = (count: number): number[] =>
   Array.from({ length: count - 1 }, (_, at) => at + 1);
 

@@ -58,7 +58,7 @@ export class Transcript {
 
   #push(line: Line): void {
     const last = this.#lines.at(-1);
-    // Links that change together share a line.
+    // Merge network events of the same kind and time into one transcript line.
     if (line.target === 'network' && last?.kind === line.kind && last.timeMs === line.timeMs) {
       this.#lines[this.#lines.length - 1] = { ...last, text: `${last.text}, ${line.text}` };
     } else if (this.#lines.push(line) >= LINES_MAX) {

@@ -16,7 +16,7 @@ export interface TidyOptions {
   readonly topics: Topics;
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
-  /** The hidden and the live topics now. Default: each listed topic has directories with its name. */
+  /** Returns the current topics, including soft-deleted ones. Default: the topics that the client lists. */
   readonly stored?: () => Iterable<StoredTopic>;
   /** Whether the broker logged that it keeps the directory with this name. */
   readonly isLogged: (broker: number, directory: string) => boolean;

@@ -33,7 +33,7 @@ export interface Forgery {
 }
 
 export interface ForgeriesOptions {
-  /** Send only what no quorum member could send. For a cluster without a secret. */
+  /** Forge only messages that no real voter could send. A cluster without a secret would accept plausible ones. */
   readonly impossibleOnly: boolean;
   /** The highest term in the quorum. Anybody can ask for it. */
   readonly term: () => number;

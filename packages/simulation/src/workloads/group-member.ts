@@ -119,7 +119,8 @@ export class GroupMember implements GroupInstance {
     this.#consumer = consumer;
     const { incarnation } = this.process;
     const id = `${this.name}/${incarnation}`;
-    // A static member that comes back continues in the epoch that it had.
+    // A restarted static member keeps its epoch. Add a fraction, so that it counts as a newer
+    // owner.
     const rank = this.#options.isStatic ? incarnation / 1000 : 0;
     const handle = async (record: TextRecord): Promise<void> => {
       const { ledger, workMs } = this.#options;

@@ -67,7 +67,8 @@ export class GroupWorkload {
         this.sent++;
         number++;
       } catch (error) {
-        // The record is sent again, so its number may be in the log twice.
+        // The loop retries the record. The failed send may have been written, so duplicates can
+        // occur.
         if (!(error instanceof RelevoError)) throw error;
       }
       await this.#world.sleep(prng.exponential(200));

@@ -11,7 +11,7 @@ const ONE_BYTE = { leaderEpoch: -1, maxBytes: 1, atLeastOne: true };
 export function probeLeases(cluster: CheckedCluster): () => Promise<void> {
   const { world } = cluster;
   const allowedMs = cluster.config(0)['broker.session.timeout.ms'] + PROBE_EVERY_MS;
-  /** When each replaced leader was first seen beside its successor, by partition and leader epoch. */
+  /** When each old leader was first seen still leading after its replacement, by partition and leader epoch. */
   const replacedMs = new Map<string, number>();
 
   async function probe(topicId: string, partition: number, name: string): Promise<void> {

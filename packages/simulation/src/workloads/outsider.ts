@@ -1,8 +1,8 @@
 /**
- * An outsider is no node, but calls the cluster's internal
- * services without a proof, with a proof from another secret, with an invented proof, or with
- * overheard messages. All of its messages must be rejected (N2). In some runs the cluster has no
- * secret. Then the outsider sends what no node could send, and raises the term as far as it can.
+ * A simulated intruder calls the cluster's internal services: without authentication, with a wrong
+ * secret, with invented credentials, or with replayed messages. All of its messages must be
+ * rejected (N2). In some runs the cluster has no secret. Then it sends what no node could send, and
+ * raises the quorum's term as far as it can.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
@@ -101,7 +101,7 @@ class Outsider {
       throw new Error(`the term has risen to ${known.controllerTerm}`);
   }
 
-  /** Records what nodes send on streams that begin with a proof. */
+  /** Records the first messages of authenticated streams between nodes, to replay them later. */
   #listen(): void {
     const { world } = this.#rig;
     const open = new Map<string, Uint8Array[]>();
@@ -172,7 +172,7 @@ class Outsider {
     const ended = new Promise<RpcError | undefined>((resolve) => {
       if (way === 'plain' && method.kind === 'unary' && request !== undefined) {
         const call = channel.call({ ...method, kind: 'unary' }, request, { deadlineMs: CALL_MS });
-        // Whatever rejects a call is an RpcError.
+        // The cast is safe, because a call rejects only with an RpcError.
         call.then(
           () => resolve(undefined),
           (error: unknown) => resolve(error as RpcError),

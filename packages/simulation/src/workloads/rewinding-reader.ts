@@ -45,7 +45,7 @@ export class RewindingReader {
     this.#read().catch((error: unknown) => rig.world.fail(error));
   }
 
-  /** Call this when nothing is written any more. What the reader has kept must become the log, which is returned. */
+  /** Waits until the reader's records equal the log, and returns the log. Call it after the last write. */
   async finish(): Promise<readonly Kept[]> {
     const { client, world } = this.#rig;
     const end = (await client.admin.listOffsets({ topic: this.#topic }))[0]?.offset ?? 0;

@@ -1,4 +1,4 @@
-/** The frame of a scenario that is written as a script: it starts a cluster, and goes on from there. */
+/** The shared setup of scripted scenarios: a simulated world, a cluster and a connected client. */
 import type { ConsumedRecord, ConsumerOptions, DefaultData, Relevo } from '@relevo/client';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import type { CheckedOptions } from '../cluster/checked-cluster.ts';
@@ -56,7 +56,7 @@ export function repeat(work: () => Promise<void>): () => Promise<void> {
   };
 }
 
-/** Asks again and again, without waiting for the answers. The returned function stops that, and waits for them. */
+/** Calls `ask` at random intervals without awaiting it. The returned function stops that, and awaits all calls. */
 export function keepAsking(
   world: World,
   prng: Prng,

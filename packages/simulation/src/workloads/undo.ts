@@ -60,7 +60,7 @@ export class UndoWorkload {
   readonly #producer: Producer;
   readonly #topics = new Set<ModelTopic>();
   #producerId: number | undefined;
-  /** The one timestamp of all records with sequence numbers, so that their headers look like those of retries. */
+  /** All idempotent batches get this same timestamp, so that one with a reused sequence looks like a retry. */
   #timestampMs: number | undefined;
   #count = 0;
 
@@ -250,7 +250,7 @@ export class UndoWorkload {
     check(isRight, `undo-list: ${listed.join()} are listed, not ${before.join()}`);
   }
 
-  /** Writes to a live topic, checks all that it has, and leaves a record that nobody has read. */
+  /** Writes to a topic, checks its settings and records, and then writes one more record that stays unread. */
   async #use(topic: ModelTopic): Promise<void> {
     const { client } = this.#rig;
     const { name } = topic;

@@ -60,7 +60,7 @@ export class FileNode {
   readonly durable: GrowingBytes = new GrowingBytes();
   /** Changes that no sync has covered yet. */
   pending: FileChange[] = [];
-  /** Counts as used space. False once the file's name is removed. */
+  /** Whether the file still has a directory entry. Only then does it count as used space. */
   linked = true;
 }
 
@@ -69,7 +69,7 @@ export class DirectoryNode {
   visible: Map<string, TreeNode> = new Map();
   readonly durable: Map<string, TreeNode> = new Map();
   readonly pending: Set<NameChange> = new Set();
-  /** The number of the last durable change of each name. An older change must not undo it. */
+  /** For each entry name, the sequence number of its last durable change, so that no older change undoes it. */
   readonly applied: Map<string, number> = new Map();
 }
 
@@ -125,7 +125,7 @@ export class DiskImage {
     this.#dirtyFiles.add(file);
   }
 
-  /** Programs see the new names at once; stable storage has them after `syncDirectory`. */
+  /** Changes directory entries atomically. That is visible at once, but durable only after `syncDirectory`. */
   rename(wanted: readonly NameEffect[]): void {
     const effects = this.ignoresCase ? [...wanted.flatMap(otherSpellings), ...wanted] : wanted;
     const change = { sequence: ++this.#sequence, effects };
@@ -227,7 +227,7 @@ export class DiskImage {
 const isRespelled = (one: string, other: string): boolean =>
   one !== other && one.toLowerCase() === other.toLowerCase();
 
-/** Removals of the other spellings of a new name, so that no power cut leaves two of them. */
+/** Returns removals of the names that differ from a new one only in case, so that no power cut leaves both. */
 function otherSpellings({ directory, name, node }: NameEffect): NameEffect[] {
   if (node === undefined) return [];
   const pending = [...directory.pending].flatMap(({ effects }) => effects.map((each) => each.name));

@@ -16,7 +16,7 @@ export interface EventOwner {
   paused: boolean;
   /** Events that became due while the owner was paused. */
   held: ScheduledEvent[];
-  /** Busy with computation until this time; other events wait. Default: idle. */
+  /** The virtual time until which the process uses its CPU. Its other events wait until then. Default: idle. */
   busyUntilUs?: number;
 }
 
@@ -149,8 +149,8 @@ export class Scheduler {
   }
 
   /**
-   * Keeps the sequence number, so events that were scheduled earlier run first: turns that request
-   * another turn cannot starve timers.
+   * Moves an event to a later time. It keeps its sequence number, and so runs before newer events
+   * of that time. Otherwise a callback that keeps rescheduling itself could starve timers.
    */
   #postpone(event: ScheduledEvent, timeUs: number): void {
     event.timeUs = timeUs;

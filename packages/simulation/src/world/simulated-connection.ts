@@ -26,7 +26,7 @@ export type Packet =
       readonly authority: string;
       readonly authorization?: string | undefined;
       readonly seenStarts?: string | undefined;
-      /** Gets the name of the node that serves the call. Stands for the header of a real answer. */
+      /** Called with the name of the node that serves the call. Real gRPC sends that name in a response header. */
       readonly onNode?: (node: string | undefined) => void;
       /** The request, if there is exactly one. */
       readonly body: Uint8Array | undefined;
@@ -94,7 +94,7 @@ export class Link {
   readonly to: NetworkHost;
   readonly overhear: (packet: Packet) => void;
   profile: LinkProfile;
-  /** The distance adds this to each delay, whatever the profile is. */
+  /** A fixed delay that is added to each packet's random delay, to simulate geographic distance. */
   distanceMs = 0;
   blocked = false;
   /** Lanes with packets that wait for the link to open. */
@@ -180,7 +180,7 @@ export class Lane {
     this.#receiver = receiver;
   }
 
-  /** The earliest arrival of the last packet in flight. */
+  /** The time at which the last queued packet is due to arrive, or 0 if there is none. */
   get lastDueUs(): number {
     return this.#queue.at(-1)?.dueUs ?? 0;
   }
@@ -199,7 +199,7 @@ export class Lane {
     this.#queue.length = 0;
   }
 
-  /** The receiver's host went down. Packets in flight wait for whatever starts there next. */
+  /** Reschedules the packets in flight after the receiver's host went down, so they reach its next process. */
   orphan(): void {
     this.#scheduled = false;
     this.#scheduleHead();

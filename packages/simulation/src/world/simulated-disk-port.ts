@@ -22,7 +22,7 @@ export type DiskOperation =
   | 'remove'
   | 'syncDirectory';
 
-/** What a port uses of its disk. */
+/** The part of `SimulatedDisk` that a process's `Disk` implementation needs. */
 export interface PortedDisk {
   readonly image: DiskImage;
   readonly capacityBytes: number;

@@ -24,7 +24,7 @@ export class SimulatedMetrics implements Metrics {
     this.#measures.set(name, read);
   }
 
-  /** The current values of a measure, by the same keys as in `values`. */
+  /** Evaluates a metric that is computed on demand. The keys have the form `name{label="value",…}`. */
   measured(name: string): Map<string, number> {
     const found = this.#measures.get(name)?.() ?? [];
     return new Map(found.map(({ labels, value }) => [keyOf(name, labels), value]));

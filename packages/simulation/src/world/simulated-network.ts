@@ -13,7 +13,7 @@ import { SimulatedAddresses } from './simulated-addresses.ts';
 import { Connection, Lane, Link, NetworkHost } from './simulated-connection.ts';
 import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-connection.ts';
 
-/** The interval and the timeout of a ping together, in units of `keepaliveMs`. */
+/** A server disconnects a paused client after this many times `keepaliveMs`: a ping's interval plus timeout. */
 const PAUSED_KEEPALIVES = 1.5;
 /** How often a server rechecks a silent connection that its calls keep open past the keepalive timeout. */
 const HOLD_CHECK_MS = 500;
@@ -37,7 +37,7 @@ export interface NetworkOptions {
   readonly bufferBytesMax?: number;
   /** The largest message. Default: as with gRPC. */
   readonly messageBytesMax?: number;
-  /** Time limit of an unanswered dial. `keepaliveMs` is the limit of a silent connection. */
+  /** The timeout for connecting. `keepaliveMs` below is the timeout for an open connection that is silent. */
   readonly connectTimeoutMs?: number;
   readonly keepaliveMs?: number;
   /**
@@ -64,7 +64,7 @@ interface Caller {
 
 interface DialOptions {
   readonly timeoutMs: number;
-  /** Whether the name is resolved until the peer answers. New addresses race with earlier ones. */
+  /** Whether to repeat the DNS lookup while connecting. New addresses are tried in parallel with earlier ones. */
   readonly resolvesAgain?: boolean;
   /** Default: the address that the name has for the caller. */
   readonly ip?: string;

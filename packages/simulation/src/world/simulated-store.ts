@@ -28,7 +28,7 @@ export interface StoreRequest {
 
 /** What becomes of a request. Times count from the call. */
 export interface Outcome {
-  /** Undefined: the request has no effect. Only a request that fails can take effect after its answer. */
+  /** When the store applies the request; undefined: never. It can be after the answer only if that is an error. */
   readonly effectMs?: number;
   readonly answerMs: number;
   readonly error?: StoreErrorCode;
@@ -47,7 +47,7 @@ export interface StoreFaults {
   readonly stallChance: number;
   /** The probability that a read returns one wrong bit. Default: 0. */
   readonly garbleChance?: number;
-  /** The limit of stalls and of late effects. */
+  /** The longest extra delay of a stalled request, or of a failed request that still takes effect. */
   readonly lateMaxMs: number;
 }
 

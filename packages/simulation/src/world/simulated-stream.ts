@@ -13,7 +13,6 @@ import type { ConnectionEnd, Packet } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import type { EventOwner } from './scheduler.ts';
 
-/** What arrives on a stream, in order. */
 type Arrival =
   | { readonly kind: 'message'; readonly body: Uint8Array }
   | { readonly kind: 'last'; readonly error: RpcError | undefined };
@@ -52,7 +51,7 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
   #inbox: Arrival[] = [];
   #paused = false;
   #draining = false;
-  /** Taken by the owner here, but not reported to the sender yet. */
+  /** The bytes that this side has consumed, but not yet returned to the sender's flow-control window. */
   #creditBytes = 0;
   /** The peer has sent its last message, and it was delivered. */
   #peerEnded = false;

@@ -226,7 +226,8 @@ class SimulatedChannel implements Channel, PacketHandler {
   }
 
   onBroken(reason: string): void {
-    // Streams on a draining connection can continue next to those on its successor.
+    // Fail only the broken connection's streams. After a GOAWAY, a channel can have two
+    // connections.
     const error = new RpcError('UNAVAILABLE', `the connection to ${this.address} broke: ${reason}`);
     for (const { stream, end } of [...this.#streams.values()]) {
       if (end.state !== 'open') stream.finish(error);
@@ -273,7 +274,8 @@ class SimulatedChannel implements Channel, PacketHandler {
       seenStarts: this.seenStarts?.(),
       body: body?.slice(),
     };
-    // The entry does not keep the message types. The stream's own codecs do.
+    // Erasing the message types is safe, because the stream encodes and decodes with its own
+    // codecs.
     const entry = {
       id,
       open,

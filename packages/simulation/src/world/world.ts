@@ -61,7 +61,7 @@ export interface Tally {
   elections: number;
   /** From each fault that removed a leader to the first record acknowledged by the next leader. */
   readonly failoverMs: number[];
-  /** From the end of each fault until the cluster is whole. */
+  /** For each fault, the time from its end until the cluster was fully healthy again. */
   readonly wholeMs: number[];
 }
 
@@ -117,7 +117,7 @@ export class World {
   readonly coverage: Record<string, number> = {};
   /** Readers name one of these racks, and so may read from followers. */
   readerRacks: readonly string[] = [];
-  /** The round trip between nodes that `overDistance` allows for. */
+  /** The round-trip time between distant nodes. `overDistance` lengthens timeouts in proportion to it. */
   roundTripMs = 0;
   readonly #options: WorldOptions;
   readonly #processes: Map<string, SimulatedProcess> = new Map();
@@ -142,7 +142,7 @@ export class World {
     return this.readerRacks.length === 0 ? {} : { rack: this.prng.pick(this.readerRacks) };
   }
 
-  /** Lengthens a single-site timeout for `roundTripMs`, by as much as the brokers lengthen their sessions. */
+  /** Lengthens a timeout for the latency between distant nodes, as the brokers lengthen their session timeout. */
   overDistance(timeoutMs: number): number {
     return timeoutMs + 21 * this.roundTripMs;
   }
@@ -167,7 +167,7 @@ export class World {
     return [...this.#processes.values()];
   }
 
-  /** Boots a process whose ports the scenario uses itself. */
+  /** Boots an empty process, and returns its clock, network and disk interfaces for the scenario's own use. */
   boot(name: string): Promise<Ports> {
     return new Promise((resolve) => this.process(name).boot(resolve));
   }
@@ -184,7 +184,7 @@ export class World {
     return () => set(false);
   }
 
-  /** Adds to `coverage`. A scenario announces what it could reach with 0 times. */
+  /** Increments a coverage counter. `times = 0` only registers it, so that it is reported if it is never reached. */
   count(what: string, times = 1): void {
     this.coverage[what] = (this.coverage[what] ?? 0) + times;
   }

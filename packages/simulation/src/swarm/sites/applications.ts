@@ -1,4 +1,4 @@
-/** The applications of two sites. They share a process, use one site at a time, and begin again after any refusal. */
+/** The client applications of a run with two mirrored clusters. They use one at a time, and restart on errors. */
 import { Buffer } from 'node:buffer';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
@@ -15,7 +15,7 @@ const TRANSACTION_TIMEOUT_MS = 3_000;
 export interface SiteStage extends Stage {
   readonly model: SiteModel;
   readonly applications: readonly Application[];
-  /** The number of writers that have not stopped. They do so in the phase `ending`. */
+  /** The number of producer loops that still run. They stop in the phase `ending`. */
   writers: number;
 }
 

@@ -1,4 +1,4 @@
-/** Turns the plan of one cluster into that of two sites: draws the rounds, and aims each fault at a phase of one. */
+/** Extends a plan to two mirrored clusters: adds switchovers and failovers, and times each fault within one. */
 import type { Prng } from '../../world/prng.ts';
 import { APPLICATIONS, categoryOf } from '../swarm-plan.ts';
 import type { Round, RoundPhase, SiteLoss, Step, StepKind, SwarmPlan } from '../swarm-plan.ts';
@@ -93,7 +93,7 @@ function drawLosses(prng: Prng, rounds: readonly Round[]): SiteLoss[] {
     ...draw(0, 'create', 0.1),
     ...rounds.flatMap(({ kind }, round) => [
       ...draw(round, kind === 'switch' ? kind : 'failover', 0.2),
-      // After a switch the old site must be able to take over at once, so more can go wrong.
+      // Interrupt more rejoins after a planned switch: the old site must then be fit to fail back.
       ...draw(round, 'rejoin', kind === 'switch' ? 0.6 : 0.2),
     ]),
   ];

@@ -1,6 +1,7 @@
 /**
- * The model of the topic LEDGER, which clients write at any site that lets them. It ignores time: a
- * booking is whole or absent, and an acknowledged one is in the topic or in the saved records.
+ * The model of the topic LEDGER, which clients write at either site. A booking's records must be
+ * all present or all absent. An acknowledged booking must be in the topic, or among the records
+ * that a failover or rejoin has truncated and saved.
  */
 
 interface Row {
@@ -25,7 +26,7 @@ export class LedgerModel {
     return booking;
   }
 
-  /** Checks the topic once no transaction is open. `saved` has all that either site has cut from it. */
+  /** Checks the topic once no transaction is open. `saved` has the records that either site truncated from it. */
   *check(rows: readonly Row[], saved: readonly Row[]): Generator<string> {
     const savedKeys = new Set(saved.map(({ key }) => key));
     for (const { keys, outcome } of this.#bookings) {

@@ -1,6 +1,7 @@
 /**
- * The operator moves the applications between two sites, repeats each command that fails, and checks what the sites hold.
- * If a site is lost during a command, the operator fails over where that must be exact, and otherwise waits for the site.
+ * A simulated operator moves the applications between two sites, retries failed commands, and
+ * checks the sites' records. If a site dies during a command, the operator fails over if a
+ * consistent failover point is guaranteed, and otherwise waits for the site.
  */
 import { defined } from '@relevo/base/assert';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -41,7 +42,7 @@ const SLOW_CALL = { timeoutMs: 30_000 };
 const LOOK_MS = 500;
 
 interface Handover {
-  /** What has happened in fact: a switch that loses its source may end as a failover. */
+  /** How the sites really changed roles: a planned switch may become a failover if the old site dies. */
   readonly kind: Round['kind'];
   /** The acknowledged writes that only the old site has. */
   readonly stranded: readonly string[];
@@ -111,7 +112,7 @@ export class Operator {
     if (kind === 'switch' && hasSource) await this.#switch();
     else {
       const moment = await this.#failOver();
-      // A switch that has copied everything ends without its source, and leaves nothing to fail over.
+      // Skip the check if a planned switch had copied everything before the old site died.
       if (kind !== 'switch' || this.#copyOfOrders()?.cut?.savedTopic) {
         check(
           moment?.isExact === true,
@@ -128,7 +129,10 @@ export class Operator {
     return handover;
   }
 
-  /** Fails over to a site whose rejoin has lost its source, if that must be exact. Returns the latest handover. */
+  /**
+   * Fails back to the old site after the new one has died during the old one's rejoin, but only if
+   * a consistent failover point is guaranteed. Returns the latest change of sites.
+   */
   async #fallBack({ isLate }: Round, last: Handover): Promise<Handover> {
     const site = this.#standby;
     if (last.kind === 'switch')
@@ -159,7 +163,7 @@ export class Operator {
     return { kind: timeMs === Infinity ? 'switch' : 'failover', stranded };
   }
 
-  /** Runs the command only if the plan loses a site during it. */
+  /** If the plan has a site failure for this command, runs the command with that failure. Otherwise does nothing. */
   async #interrupted(
     name: SiteLoss['command'],
     command: (signal: AbortSignal) => Promise<unknown>,
@@ -238,7 +242,7 @@ export class Operator {
     this.#world.count('sites: stranded writes found among the saved', stranded.length);
   }
 
-  /** The writers stop, the readers must get all orders, and the sites must become equal. */
+  /** Ends the run: stops the producers, waits until all records are consumed, and compares the two sites. */
   async #finish(): Promise<void> {
     const [active, standby] = [this.#active, this.#standby];
     const stages = [defined(this.#stage, 'the applications run'), ...this.#residents.values()];

@@ -63,7 +63,7 @@ async function deposit(app: App): Promise<void> {
     );
 }
 
-/** Most transactions that a handover interrupts go on only when their site is active again. */
+/** Runs slow transactions. Most pause while their site is the standby, and go on when it is active again. */
 async function transfer(app: App, isActive: () => boolean): Promise<void> {
   const { client, stage, prng } = app;
   const producer = client.producer({
@@ -86,7 +86,7 @@ async function transfer(app: App, isActive: () => boolean): Promise<void> {
     );
 }
 
-/** Reads LEDGER from the start. It is restarted after an error, so it lacks only records skipped silently. */
+/** Reads LEDGER from the start and notes the keys, to detect records that a consumer skips without an error. */
 async function audit({ client, stage, name }: App): Promise<void> {
   const seen = new Set<string>();
   stage.model.ledger.seen.set(name, seen);

@@ -1,4 +1,4 @@
-/** Reads a site as a client does, and checks its schemas, its replicas and its mirror's moments. */
+/** Reads a site as a client does, and checks its schemas, its replicas and its mirror's failover points. */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import { nextOffsetAt } from '@relevo/record/batch-header';
@@ -25,7 +25,7 @@ export async function contentsOf(
   return new Map(await Promise.all(TOPICS.map(read)));
 }
 
-/** Reads what all failovers and rejoins of the site have saved from a topic. */
+/** Reads the records that failovers and rejoins have truncated from a topic and saved in `stranded.*` topics. */
 export async function savedRowsOf(site: Rig, topic: string): Promise<Row[]> {
   const names = [...site.cluster.image.topicsByName.keys()].filter(
     (name) => name.startsWith('stranded.') && name.endsWith(`.${topic}`),
@@ -91,7 +91,7 @@ export const logsOf = (
     }),
   );
 
-/** Fails the run if the offsets of a mirror's failover point were never the source's high watermarks at one time. */
+/** Checks that the offsets of each failover point of a mirror were the source's high watermarks at one instant. */
 export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void {
   let checkedMs = -1;
   copy.monitor.imageListeners.add(() => {
@@ -103,7 +103,8 @@ export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void
     const isFirst = topics.some(({ phase }) => phase === 'rejoining');
     for (const { sourceTopicId: topicId, name, moment, cut } of topics) {
       if (moment?.isReached !== true) continue;
-      // A rejoin's first failover point is the old site's, without the new site's saved topics.
+      // Skip the new site's `stranded.*` topics: a rejoining site's first failover point describes
+      // its own old data, which does not include them.
       if (isFirst && cut === undefined && name.startsWith('stranded.')) continue;
       for (const [partition, end] of moment.ends.entries()) {
         for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {

@@ -40,7 +40,7 @@ export class RoundFaults {
     }
   }
 
-  /** The old site suffers the disaster for as long as `work` takes. */
+  /** Runs `work` while the old site is cut off or without power, as `disaster` says. */
   async during<Result>(disaster: Round['disaster'], work: () => Promise<Result>): Promise<Result> {
     const { cluster } = this.#old;
     const join =

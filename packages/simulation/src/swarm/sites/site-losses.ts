@@ -4,7 +4,7 @@ import { crash } from '../steps/process-faults.ts';
 import type { Swarm } from '../steps/step-context.ts';
 import type { SiteLoss } from '../swarm-plan.ts';
 
-/** The operator gives a command up this long after the loss. */
+/** How long after a site's power cut the simulated operator aborts the running command. */
 const NOTICE_MS = 1_000;
 
 export interface Outage {
@@ -28,7 +28,7 @@ export function cutPower(site: Swarm): Outage {
   return { site, end };
 }
 
-/** Runs a command, loses a site meanwhile, and gives the command up. The site is still down afterwards. */
+/** Runs a command, cuts a site's power meanwhile, and aborts the command. The site is still down afterwards. */
 export async function interrupt(
   loss: SiteLoss,
   sites: Readonly<Record<SiteLoss['site'], Swarm>>,

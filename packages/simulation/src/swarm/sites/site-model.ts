@@ -6,7 +6,7 @@ import { LedgerModel } from './ledger-model.ts';
 
 /** The topic that every write goes to. The pipeline, the group and the queue read it. */
 export const ORDERS = 'orders';
-/** The second topic of each transaction. It has one partition, and so shows the order of their writes to TABLE. */
+/** Every transaction also writes to this topic. Its single partition shows the order of the transactions. */
 export const PAYMENTS = 'payments';
 export const TABLE = 'table';
 /** The pipeline copies ORDERS to this topic. */
@@ -63,7 +63,7 @@ export class SiteModel {
     queue: new Acknowledgements(),
   };
 
-  /** Checks a site at rest, which must have all that was acknowledged before `timeMs`. */
+  /** Checks an idle site's records, which must include all writes that were acknowledged before `timeMs`. */
   *check(contents: Contents, timeMs: number): Generator<string> {
     const [orders, payments] = [keysOf(contents, ORDERS), keysOf(contents, PAYMENTS)];
     for (const topic of [ORDERS, PAYMENTS, INVOICES]) {
@@ -96,7 +96,7 @@ export class SiteModel {
     return stranded;
   }
 
-  /** Checks that the rows have each key of TABLE that was handed over, unless somebody has tried to delete it. */
+  /** Checks that `rows` has each key that TABLE had at the last change of sites, unless a client has deleted it. */
   *checkKeys(rows: readonly Row[]): Generator<string> {
     const keys = new Set(
       [...this.acknowledged.write.kept].flatMap((id) => this.writes.get(id)?.entry?.key ?? []),

@@ -1,4 +1,4 @@
-/** A run of the swarm with two sites: starts them, and hands them to the operator. */
+/** A randomized run with two mirrored clusters: starts them, and lets the simulated operator switch between them. */
 import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
 import { simulate } from '../../cluster/run.ts';
 import type { RunFigures } from '../../cluster/run.ts';

@@ -23,7 +23,7 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
       cluster.damage.add(id);
       cluster.absent.add(id);
       cluster.dead.add(id);
-      // Replicas whose logs the same power cut has torn wait for the dead one.
+      // Sometimes cut all power too, so that replicas with torn logs wait for the dead broker.
       const others = prng.chance(0.5) ? PROCESS_ACTIONS.powerCutAll(context) : undefined;
       await Promise.all([cluster.process(id).kill({ unsynced: 'lose', silent }), others]);
       noteRequests(context, id);
@@ -43,7 +43,7 @@ async function decommission(
   if (destroy && cluster.damage.target(id, plan.damagedMax) !== id) return 'skipped';
   claimed.add('members');
   await destroy?.(id);
-  // Sometimes add the spare late, so that it fills a voter's place that is already vacant.
+  // Sometimes add the replacement node late, when the old one has already left the quorum.
   const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
   if (context.prng.chance(0.7)) await added;
   const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
@@ -58,7 +58,7 @@ async function decommission(
   return 'skipped';
 }
 
-/** Adds the spare node. In runs with an upgrade it is restarted first: it could not be a controller before. */
+/** Adds the spare node. Upgrade runs restart it first, because it gets the controller role only afterwards. */
 async function addSpare(context: StepContext): Promise<void> {
   const { cluster, plan } = context;
   if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
@@ -68,7 +68,7 @@ async function addSpare(context: StepContext): Promise<void> {
   await addBroker(context);
 }
 
-/** Notes when a restarted leader logs that it waits for a dead eligible leader. It would wait without a limit. */
+/** Adds dead broker `id` to `cluster.requested` when a leader logs that it waits for an absent replica. */
 function noteRequests({ world, cluster }: Swarm, id: number): void {
   world.logListeners.add(({ event }) => {
     if (event.endsWith('an eligible leader is away') && cluster.image.brokers.has(brokerId(id)))
@@ -76,7 +76,7 @@ function noteRequests({ world, cluster }: Swarm, id: number): void {
   });
 }
 
-/** Lets a balancer in mode `auto` finish its work, and turns it off: the last checks need replicas that stay. */
+/** Lets the automatic balancer finish, and turns it off, so that no replica moves during the final checks. */
 export async function outlastBalancer(swarm: Swarm): Promise<void> {
   const { world, cluster, client, plan } = swarm;
   if (plan.settings['balancer.mode'] !== 'auto' || cluster.outdated.size > 0) return;

@@ -1,7 +1,7 @@
 /**
- * After the steps, an operator sees the decommissions through, as `docs/operations.md` describes it. Where
- * partitions wait for a dead broker, it allows unclean elections. The workloads accept no loss, so it repairs
- * the machine instead if a replica that could then lead lacks committed records.
+ * After the faults, an operator completes the decommissions, as `docs/operations.md` describes.
+ * Where partitions wait for a dead broker, the operator allows unclean elections. If those could
+ * lose committed records, it revives the broker instead, because the workloads accept no loss.
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -42,7 +42,7 @@ export function watchDecommissions(
         await endFaults();
         await mayFail(() => giveUp(swarm, id))(swarm);
       }
-      // If a rack has died with its only broker, the operator accepts fewer racks, as the refusal advises.
+      // With racks, force the decommission: it is refused if the broker was the last of its rack.
       const force = swarm.plan.rackDistanceMs !== undefined;
       if (!decommissioning.has(id) && cluster.dead.has(id))
         await mayFail(async () => void (await admin.decommission(id, { ...CALL, force })))(swarm);
@@ -68,7 +68,8 @@ async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promis
       );
     }),
   );
-  // The settings of a hidden topic cannot change, and a workload may want it back.
+  // Revive the broker if an unclean election would lose records, or if it cannot be enabled because
+  // the topic is soft-deleted. A workload may still restore that topic.
   if (!losesNothing || waiting.some(({ deletion }) => deletion !== undefined)) {
     world.count('dead broker: repaired');
     return cluster.revive(dead);

@@ -132,7 +132,7 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
     const last = batches.filter(({ file }) => file === batches.at(-1)?.file);
     if (last.length === 0) return;
     const { file, position, baseOffset } = prng.pick(last);
-    // A cut between two batches leaves no trace.
+    // Mostly cut exactly between two batches, so that the file still looks intact.
     disk.shorten(`${directoryOf(dataDir, name)}/${file}`, position + prng.pick([0, 0, 20]));
     injured({ ...context, id }, `${name} has lost the offsets from ${baseOffset} on`);
   };

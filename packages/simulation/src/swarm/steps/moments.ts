@@ -53,7 +53,7 @@ export class Moments {
     }
   }
 
-  /** Resolves with the node concerned; undefined: the moment did not come before `close`. */
+  /** Waits for the trigger event, and resolves with the node that it concerns, or with undefined after `close`. */
   next(trigger: Trigger): Promise<number | undefined> {
     return new Promise((resolve) =>
       this.#waiting.set(trigger, [...(this.#waiting.get(trigger) ?? []), resolve]),

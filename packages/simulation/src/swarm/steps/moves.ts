@@ -68,7 +68,7 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
   }),
 };
 
-/** A limit may be below the write rate. This lifts all limits until the returned function is called. */
+/** Removes the throttles of reassignments, which may never finish otherwise. The returned function stops that. */
 export function liftLimits(swarm: Swarm): () => Promise<void> {
   const { cluster, world } = swarm;
   const limited = (): Placed[] =>

@@ -18,7 +18,7 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
     const side = cluster.members
       .filter((each) => each === id || prng.chance(0.3))
       .map((each) => cluster.hostOf(each));
-    // A node that is on neither side reaches both.
+    // Leave some hosts out of both sides of the network partition. They still reach everyone.
     return separate(
       context,
       side,

@@ -16,7 +16,8 @@ export const RACK_ACTIONS: Readonly<Record<RackStep, Action>> = {
   },
   loseRack: exclusive('rack', 'cluster', async (context) => {
     const { cluster, plan, prng } = context;
-    // A decommission may give a second vote to this rack, and no quorum survives the loss of both.
+    // A decommission may put two of the three voters in this rack. Losing both would end the
+    // quorum.
     if (plan.steps.some(({ kind }) => isDecommission(kind))) return 'skipped';
     const silent = prng.chance(0.5);
     const losses = nodesInRack(context).map((id) => {

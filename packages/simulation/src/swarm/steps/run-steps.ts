@@ -30,7 +30,7 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
 /** How long the quorum must keep one leader to count as stable: four election timeouts. */
 const STABLE_MS = 2_000;
 
-/** Resolves when all steps are over and the cluster is whole. */
+/** Runs the plan's faults and admin operations. Resolves when all are over and the cluster is healthy. */
 export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const { world, plan, cluster } = swarm;
   const aimed: Promise<void>[] = [];
@@ -52,7 +52,7 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
     ? watchDecommissions(swarm, endFaults)
     : undefined;
-  // Many triggers fire only during recovery. Each may restart a node, and make DNS stale again.
+  // Allow one DNS TTL more per triggered fault: each may still restart a node at a new address.
   await cluster.untilWhole(WITHIN_MS + aimed.length * (plan.addresses?.ttlMs ?? 0));
   await endFaults();
   await cluster.untilWhole();
@@ -89,7 +89,7 @@ function nodeOf({ plan, cluster: { monitor } }: Swarm, { node }: Step, prng: Prn
     : monitor.quorum.latest.leader;
 }
 
-/** A majority must keep one leader while a one-way cut lasts. Only then the cut ends. */
+/** Ends the long one-way network cut, if any, once the quorum has kept a stable leader despite it. */
 async function outlastCut({ world, cluster, cuts }: Swarm): Promise<void> {
   if (cuts.endPermanent === undefined) return;
   const { damage, monitor } = cluster;

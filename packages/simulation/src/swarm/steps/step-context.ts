@@ -13,7 +13,7 @@ export interface Swarm extends Rig {
   readonly cuts: Cuts;
   /** Functions that each apply a fault to a client of one workload, and resolve when it is over. */
   readonly clientFaults: ((prng: Prng) => Promise<void>)[];
-  /** What running steps have claimed; see `exclusive`. */
+  /** The names of the resources that running faults have locked, so that no two change the same one. */
   readonly claimed: Set<string>;
 }
 

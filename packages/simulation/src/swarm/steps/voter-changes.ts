@@ -8,9 +8,9 @@ import type { Action, StepContext } from './step-context.ts';
 /** With fewer voters, one damaged disk would end the quorum. */
 const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
-/** How long a step waits for a new voter. Retries go on after that: a permanent cut ends only after the steps. */
+/** How long the run waits for a new voter. Retries then go on in the background, as a network cut may block it. */
 const ADD_WITHIN_MS = 60_000;
-/** Errors of `addVoter` that count as success. Before the upgrade, the settings alone make a node a voter. */
+/** Errors of `addVoter` that count as success. Older versions refuse it, and take voters from their settings. */
 const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
@@ -44,7 +44,7 @@ const giveVote = (context: StepContext, id: number): Promise<void> =>
 async function addUntilConfirmed(context: StepContext, id: number): Promise<void> {
   const { client, cluster, world } = context;
   const add = mayFail(async () => {
-    // Only an answer proves that no removal with an unknown outcome can follow.
+    // Call even if the node votes: until this is answered, a timed-out removal may still apply.
     await client.admin.addVoter(id, CALL).catch((error: unknown) => {
       if (!(error instanceof RelevoError) || !NOTHING_TO_ADD.includes(error.code)) throw error;
     });

@@ -1,4 +1,4 @@
-/** Compares what clients get from restored topics with the model of their point (B2). */
+/** Compares what clients read from restored topics with what their restore point must contain (B2). */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { ModelPartition, ModelPoint } from '../../checkers/archive-checker.ts';
@@ -53,7 +53,7 @@ export async function checkPartition(
   const { partition, startOffset, endOffset, isCompacted } = model;
   const name = `${partitionName(topic, partition)} from point ${point.id}`;
   const producer = client.producer({ lingerMs: 0 });
-  // The point may hold the record of an earlier check, which compaction would remove if the keys were equal.
+  // Use a new key, or compaction could remove a restored record that an earlier check has written.
   const newKey = `after ${String(endOffset).padStart(11, '0')}`;
   const { offset: last } = await withRetries(world, `${name} is written`, () =>
     producer.send({ topic, partition, key: newKey, value: 'new' }),

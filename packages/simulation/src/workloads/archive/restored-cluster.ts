@@ -1,4 +1,4 @@
-/** An empty cluster that restores a point under faults, while the cluster that made the point goes on. */
+/** An empty cluster that restores a backup under faults, while the original cluster keeps running. */
 import { defined } from '@relevo/base/assert';
 import type { ArchiveChecker, ModelPoint } from '../../checkers/archive-checker.ts';
 import { CheckedCluster } from '../../cluster/checked-cluster.ts';
@@ -51,7 +51,7 @@ export async function restoreCluster(
       disturb(cluster, checker, prng.split(`fault/${at}`)),
     ),
   );
-  // A call can fail after it has taken effect, or because its point has expired.
+  // A failed call may have taken effect, or its restore point expired. So each retry looks again.
   const id = await withRetries(world, 'a cluster is restored', async () => {
     const restoredFrom = (): string | undefined => cluster.image.archive?.restoredFrom || undefined;
     if (restoredFrom() === undefined)

@@ -1,7 +1,7 @@
 /** Compares what the HTTP clients saw with the committed records of a topic, which are in order for each partition. */
 import type { KeyedRequest, Placed, Take } from './http-history.ts';
 
-/** Covers the drift of a coordinator's clock. */
+/** The tolerance in comparisons of lease times, because a coordinator's clock runs slightly fast or slow. */
 const DRIFT_MS = 1;
 
 export function* checkKeys(
@@ -75,7 +75,7 @@ function* checkRivals(first: Take, second: Take, record: Placed): Generator<stri
     yield `H3: ${both} had the lease at once`;
 }
 
-/** The lease ends no sooner than this. */
+/** The earliest time at which a reader's lease on its records can end, by expiry or by its commit. */
 const leasedUntil = ({ askedMs, leaseMs, commitSentMs }: Take): number =>
   Math.min(askedMs + leaseMs - DRIFT_MS, commitSentMs);
 

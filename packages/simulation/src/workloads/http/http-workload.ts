@@ -16,7 +16,7 @@ const LOOK_MS = 200;
 
 interface HttpOptions {
   readonly brokers: readonly string[];
-  /** Topics that others fill in transactions. Each gets a group too. */
+  /** Topics that other workloads write in transactions. An HTTP consumer group reads each of them too. */
   readonly transactional: readonly string[];
 }
 

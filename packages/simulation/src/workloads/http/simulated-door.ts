@@ -1,6 +1,7 @@
 /**
- * Takes the place of the HTTP door, which needs Node's sockets. It calls the same services, with one connection for each
- * request. So a request or its answer can be lost, and a client that gives up aborts the request's signal.
+ * Replaces the broker's HTTP server, which needs Node's sockets. It calls the same services, with
+ * one connection for each request. So a request or its answer can be lost, and a client that gives
+ * up aborts the request's signal.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';

@@ -190,7 +190,7 @@ export class KafkaClient {
       const before = this.leaders(name ?? '');
       for (const { partitionIndex, leaderId, leaderEpoch } of partitions) {
         const known = before.get(partitionIndex);
-        // A broker may be behind the one that was asked before.
+        // Keep the known leader if this broker's metadata has an older leader epoch.
         const isOlder = leaderEpoch >= 0 && known !== undefined && known.epoch > leaderEpoch;
         if (isOlder) leaders.set(partitionIndex, known);
         else if (leaderId >= 0) leaders.set(partitionIndex, { node: leaderId, epoch: leaderEpoch });

@@ -118,7 +118,7 @@ export class KafkaGroup {
     if (joined?.errorCode !== 0) return undefined;
     this.#memberId = joined.memberId;
     this.#generation = joined.generationId;
-    // The last metadata had an error for the topic. With that, a leader would assign nothing.
+    // A group leader that knows no partitions would assign none, so refresh the metadata and retry.
     if (joined.leader === joined.memberId && this.#client.partitions(topic).length === 0) {
       await this.#client.refresh([topic]);
       return undefined;

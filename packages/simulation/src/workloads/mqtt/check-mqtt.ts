@@ -91,7 +91,8 @@ function* checkDeliveries(
     }
     if (qos !== 1 && countOf(payloadsOf(received, name), payload) > copies)
       yield `D2: ${device} gets ${payload} with QoS ${qos} more than once`;
-    // A message from before the subscription may arrive as a duplicate, or in a shared group.
+    // Whether a subscription justifies this delivery. A message from before the subscription is
+    // allowed only if it is retained or duplicated, or if the subscription is shared.
     const explains = (its: Subscription): boolean =>
       matches(its, name) &&
       qos === Math.min(its.qos, message.qos) &&

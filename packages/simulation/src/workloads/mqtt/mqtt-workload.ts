@@ -26,7 +26,7 @@ export const mqttStage = (world: World, brokers: readonly number[]): MqttStage =
   history: { sent: [], sessions: [], wills: [], log: new Map() },
 });
 
-/** The returned function waits for all that is due, and rejects if there is an anomaly. */
+/** Starts the MQTT workload. The returned function waits for all expected deliveries, and checks them. */
 export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
   const { world, cluster, client } = rig;
   const prng = world.prng.split('mqtt');
@@ -47,7 +47,7 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
   }
   const devices = [...busy];
   const stopProducer = produce(rig, history);
-  // Without a wait, the faults hit the creation of the internal topics.
+  // Sometimes do not wait, so that faults hit the creation of MQTT's internal topics.
   await world.sleep(prng.pick([0, 500, 500]));
 
   return async () => {

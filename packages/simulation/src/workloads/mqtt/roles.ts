@@ -1,6 +1,7 @@
 /**
- * What the devices do. The MQTT names are `data/SENSOR/0` and `data/SENSOR/1`, `state/SENSOR` whose messages are all
- * retained, and `wills`. Each role calls `rest` when the faults are over, and it has all its answers.
+ * The behaviours of simulated MQTT devices. Their topics are `data/SENSOR/0`, `data/SENSOR/1`,
+ * `state/SENSOR` (retained messages) and `wills`. Each device calls `rest` to report that it is
+ * done: the faults are over, and all its requests are answered.
  */
 import type { QoS } from 'mqtt-packet';
 import { pause } from '../stage.ts';
@@ -64,7 +65,7 @@ export const worker: Role = async (actor, rest) => {
   await stay(device, rest);
 };
 
-/** Asks for the retained messages in ever new sessions, the last time after the faults. */
+/** A device that keeps reconnecting with a clean session to read the retained messages, also after the faults. */
 export const dashboard: Role = async (actor, rest) => {
   const device = new MqttDevice(actor, false);
   const onConnect = (): void => device.subscribe('state/#', actor.prng.pick([1, 2]));

@@ -1,4 +1,4 @@
-/** Whether a leader was allowed to deliver a job: S1, S3, delays, transactions and order per key. */
+/** Checks each job delivery against earlier acknowledgements, attempt limits, delays, transactions and key order. */
 import { describe, effectsOf, isFinal, offsetOf, partitionOf } from './queue-history.ts';
 import type { Delivery, Evidence, JobEvent, LoggedJob, QueueRules } from './queue-history.ts';
 
@@ -31,7 +31,10 @@ function* checkRecord(
     yield `early: ${describe(delivery)}, due at ${deliverAtMs} ms`;
 }
 
-/** A confirmed decision binds all leaders. One with an unknown outcome binds the leader that took it. */
+/**
+ * Checks that a job is not delivered after it was finished, or during its back-off. An
+ * acknowledgement with an unknown outcome counts only within the leader epoch that received it.
+ */
 function* checkDecisions(
   delivery: Delivery,
   before: readonly JobEvent[],
@@ -49,8 +52,8 @@ function* checkDecisions(
 }
 
 /**
- * Each delivery counts one attempt, unless it is given back. A change of leader never adds one. It can forget the
- * last attempt, unless its release was confirmed.
+ * Checks a delivery's attempt number: one more than the last, unless the job was given back
+ * unprocessed. A new leader may have lost the last attempt, unless its release was confirmed.
  */
 function* checkAttempt(
   delivery: Delivery,

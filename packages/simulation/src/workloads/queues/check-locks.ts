@@ -1,8 +1,8 @@
-/** S2, the limit of locks, and one job per key at a time. The locks are rebuilt from what the leaders have answered. */
+/** Rebuilds the job locks from the leaders' answers, and checks that they are exclusive (S2) and within limits. */
 import { describe, partitionOf } from './queue-history.ts';
 import type { Delivery, Evidence } from './queue-history.ts';
 
-/** Covers the drift of a broker's clock. */
+/** The tolerance in comparisons of lock times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 1;
 
 interface Lock extends Delivery {

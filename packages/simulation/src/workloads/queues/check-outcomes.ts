@@ -2,7 +2,7 @@
 import { describe, effectsOf, isFinal } from './queue-history.ts';
 import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-history.ts';
 
-/** The doors and the SDK must pass on only what a leader has said. */
+/** Checks that each delivery and confirmation that a worker got really came from a partition leader. */
 export function* checkAnswers(evidence: Evidence): Generator<string> {
   const effects = effectsOf(evidence);
   const deliveries = evidence.atLeaders.filter((event) => event.action === 'deliver');
@@ -62,7 +62,7 @@ export function* checkEndings(evidence: Evidence): Generator<string> {
   }
 }
 
-/** An unknown outcome counts only if a leader took the decision, and the job was not delivered again. */
+/** Whether a worker sent this acknowledgement, and a leader received one after the job's last delivery. */
 function mayHaveEndedBy(wanted: 'accept' | 'reject', { decisions, atLeaders }: Ending): boolean {
   const last = atLeaders.findLastIndex(({ action }) => action === 'deliver');
   return [decisions, atLeaders.slice(last + 1)].every((events) =>

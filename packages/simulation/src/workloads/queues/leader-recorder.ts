@@ -1,6 +1,7 @@
 /**
- * Records the calls between a broker's doors and its share partitions, and changes none. Workers alone cannot tell when a
- * lock began or ended: messages are late, and the SDK fetches ahead. The queues of other workloads have other rules.
+ * Records the calls from a broker's protocol handlers to its share partitions, for this workload's
+ * queue only. Workers alone cannot tell when a lock began or ended, because messages are late and
+ * the SDK fetches ahead.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
@@ -24,7 +25,7 @@ export function recordLeader(
     atMs: world.nowMs,
     leaderEpoch: partitions.led(at)?.leaderEpoch ?? -1,
   });
-  /** The leader epoch of each job's delivery. Its acknowledgement counts under it, even if it has ended. */
+  /** The leader epoch of each job's last delivery. The job's acknowledgement is recorded under that same epoch. */
   const deliveryEpochs = new Map<string, number>();
   const topicOf = (at: PartitionAddress): string => topicAt(image(), at)?.name ?? at.topicId;
   const record = (event: LeaderEvent): void => {

@@ -50,7 +50,7 @@ export interface Delivery {
   readonly leaderEpoch: number;
 }
 
-/** A leader was told to release all jobs of a holder. */
+/** The event that a partition leader was told to release all jobs that one worker has locked. */
 interface Departure extends Pick<Delivery, 'holder' | 'atMs' | 'leaderEpoch'> {
   readonly action: 'leave';
   readonly partition: string;
@@ -67,7 +67,7 @@ export interface QueueHistory {
   readonly acknowledgements: Acknowledgement[];
   /** The deliveries and acknowledgements as the partition leaders saw them, in the order in which they happened. */
   readonly atLeaders: LeaderEvent[];
-  /** By job: what the cluster answered at the end, if any accept had a result. */
+  /** The result that the cluster has stored for each job, read at the end for jobs accepted with a result. */
   readonly results: Map<string, string | undefined>;
 }
 
@@ -104,7 +104,7 @@ export interface QueueLogs {
   readonly states: readonly StoredState[];
 }
 
-/** All that the checkers get. */
+/** The input of the queue checkers: what clients and leaders did, the logs, and the queue's settings. */
 export interface Evidence extends QueueHistory, QueueLogs {
   readonly rules: QueueRules;
 }

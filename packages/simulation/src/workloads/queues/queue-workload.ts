@@ -102,7 +102,8 @@ export class QueueWorkload {
 
   async start(): Promise<void> {
     await this.#asOperator('founder', (client) => this.#createQueue(client));
-    // Retention runs after each coordinator report. Let the next come when the faults start.
+    // Retention runs when the coordinator reports the queue's offsets. Wait, so that the next
+    // report coincides with the first faults.
     if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
     this.#boot('producer', (actor) =>
       produceJobs(actor).finally(() => (this.#isProducing = false)),
@@ -163,7 +164,7 @@ export class QueueWorkload {
       'errors.deadletterqueue.topic.name': DEAD_LETTERS,
     };
     await admin.queues.alter({ group: QUEUE, set });
-    // Retention waits only for a queue that has start offsets.
+    // Give the queue start offsets now. Without them, retention would delete jobs that are unread.
     if (this.#hasRetention)
       await admin.queues.reset({
         group: QUEUE,

@@ -1,4 +1,7 @@
-/** A worker without the SDK: one `Queues.Work` stream to any broker. It ignores `lost`, so it acknowledges lost jobs too. */
+/**
+ * A worker without the SDK: one `Queues.Work` stream to any broker. It acknowledges jobs even after
+ * losing the lock.
+ */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { errorCodeOf } from '@relevo/base/errors';

@@ -24,7 +24,7 @@ export function outcomeOf(code: string): Outcome {
 export const POISON = 'poison';
 
 export interface HeldJob extends Received {
-  /** What the protocol has besides accept, release and reject. `details`: delays and results. */
+  /** What the worker's protocol supports besides accept, release and reject. `details` means delays and results. */
   readonly can: readonly ('renew' | 'giveBack' | 'details')[];
   readonly send: (decision: Decision) => Promise<Outcome>;
 }

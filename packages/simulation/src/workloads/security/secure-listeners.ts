@@ -1,4 +1,4 @@
-/** Listeners with logins, next to the open ones. On those, the other workloads are the super user ANONYMOUS. */
+/** Adds listeners that need a login. Other workloads keep using the open ones, as the super user ANONYMOUS. */
 import { assert } from '@relevo/base/assert';
 import type { Channel, Ports } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';

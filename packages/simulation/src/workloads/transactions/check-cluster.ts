@@ -5,7 +5,7 @@ import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeader, checkReplica } from './check-logs.ts';
 import { COMPACTED, isChecked } from './stage.ts';
 
-/** Covers the drift of a broker's clock. */
+/** The tolerance in comparisons of expiry times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 5;
 
 export const isCompacted = (partition: string): boolean =>

@@ -5,7 +5,7 @@ import { Sequences } from '../../checkers/sequences.ts';
 
 type LoggedState = CoordinatorState & Times;
 
-/** The states that may follow when no transaction is open. One record may both add partitions and abort. */
+/** The valid next states while no transaction is open. One record can both open a transaction and abort it. */
 const IDLE = ['Empty', 'Ongoing', 'PrepareAbort', 'CompleteAbort', 'Dead'];
 /** The states that may follow each state. */
 const NEXT: Readonly<Record<string, readonly string[]>> = {
@@ -176,7 +176,7 @@ export interface LeaderState {
   readonly producerIds: readonly number[];
 }
 
-/** Checks a leader's last stable offset against its `own` batches. It must know producers newer than `expiredMs`. */
+/** Checks a leader's last stable offset, and that it remembers all producers that wrote after `expiredMs`. */
 export function* checkLeader(
   leader: LeaderState,
   own: readonly LoggedBatch[],

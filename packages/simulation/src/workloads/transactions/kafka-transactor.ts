@@ -106,7 +106,7 @@ export class KafkaTransactor implements Transactor {
       const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
       this.#added.set(name, added);
       if (!this.#succeeds('AddPartitionsToTxn', await added)) return undefined;
-      // Wait for all AddPartitionsToTxn answers, as an abort does, so that batches race with it.
+      // An abort waits for these same answers. Waiting too makes this batch race with the abort.
       await Promise.all(this.#added.values());
     }
     const batch = this.#encode(name, records);

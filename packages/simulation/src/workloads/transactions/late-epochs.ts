@@ -1,4 +1,4 @@
-/** No run is long enough to use up the epochs of a producer id. So some runs start near their end. */
+/** Starts producers near the maximum producer epoch, because no run is long enough to reach it otherwise. */
 import { defined } from '@relevo/base/assert';
 import type { Relevo } from '@relevo/client';
 import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';

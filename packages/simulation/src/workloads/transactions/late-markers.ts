@@ -1,6 +1,7 @@
 /**
- * Gives leaders a late copy of a marker, right after the producer's next transaction has begun there. A real copy needs a
- * broken stream at the right moment, which is too rare. Only with version 2 must the log itself recognise it.
+ * Sends a leader a duplicate transaction marker right after the producer's next transaction has
+ * begun there. Random faults cause that too rarely. Only with `transaction.version` 2 must the log
+ * itself recognise the duplicate.
  */
 import type { Appended } from '../../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';

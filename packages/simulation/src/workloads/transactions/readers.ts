@@ -80,7 +80,7 @@ export class PartitionReader {
       if (fetched === undefined) return [];
       if (fetched.isOutOfRange)
         throw new Error(`${topic}-${partition}@${this.#position.offset} is out of range`);
-      // A response ends with its segment, which may have only markers and aborted records.
+      // Fetch again if the response had only markers and aborted records, as a whole segment may.
       const hasSkipped =
         fetched.records.length === 0 && fetched.next.offset > this.#position.offset;
       this.#position = fetched.next;

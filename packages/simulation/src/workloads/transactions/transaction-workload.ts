@@ -44,7 +44,7 @@ export class TransactionWorkload {
   /** The writers and processors, each with the function that boots it. */
   readonly clients: Map<string, () => void> = new Map();
   readonly #writing = new Set<string>();
-  /** When coordinators may have been away. */
+  /** The periods in which transaction coordinators may have been unavailable. */
   readonly #outages: { readonly fromMs: number; toMs: number }[] = [];
 
   constructor(world: World, cluster: CheckedCluster, brokers: readonly string[]) {
@@ -58,7 +58,7 @@ export class TransactionWorkload {
     this.faults = new Faults(cluster);
   }
 
-  /** Lets the epochs of the writers start near their end. Call it before `start`. */
+  /** Raises the producers' epochs to nearly the maximum, to test their overflow. Call it before `start`. */
   async useUpEpochs(client: Relevo): Promise<void> {
     this.stage.count('epochs start near their end');
     const endOutage = this.beginOutage();
@@ -73,7 +73,7 @@ export class TransactionWorkload {
     void this.#watchLeaders();
   }
 
-  /** Coordinators may be away from now on. Call the returned function when the cluster is healthy again. */
+  /** Notes that coordinators may be unavailable from now on. Call the returned function when all is healthy. */
   beginOutage(): () => void {
     const outage = { fromMs: this.#world.nowMs, toMs: Infinity };
     this.stage.phase = 'faults';
