@@ -1,10 +1,10 @@
 import type { MessageStream } from './ports.ts';
 
-/** Tells a silent peer from one whose large message takes long on a slow network. */
+/** Detects that a large message is still arriving, so that a slow network is not mistaken for a dead peer. */
 export class ArrivalWatch {
   #missingBytes = 0;
 
-  /** Whether a message is arriving, and has got further since the last call. */
+  /** Whether a message is partly received, and more of its bytes have arrived since the last call. */
   isMoving(stream: Pick<MessageStream<never>, 'missingBytes'> | undefined): boolean {
     const before = this.#missingBytes;
     this.#missingBytes = stream?.missingBytes?.() ?? 0;

@@ -1,4 +1,4 @@
-/** Ids in requests of clients. */
+/** Validates the UUIDs and broker ids in client requests. */
 import { ApiError } from './errors.ts';
 import { brokerId, uuid } from './ids.ts';
 import type { BrokerId, Uuid } from './ids.ts';

@@ -15,7 +15,7 @@ export class ConnectionHolds {
   readonly #holdsMs = new Map<Call, number>();
   #isSilent = false;
 
-  /** Returns the `CallHold` of a call. It finds the call on each use, because a call's context is created first. */
+  /** Creates the `CallHold` of a call. It takes a getter, because the call object does not exist yet. */
   of(find: () => Call | undefined): CallHold {
     return {
       allowSilence: (ms) => {
@@ -38,8 +38,9 @@ export class ConnectionHolds {
   }
 
   /**
-   * Returns whether the connection stays after this much silence. If so, the calls whose own time is over
-   * are ended, because a long lock must not prolong the session of another call.
+   * Returns whether to keep a connection whose client has not answered pings for `silentMs`: true
+   * if any call allows a longer silence. In that case, calls whose allowed silence is over are
+   * cancelled.
    */
   outlast(silentMs: number): boolean {
     this.#isSilent = true;

@@ -15,7 +15,7 @@ interface Queued<Key> {
 
 export class DeadlineQueue<Key> {
   readonly #deadlines = new Map<Key, Deadline>();
-  /** A binary heap. An entry whose time is not its deadline's `queuedMs` is out of date. */
+  /** A binary min-heap by time. Stale entries, whose time differs from the key's `queuedMs`, are skipped. */
   readonly #heap: Queued<Key>[] = [];
   readonly #isFirst: ((key: Key, other: Key) => boolean) | undefined;
 

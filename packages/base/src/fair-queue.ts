@@ -8,7 +8,7 @@
 import { DeadlineQueue } from './deadline-queue.ts';
 import { Fifo } from './fifo.ts';
 
-/** The longest that one costly item makes its owner wait. A garbage collection can make a cheap item seem costly. */
+/** Caps how long one slow item delays its owner's next items. It may have been slow only due to a GC pause. */
 const PENALTY_MAX_MS = 500;
 
 interface Owner<Item> {
@@ -21,7 +21,7 @@ interface Owner<Item> {
 
 export class FairQueue<Item> {
   readonly #items = new Fifo<Item>();
-  /** An owner without items stays until it would be next, so that it cannot shed its cost. */
+  /** The owners by name. An idle one is kept until its next turn, so a short pause does not reset its used time. */
   readonly #owners = new Map<string, Owner<Item>>();
   readonly #order = new DeadlineQueue<Owner<Item>>((one, other) => one.arrival < other.arrival);
   #arrivals = 0;
@@ -55,14 +55,15 @@ export class FairQueue<Item> {
     return this.#items.shift();
   }
 
-  /** Tells what the item from the last `shift` has cost. */
+  /** Adds the processing time of the item that `shift` last returned to the time that its owner has used. */
   charge(costMs: number): void {
     const owner = this.#served;
     if (owner === undefined) return;
     const chargedMs = Math.min(costMs, PENALTY_MAX_MS / this.#owners.size);
     owner.virtualMs += chargedMs;
     this.#order.set(owner, owner.virtualMs);
-    // Advance virtual time for new owners too, or a stream of them would starve the others.
+    // New owners start at the queue's virtual time, so they are served first. Advance that time, or
+    // a steady flow of new owners would starve the existing ones.
     if (owner.isNew) this.#virtualMs += chargedMs / (this.#size + 1);
     owner.isNew = false;
     owner.queue.charge(costMs);

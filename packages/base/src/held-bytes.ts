@@ -1,6 +1,7 @@
 /**
- * Memory that only clients can free, by completing a request. Each client's is limited, but there
- * are thousands: above a limit for all of them, those that have held theirs for the longest time are disconnected.
+ * Limits the total memory of partly received requests. A limit per client is not enough with
+ * thousands of clients. Above the total limit, the clients that have held memory the longest are
+ * disconnected.
  */
 
 /** The most memory for the incomplete requests of all clients, besides the system's socket buffers. */

@@ -82,7 +82,7 @@ const BASE64_URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz01234567
 /** Makes an id from 16 bytes, most significant first. */
 export function uuidFromBytes(bytes: Uint8Array): Uuid {
   if (bytes.length !== 16) throw new RangeError(`an id has 16 bytes, got ${bytes.length}`);
-  // Putting the text together piece by piece takes three times as long, and more memory.
+  // Collect character codes, because string concatenation takes three times as long.
   const units: number[] = [];
   let bits = 0;
   let held = 0;
@@ -102,6 +102,6 @@ export function uuidFromBytes(bytes: Uint8Array): Uuid {
 /** `orders-3`: the name of a partition in logs, errors and on disk. */
 export const partitionName = (topic: string, partition: number): string => `${topic}-${partition}`;
 
-/** Names a node among those of all clusters. No node has the name of an unknown `id`. */
+/** Builds `ID@CLUSTER`, which is unique across clusters. With an undefined `id`, the result matches no node. */
 export const nodeName = (clusterId: string, id: number | undefined): string =>
   `${id ?? 'unknown'}@${encodeURIComponent(clusterId)}`;

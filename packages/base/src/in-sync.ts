@@ -2,7 +2,7 @@
 import type { BrokerId } from './ids.ts';
 
 export interface RackRule {
-  /** The topic's `min.insync.racks`. Unlike `min.insync.replicas`, it is never lowered to fit the replicas. */
+  /** The topic's `min.insync.racks`. It applies in full even if the replicas are on fewer racks than that. */
   readonly minRacks: number;
   readonly brokers: ReadonlyMap<BrokerId, { readonly rack: string }>;
 }
@@ -17,7 +17,7 @@ export const isEnoughInSync = (
 export const spansRacks = (ids: readonly BrokerId[], rule: RackRule): boolean =>
   rule.minRacks === 1 || racksOf(ids, rule).length >= rule.minRacks;
 
-/** Whether `after` spans enough racks, or at least as many as `before`. */
+/** Whether the new replica set `after` spans `min.insync.racks` racks, or at least as many as the old set. */
 export const keepsMinRacks = (
   before: readonly BrokerId[],
   after: readonly BrokerId[],

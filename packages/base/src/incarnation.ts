@@ -1,7 +1,7 @@
 /**
- * An incarnation is one start of a broker on a data directory: a number, one higher at each start,
- * and a random id. The directory lists its latest ones. If somebody remembers an incarnation that
- * the directory should list but does not, the directory is an old copy.
+ * An incarnation identifies one run of a broker process: a counter that grows at each restart, and
+ * a random id. The data directory stores the latest ones. If a client or node knows a recent
+ * incarnation that the directory lacks, the directory was restored from an old copy.
  */
 import type { Uuid } from './ids.ts';
 
@@ -29,8 +29,8 @@ export function numberOfStart(incarnation: string): number | undefined {
 }
 
 /**
- * True if the directory with these incarnations (oldest first) is an old copy, because `known` is
- * missing. A `known` that is older than the whole list proves nothing.
+ * Whether a data directory was restored from an old copy: its list of broker runs (`incarnations`,
+ * oldest first) lacks `known`. False if `known` predates the list, as old entries are dropped.
  */
 export function isOlderCopy(incarnations: readonly string[], known: string): boolean {
   const number = numberOfStart(known);
@@ -39,18 +39,18 @@ export function isOlderCopy(incarnations: readonly string[], known: string): boo
   return number >= (oldest ?? 1);
 }
 
-/** Formats a broker start for clients. It includes the directory id, because a new disk counts from 1 again. */
+/** Builds `DIRECTORY_ID/INCARNATION`, by which clients identify one run of a broker on one data directory. */
 export const startOf = (directoryId: string, incarnation: string): string =>
   numberOfStart(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
 
-/** Picks the broker start that a client should remember. For one directory, it never goes back to an earlier one. */
+/** Picks the newer of two `DIRECTORY_ID/INCARNATION` values. If their directories differ, `told` wins. */
 export function laterStart(seen: string, told: string): string {
   const [directoryId = '', incarnation = ''] = told.split('/');
   const seenNumber = numberOfStart(incarnationAmong(seen, directoryId)) ?? 0;
   return (numberOfStart(incarnation) ?? 0) > seenNumber ? told : seen;
 }
 
-/** Finds a directory's incarnation in a space-separated list of broker starts; empty if there is none. */
+/** Finds a directory's incarnation in a space-separated list of `DIRECTORY_ID/INCARNATION`; empty if absent. */
 export function incarnationAmong(starts: string, directoryId: string): string {
   const start = starts.split(' ').find((one) => one.startsWith(`${directoryId}/`));
   return start?.slice(directoryId.length + 1) ?? '';

@@ -19,7 +19,7 @@ export const EARLIER_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 /** The longest text that all versions of the Kafka protocol can carry. No client may store a longer one. */
 export const TEXT_BYTES_MAX = 32_767;
 
-/** The largest batch that a coordinator writes: the largest group, plus the records that are written with it. */
+/** The largest batch that a coordinator writes. It fits the state of the largest group, and related records. */
 export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** Tokens in one `Admin.VerifyReceipts` request. */

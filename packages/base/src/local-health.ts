@@ -16,7 +16,7 @@ const STALLS_IGNORED = 2;
 const STEP_MS = 150;
 /** A stall is forgotten after this time. */
 const WINDOW_MS = 20_000;
-/** Short stalls raise the timeout factor only this far. A higher factor N needs stalls of N times `LONG_STEP_MS`. */
+/** Many short event-loop stalls multiply timeouts by at most this. Only long stalls lead to a higher factor. */
 const SHORT_STALLS_FACTOR_MAX = 8;
 const LONG_STEP_MS = 75;
 const FACTOR_MAX = 24;
@@ -31,7 +31,7 @@ export interface LocalHealthDeps {
   readonly localHealth?: LocalHealth;
 }
 
-/** A timeout for failure detection, as it applies now. Safety must not depend on it. */
+/** Lengthens a failure-detection timeout while this node is overloaded. Do not use it where safety is at stake. */
 export const stretched = ({ localHealth }: LocalHealthDeps, timeoutMs: number): number =>
   timeoutMs * (localHealth?.timeoutFactor ?? 1);
 
@@ -72,7 +72,7 @@ export class LocalHealth {
     return sinceMs < ONSET_MS ? Math.max(this.#factor, ONSET_FACTOR) : this.#factor;
   }
 
-  /** How much of the time since `sinceMs` this node has stalled, as far as it remembers. */
+  /** How long the event loop has been blocked since `sinceMs`. Stalls older than `WINDOW_MS` are forgotten. */
   stalledMs(sinceMs: number): number {
     return this.#stalls.reduce(
       (sum, { endMs, lateMs }) => sum + Math.max(0, Math.min(lateMs, endMs - sinceMs)),

@@ -7,7 +7,7 @@ import type { CallContext } from './ports.ts';
 export const nodeOf = ({ principal }: Pick<CallContext, 'principal'>): BrokerId | undefined =>
   principal.kind === 'node' ? principal.nodeId : undefined;
 
-/** Throws if the caller has authenticated as another node than the one it speaks for. */
+/** Throws if a request claims to be from `nodeId`, but the caller has authenticated as a different node. */
 export function checkSpeaksFor(caller: CallContext, nodeId: number): void {
   const sender = nodeOf(caller);
   if (sender === undefined || sender === nodeId) return;

@@ -1,4 +1,4 @@
-/** The ports of the archive: a bucket or a directory, and the encryption of the secrets in it. */
+/** Interfaces for backups and tiered storage: the object store, and the cipher for secrets stored in it. */
 
 /**
  * `NOT_FOUND`: there is no such object. `REFUSED`: the bucket, a credential or a right is wrong. `UNAVAILABLE`: anything

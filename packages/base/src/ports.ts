@@ -120,7 +120,7 @@ export interface DiskFile {
    * be. A failure counts as one of `datasync`.
    */
   writeDurably?(bytes: Uint8Array, position: number): Promise<void>;
-  /** Announces bytes that a later `write` will append. The simulator's checkers follow appends by it. */
+  /** Announces bytes that a later `write` will append, so that simulation tests can track buffered appends. */
   willAppend?(bytes: Uint8Array): void;
   /**
    * Fills `into` from `position`. Returns the number of bytes read, less only at the end of the
@@ -198,7 +198,7 @@ export interface Disk {
 /** Returns memory of this length. Its content is undefined. */
 export type Allocate = (length: number) => Uint8Array;
 
-/** Like `Allocate`, within a budget: it returns undefined if the budget has no room. */
+/** Allocates a buffer of this length, or returns undefined if that would exceed a memory limit. */
 export type TryAllocate = (length: number) => Uint8Array | undefined;
 
 export interface Codec<Message> {
@@ -252,8 +252,8 @@ export interface QueueLimit {
   /** `send` returns false above this size. */
   bytesMax(): number;
   /**
-   * The unsent bytes have changed. They may outlast the call, because its status is sent behind them. `reset`
-   * discards them, and breaks the call.
+   * Called when the number of unsent bytes in the stream's queue changes, even after the handler
+   * has ended the call. Calling `reset` discards those bytes and aborts the stream.
    */
   onChange(bytes: number, reset: () => void): void;
 }
@@ -328,12 +328,12 @@ export interface Channel {
     events: StreamEvents<Response>,
   ): MessageStream<Request>;
   /**
-   * Gives the `nodeName` that each call expects at this address, or undefined if any node will do.
-   * Stale DNS can lead to a node that has taken over another's IP address. So until the peer confirms
-   * the name, its answers make the channel resolve the address again, and reconnect if that has changed.
+   * Returns the `nodeName` of the node expected at this address; undefined accepts any. With stale
+   * DNS, the IP address may belong to a different node. So if a response does not confirm the name,
+   * the channel resolves the host again, and reconnects if the IP address has changed.
    */
   expectedNode?: () => string | undefined;
-  /** If set, it gives each call its header `relevo-seen-starts`. */
+  /** Returns the header `relevo-seen-starts`, which lists the latest broker restarts that the client knows of. */
   seenStarts?: () => string;
   /** Ends all calls and streams with CANCELLED. */
   close(): void;
@@ -357,7 +357,7 @@ export interface Origin {
 
 /** Lets a stream with a session or lock outlive missed pings, because its caller may only be busy. */
 export interface CallHold {
-  /** Keeps the stream and its connection through this much silence. The longest time that was given counts. */
+  /** Keeps the stream open even if the caller answers no pings for `ms`. The largest `ms` given counts. */
   readonly allowSilence: (ms: number) => void;
   /** Whether the caller has missed a ping, and has not answered since. */
   readonly isSilent: () => boolean;
@@ -371,7 +371,7 @@ export interface CallContext {
   readonly clientId?: string | undefined;
   /** The header `relevo-cluster-id`: the percent-encoded id of the cluster that the call is meant for. */
   readonly expectedCluster?: string | undefined;
-  /** The header `relevo-seen-starts`: the latest starts of brokers that the caller knows of. */
+  /** The header `relevo-seen-starts`: the broker restarts that the caller knows of, to detect a restored disk. */
   readonly seenStarts?: string | undefined;
   /** The caller's address, for logs. */
   readonly address: string;
@@ -380,7 +380,7 @@ export interface CallContext {
   /** The name of the listener that received the call. */
   readonly listener: string;
   readonly principal: Principal;
-  /** Tells the transport that the caller has proved to be a node: its connection is not a client's. */
+  /** Tells the transport that the caller has authenticated as a cluster node, so it does not count as a client. */
   readonly onProved?: () => void;
   /** Whether the caller has given up, or its connection has broken. */
   readonly isCancelled?: () => boolean;
@@ -410,9 +410,9 @@ export type Route = {
    * throws or rejects, the call is refused.
    */
   readonly admit?: (context: CallContext) => CallContext | Promise<CallContext>;
-  /** The `nodeName` of the node that serves the route. The listener confirms it to callers that expect it. */
+  /** This node's `nodeName`. The listener uses it to confirm to callers that they have reached the right node. */
   readonly node?: string;
-  /** A lower limit for the size of a request. */
+  /** The largest request that this route accepts, if that is less than the transport's limit. */
   readonly requestBytesMax?: number;
 } & (
   | {

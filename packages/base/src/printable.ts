@@ -4,7 +4,7 @@
 const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
 const SHORT: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
-/** Writes control characters, but those in `kept`, as JSON does. So a line of JSON keeps its meaning. */
+/** Replaces control characters, except those in `kept`, with JSON escapes such as `\u001b`. */
 export const printable = (text: string, kept = ''): string =>
   text.replaceAll(CONTROL, (control) =>
     kept.includes(control)

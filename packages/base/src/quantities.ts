@@ -8,12 +8,12 @@
  * A parser returns undefined for text of another kind, and throws for text with two meanings.
  */
 
-/** The message names the meanings, and says how to write each. */
+/** Thrown for input with two readings, such as `1.500`. The message says how to write each unambiguously. */
 export class AmbiguityError extends Error {
   override readonly name = 'AmbiguityError';
 }
 
-/** What a number without a unit counts. */
+/** The unit that is assumed for a plain number, such as `500`. */
 export type Unit = 'ms' | 's' | 'min' | 'bytes';
 
 const MS = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 } as const;
@@ -101,13 +101,13 @@ export function parseQuantity(text: string, unit: Unit): number | undefined {
   return ms === undefined ? undefined : ms / MS[unit];
 }
 
-/** For messages about a value that is not understood. */
+/** Returns examples of valid input, for the error message about a value that cannot be parsed. */
 export const examplesOf = (unit: Unit): string =>
   unit === 'bytes'
     ? 'a size such as 64kB, 1GB or 1GiB'
     : 'a duration such as 90s, 1h30m, 7d or PT2H';
 
-/** Settings have their unit in the name. Undefined: it is neither a duration nor a size. */
+/** Derives a setting's unit from its name, as in `retention.ms`. Undefined if it is not a duration or size. */
 export function unitOfSetting(name: string): Unit | undefined {
   if (name.endsWith('.ms')) return 'ms';
   if (name.endsWith('.minutes')) return 'min';

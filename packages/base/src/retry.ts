@@ -16,7 +16,7 @@ export const DEFAULT_RETRY: RetryPolicy = { initialMs: 20, maxMs: 1000 };
 /** Clients' streams to brokers: a refused connection is cheap, and records are waiting. */
 export const CLIENT_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 250 };
 
-/** The backoff for the streams that a node always needs: metadata, consensus, and records for its plain consumers. */
+/** The backoff for reopening long-lived streams between nodes, such as those for metadata and Raft. */
 export const NODE_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 500 };
 
 /** Calls to leaders, controllers and coordinators: after a failover, the new one is found within milliseconds. */

@@ -10,7 +10,7 @@ export const KAFKA_RESOURCE_TYPES = [
   'user',
 ] as const;
 
-/** The names of `mqttTopic` are filters: see `mqtt-rules.ts`. */
+/** Kafka's ACL resource types, plus MQTT topic filters and schema registry subjects. */
 export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopic', 'subject'] = [
   ...KAFKA_RESOURCE_TYPES,
   'mqttTopic',
@@ -61,7 +61,10 @@ export const actorKey = (actor: Actor | undefined): string =>
 export interface DeadLetterRight {
   readonly queue: string;
   readonly topic: string;
-  /** Empty: nobody is known. Then no rule applies, unless a mirror has imported the setting. */
+  /**
+   * The user who set the dead-letter topic; empty if unknown. ACLs are then not checked, unless a
+   * mirror has imported the setting from another cluster.
+   */
   readonly user: string;
   /** Whether the queue may write to its dead-letter topic. If not, failed jobs stay unfinished. */
   readonly allowed: boolean;
@@ -93,7 +96,7 @@ const IMPLIED: Partial<Record<Action, Action>> = {
   alterConfigs: 'describeConfigs',
 };
 
-/** Whether a rule speaks of the action. One that allows also allows describing; one that denies implies nothing. */
+/** Whether an ACL applies to the action. Allowing `read`, say, also allows `describe`; denying implies nothing. */
 export const coversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: Action): boolean =>
   rule.action === action ||
   rule.action === 'all' ||

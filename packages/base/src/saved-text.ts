@@ -42,7 +42,10 @@ export const unmarkedUtf16 = (bytes: Uint8Array): Encoding | undefined =>
     /^[\t-~].*[\t-~]$/s.test(plainText(bytes, encoding) ?? ''),
   );
 
-/** Decodes text; undefined if invalid, or with controls besides tabs and line ends. With `stream`, more follows. */
+/**
+ * Decodes text. Returns undefined if the bytes are invalid, or contain control characters other
+ * than tabs and line ends. With `stream`, they may end in the middle of a character.
+ */
 export function plainText(
   bytes: Uint8Array,
   encoding: Encoding,

@@ -8,5 +8,5 @@ export const shellWord = (word: string): string =>
 export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${shellWord(value)}`;
 
-/** Marks a warning in a mirror's plan as a shell command that fixes the warnings before it. */
+/** In a mirror plan's list of warnings, this prefix marks a shell command that fixes the preceding warnings. */
 export const COMMAND_MARK = 'run: ';

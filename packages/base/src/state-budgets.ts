@@ -36,11 +36,11 @@ export type ReportSizes = (sizes: StateSizes) => void;
 interface KindFacts {
   /** The kind's name in a sentence. */
   readonly noun: string;
-  /** The part of the heap that the kind may use, without the broker's own needs. */
+  /** The fraction of the heap that this kind of state may use, after subtracting what an idle broker needs. */
   readonly share: number;
   /** What an operator can do when the budget is full, besides giving the brokers more memory. */
   readonly advice: string;
-  /** Whether clients do without this state, so that a full budget needs no operator. */
+  /** Whether this state is only a cache. If so, clients keep working when its memory budget is full. */
   readonly isCache?: boolean;
 }
 
@@ -116,7 +116,7 @@ const MIB = 1024 * 1024;
 const OWN_BYTES = 48 * MIB;
 /** The share of all kinds together. The rest is for requests, and for the state of a failed broker. */
 const TOTAL_SHARE = 0.6;
-/** State that exists may grow beyond its budget, until all kinds together have this share. */
+/** Existing groups and other state may outgrow their budgets, until all state fills this fraction of the heap. */
 const GROWTH_SHARE = 0.85;
 /** Each kind gets this share whatever the others use, so that one careless application does not shut out all. */
 const SHARE_MIN = 0.02;
@@ -160,7 +160,7 @@ export class StateBudgets {
     this.#totalBytes += bytes;
   }
 
-  /** An alternative to `add`, for a holder that knows its size rather than its changes. */
+  /** Returns a function with which a component reports its total memory use. It passes the differences to `add`. */
   reporter(): ReportSizes {
     let before: StateSizes = {};
     return (sizes) => {
@@ -209,7 +209,7 @@ export class StateBudgets {
     return message;
   }
 
-  /** Like `refusal`, for a client that adds to its state. It is refused only if the heap is in danger. */
+  /** Returns an error message if existing state must not grow, which is only when the heap is nearly full. */
   growthRefusal(kind: StateKind): string | undefined {
     return this.#totalBytes < this.#roomBytes * GROWTH_SHARE ? undefined : this.refusal(kind);
   }

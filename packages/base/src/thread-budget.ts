@@ -15,31 +15,31 @@ import { ThreadUsage, userName } from './thread-usage.ts';
 import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
 
 /**
- * The bounds of the clients' time slice under load. It is short, as a write needs several
- * event-loop turns. It matches the time of the other work before it, so that this cannot starve the
- * clients.
+ * Under load, client requests get as much time per event-loop turn as the broker's other work has
+ * just taken, within these bounds. They are low, because a write needs several turns to complete.
  */
 const SLICE_MIN_MS = 2;
 const SLICE_MAX_MS = 10;
 /**
- * The slice while at most `CALM_WAITING_MAX` connections wait. The requests that a producer sends in a row share a
- * round of replication, and short slices would cost it a tenth of its rate.
+ * The time for client requests per event-loop turn while few connections wait. It is long, so that
+ * a producer's consecutive requests are replicated together. Less time costs a tenth of its rate.
  */
 const CALM_SLICE_MS = 20;
 const CALM_WAITING_MAX = 2;
 /**
- * If clients overrun their time slice by this much, they pause for as long. One request can take
- * far longer than a slice, and a heartbeat needs dozens of event-loop turns.
+ * If client requests exceed their time in an event-loop turn by this much, they are paused for this
+ * long. That gives heartbeats the dozens of turns that they need, even if single requests are slow.
  */
 const OVERRUN_MS = 20;
-/** The most tasks that may start before the first one's promises have run and its cost is known. */
+/** The most requests started in a row before their promise callbacks run, and so before their cost is known. */
 const UNMEASURED_MAX = 8;
 /**
- * A step of `run` cannot be interrupted, and the costliest take hundreds of milliseconds. A call to another node would
- * time out if each of its turns had one. So after a step this long, no other runs for half of its time.
+ * If one synchronous step of `ThreadBudget.run` takes this long, the next one waits half of that
+ * step's time. Otherwise every event-loop turn could be slow, and calls to other nodes would time
+ * out.
  */
 const LONG_STEP_MS = 50;
-/** Limit for the pause after a long step. A step also seems long if the process was suspended during it. */
+/** The longest pause after slow synchronous work. The work may only seem slow, if the process was suspended. */
 const PAUSE_MAX_MS = 250;
 
 /** Stands in for the client when the broker works for itself, or for all clients at once. */
@@ -76,10 +76,10 @@ export class ThreadBudget {
   #queue = new FairQueue<Task>();
   #running: Task | undefined;
   #unmeasured = 0;
-  /** What is left of this turn's slice, before the running task. */
+  /** The time left for client requests in this event-loop turn. The running task is not yet subtracted. */
   #leftMs = CALM_SLICE_MS;
   #turn: 'idle' | 'scheduled' | 'serving' = 'idle';
-  /** When the last slice ended, if tasks were still waiting then. */
+  /** When client requests last had to yield to the event loop; undefined if none was left waiting. */
   #yieldedMs: number | undefined;
   #pauseEndMs = -Infinity;
 
@@ -93,8 +93,8 @@ export class ThreadBudget {
   }
 
   /**
-   * Makes the check that a connection passes before each request. After a refusal, the connection keeps its
-   * requests until `onTurn` is called. Within that call, at least one is admitted.
+   * Creates the function that a connection calls before each request, to ask if it may start. After
+   * false, the connection must wait for `onTurn`, during which at least one request may start.
    */
   turnstile(onTurn: () => void): Turnstile {
     let state: 'free' | 'waiting' | 'granted' = 'free';
@@ -244,7 +244,7 @@ export class ThreadBudget {
       this.#deps.timers.after(OVERRUN_MS, this.#beginTurn);
     } else if (this.#yieldedMs !== undefined) {
       this.#yieldedMs = undefined;
-      // What clients have used during this backlog does not count against them in the next.
+      // No request waits any more, so forget how much time each client has used.
       this.#queue = new FairQueue();
     }
   }

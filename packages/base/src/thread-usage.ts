@@ -5,7 +5,7 @@ import type { Clock } from './time-ports.ts';
 
 /** The figures cover the current period and the one before it. */
 const PERIOD_MS = 10_000;
-/** At this many rows in a period, the cheaper half is folded into one row for each kind of request. */
+/** The most (client, request type) entries per period. At the limit, the cheaper half is merged by request type. */
 const ROWS_MAX = 256;
 const TOP_ROWS = 20;
 const SEVERAL = '*';
@@ -31,14 +31,14 @@ export interface ThreadLoad {
   /** The recent time that the figures cover. */
   readonly windowMs: number;
   readonly busyMs: number;
-  /** For how long any work was waiting: for the thread, or as a paused producer. */
+  /** For how long at least one request was waiting for the thread, or a producer was paused. */
   readonly backlogMs: number;
   /** Only work that had to wait counts towards the mean. */
   readonly waitMeanMs: number;
   readonly waitMaxMs: number;
   /** How many connections and calls wait now. */
   readonly waiting: number;
-  /** The costliest rows, in falling order. */
+  /** The clients and request types that have used the most thread time, highest first. */
   readonly top: readonly Readonly<ClientLoad>[];
 }
 

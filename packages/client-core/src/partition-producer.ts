@@ -47,7 +47,7 @@ export interface BatchNumbers extends ProducerIdentity {
   readonly isTransactional?: true;
 }
 
-/** What is read from a `ProduceResponse`. */
+/** The fields of a `ProduceResponse` that decide whether a batch is retried. */
 export interface LeaderAnswer {
   readonly error: number;
   readonly notWritten: boolean;
@@ -74,7 +74,10 @@ export interface PartitionProducerOptions<Batch> {
   readonly isTransactional?: boolean;
   /** Returns smaller batches with the records of one that was refused with `code`; undefined if there are none. */
   readonly split?: (batch: Batch, code: ErrorCode) => readonly Batch[] | undefined;
-  /** Whether a batch has records of several senders. It is split if the leader does not name the record that it refuses. */
+  /**
+   * Whether a batch mixes records of several senders. If the leader rejects such a batch without
+   * saying which record is invalid, it is split, so that the other senders' records still succeed.
+   */
   readonly isShared?: (batch: Batch) => boolean;
   /** Takes invalid records out of a batch that also has valid ones. Without it, and in a transaction, the batch fails whole. */
   readonly reduce?: (batch: Batch, errors: readonly RecordError[], isInDoubt: boolean) => void;
@@ -83,7 +86,6 @@ export interface PartitionProducerOptions<Batch> {
 /** A batch that is not settled yet. Its state is changed by `PartitionProducer` only. */
 export interface Pending<Batch, Answer> {
   readonly batch: Batch;
-  /** How often it was sent. */
   attempts: number;
   /** The batch may be in the log: it was sent, and no answer has told whether it was written. */
   isInDoubt: boolean;
@@ -193,7 +195,7 @@ export class PartitionProducer<
     return this.decideAnswered();
   }
 
-  /** Returns what to do about the answers whose turn has come. Call it after `giveUp`, if later batches go on. */
+  /** Processes the responses to the oldest batches, up to the first unanswered one. Call it after `giveUp` too. */
   decideAnswered(): Decision<Batch, Answer>[] {
     const decisions: Decision<Batch, Answer>[] = [];
     for (;;) {
@@ -223,7 +225,8 @@ export class PartitionProducer<
   giveUp(pending: Pending<Batch, Answer>): void {
     this.#remove(pending);
     if (this.#options.isTransactional === true) return;
-    // The log may lack this batch's sequence numbers. Restart, unless a later batch finds out.
+    // Dropping this batch may leave a sequence gap, which needs a new epoch. If a later batch has
+    // been sent, the leader's response to that one shows whether there is a gap.
     const isLast = this.#queue[0]?.numbers === undefined;
     if (pending.numbers !== undefined && isLast) this.#restart(false);
   }
@@ -273,7 +276,7 @@ export class PartitionProducer<
     }
     this.#restartsInARow++;
     this.sendAgain();
-    // Any producer may start at sequence 0, so a leader that refuses it does not accept the id.
+    // Sequence 0 is always valid for a new producer, so here the id itself was refused.
     const isIdRefused = code === 'UNKNOWN_PRODUCER_ID' && baseSequence === 0;
     this.#restart(isIdRefused || code === 'INVALID_PRODUCER_EPOCH');
     return 'restart';
@@ -314,7 +317,10 @@ export class PartitionProducer<
     return this.#options.isTransactional === true ? { ...numbers, isTransactional: true } : numbers;
   }
 
-  /** Splits a refused batch, keeping its sequence numbers. Not if it may be in the log: parts are not deduplicated. */
+  /**
+   * Splits a rejected batch, keeping its sequence numbers. Returns false if an earlier attempt may
+   * have written it, because the leader would not recognise the parts as duplicates.
+   */
   #split(pending: Pending<Batch, Answer>, code: ErrorCode): boolean {
     const parts = this.#options.split?.(pending.batch, code);
     const { isInDoubt } = pending;
@@ -339,12 +345,12 @@ export class PartitionProducer<
     const { reduce } = this.#options;
     if (reduce === undefined || recordErrors.length === 0 || !notWritten) return false;
     if (recordErrors.length >= pending.batch.recordCount) {
-      // A leader names records only in the batch that is next in its sequence.
+      // Every record is invalid, so the batch fails and leaves a gap in the sequence numbers.
       if (pending.numbers !== undefined) this.#restartAfterGap();
       return false;
     }
     if (pending.numbers === undefined) {
-      // The leader writes the other batches in flight, so they must not be sent again.
+      // Without idempotence, the other in-flight batches still get written. Resend only this one.
       this.#remove(pending);
       this.#queue.splice(this.#inFlight, 0, pending);
     } else {

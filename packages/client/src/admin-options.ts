@@ -164,7 +164,7 @@ export function checkUndo(
 }
 
 export function checkNewTopic(options: NewTopic): void {
-  // The results of `listTopics` and `createTopic` can be passed on, for example to another cluster.
+  // Tolerate the extra fields of `listTopics` and `createTopic` results, so these work as input.
   checkNames('call of createTopic', options, NEW_TOPIC, ['topicId', 'created']);
   checkCallValues(options);
   const { topic, partitions = -1, replicationFactor = -1, validateOnly = false } = options;

@@ -98,6 +98,6 @@ export interface DeletedTopic extends RestoredTopic {
   readonly deletedMs: number;
   /** When the topic will be purged, unless its disk space is needed earlier. */
   readonly expiresMs: number;
-  /** Partitions without a leader. */
+  /** The number of partitions without a leader. */
   readonly offlinePartitions: number;
 }

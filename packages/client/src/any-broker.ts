@@ -31,7 +31,10 @@ export interface AnyBrokerCall {
   /** Default: 2,000. */
   readonly attemptMs?: number;
   readonly signal?: AbortSignal | undefined;
-  /** The error that a retry gets if an earlier attempt took effect. If it persists, it is final even if retriable. */
+  /**
+   * The error that a retry gets if an earlier attempt succeeded, such as "unknown topic" for a
+   * deletion. It is retried only briefly, even if its code is retriable.
+   */
   readonly doneBefore?: ErrorCode;
   /** Try other addresses before this one. */
   readonly avoid?: string | undefined;
@@ -104,7 +107,7 @@ export class AnyBroker {
     const startMs = clock.monotonicMs();
     const deadline = startMs + options.timeoutMs;
     let retriedBlindly = false;
-    /** The error of the last attempt that had its full time. */
+    /** The last error to report. A timeout caused by the overall deadline does not replace it. */
     let reason: unknown;
     let timeouts = 0;
     for (let attempt = 0; ; attempt++) {

@@ -32,7 +32,7 @@ export interface ArchiveResetOptions extends AdminCallOptions {
 }
 
 export interface FolderReleaseOptions extends AdminCallOptions {
-  /** Only report what releasing the folder would put at risk. Default: false. */
+  /** Delete nothing, and only report what deleting the cluster's backups would put at risk. Default: false. */
   readonly validateOnly?: boolean;
 }
 
@@ -213,15 +213,18 @@ export class BackupsAdmin {
     return (await this.#call(methods.planReset, {}, 'planning the reset', options)).losses;
   }
 
-  /** Lists the folders and pins of all clusters in the object store. This scans the names of all objects. */
+  /**
+   * Lists each cluster's folder in the object store, and its pins, which keep objects that another
+   * cluster needs from being deleted. This scans the names of all objects.
+   */
   async folders(options: AdminCallOptions = {}): Promise<readonly ClusterFolder[]> {
     checkCall('call of backups.folders', options);
     return (await this.#call(methods.listFolders, {}, 'listing the folders', options)).folders;
   }
 
   /**
-   * Deletes the points, pins and objects of a cluster that is gone, except for what other clusters have pinned.
-   * Rejects with POLICY_VIOLATION while that cluster shows life.
+   * Deletes the backups of a cluster that no longer exists, except for objects that other clusters
+   * still need. Rejects with POLICY_VIOLATION if that cluster still seems to be running.
    */
   async release(generation: string, options: FolderReleaseOptions = {}): Promise<ReleasedFolder> {
     checkCall('call of backups.release', options, { validateOnly: true });

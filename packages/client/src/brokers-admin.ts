@@ -36,8 +36,9 @@ export class BrokersAdmin {
   }
 
   /**
-   * Makes a broker lead and stay in sync only where it is needed, for example before maintenance. It keeps copying.
-   * That lasts until `endDegradation`, also across restarts. Rejects with BROKER_ID_NOT_REGISTERED.
+   * Takes a broker out of leadership and the ISR wherever others can replace it, for example before
+   * maintenance. It keeps replicating. This lasts until `endDegradation`, also across restarts.
+   * Rejects with BROKER_ID_NOT_REGISTERED.
    */
   async degrade(broker: number, options: AdminCallOptions = {}): Promise<void> {
     checkCall('call of brokers.degrade', options);
@@ -55,8 +56,9 @@ export class BrokersAdmin {
   }
 
   /**
-   * Begins to move all replicas off a live or dead broker; then the cluster takes its vote and removes it. Safe to repeat.
-   * Rejects at once if that cannot work, and changes nothing then. See `waitUntilRemoved`.
+   * Starts to move all replicas off a live or dead broker, which then leaves the quorum and the
+   * cluster. Safe to repeat. If that is impossible, it rejects and changes nothing. See
+   * `waitUntilRemoved`.
    */
   async decommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
     checkCall('call of brokers.decommission', options, { force: true });

@@ -4,7 +4,11 @@ export interface CloseDeadline {
   readonly near: AbortSignal;
   /** Fires at the deadline. After that, closing must not wait for anything. */
   readonly passed: AbortSignal;
-  /** How long readers wait for handlers, at most until `near`. Unset for a plain `close()`: a handler may await it. */
+  /**
+   * How long consumers and workers wait for running handlers, at most until `near` fires. It is
+   * unset for `close()` without options, because a handler that awaits that call would wait for
+   * itself.
+   */
   handlersMs?: number;
 }
 

@@ -52,7 +52,7 @@ export class StatusKeeper {
   constructor(deps: StatusDeps) {
     this.#deps = deps;
     this.#heardMs = deps.ports.clock.monotonicMs();
-    // After an outage, records can flow again before the watch has ended its backoff.
+    // A produce or fetch response also ends an outage; the metadata stream may reconnect later.
     deps.connections.onLeaderAnswer = (address) => {
       if (this.#status.state === 'disconnected') this.heard(address);
     };
@@ -113,7 +113,7 @@ export class StatusKeeper {
 
   #look(): void {
     const { ports, connections, reason } = this.#deps;
-    // Producers and consumers may still get answers, although no broker has sent metadata.
+    // Any response since the last check shows that the cluster is reachable, even without metadata.
     if (connections.answers !== this.#answers) {
       this.#answers = connections.answers;
       this.#heardMs = ports.clock.monotonicMs();

@@ -14,7 +14,7 @@ import { SeenStarts } from './seen-starts.ts';
 const FAST_MS = 250;
 /** The round trips of a new connection until its first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call. */
 const CONNECT_ROUND_TRIPS = 7;
-/** A disconnected client sends these calls without its cluster id, to find out if the cluster was replaced. */
+/** While disconnected, these calls omit the expected cluster id, so a new cluster at the address can answer. */
 const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.authenticate.path]);
 
 export class Connections {
@@ -24,7 +24,7 @@ export class Connections {
   onLeaderAnswer: ((address: string) => void) | undefined;
   /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
   clusterId: string | undefined;
-  /** Names the node that calls to an address expect. Undefined: any broker will do. */
+  /** Returns the `nodeName` of the broker that should be at an address, or undefined if any broker will do. */
   nodeAt: ((address: string) => string | undefined) | undefined;
   readonly seenStarts: SeenStarts = new SeenStarts();
   /** How long one attempt to connect may take. */
@@ -45,7 +45,7 @@ export class Connections {
     return this.#slowMs > FAST_MS ? timeoutMs + Math.ceil(this.#slowMs) : timeoutMs;
   }
 
-  /** On a slow link, the address of the watched broker. Calls try it first, because it is already connected. */
+  /** On a slow network, the broker to try first: the one that streams metadata, as it is already connected. */
   get preferred(): string | undefined {
     return this.#slowMs > FAST_MS ? this.#watched : undefined;
   }

@@ -196,7 +196,7 @@ export class GroupsAdmin {
     const offsets = planned.flatMap(({ topic, partition, after }) =>
       after === undefined ? [] : [{ topic, partition, offset: after }],
     );
-    // A consumer group is asked even with nothing to move, so that it refuses while it has members.
+    // With no offsets, only a queue skips the call: a consumer group must fail if it has members.
     if (offsets.length === 0 && this.#methods !== GroupAdminService) return planned;
     const { group } = reset;
     const done = await this.#reset({ group, to: { offsets }, execute }, options);

@@ -88,7 +88,7 @@ export class Metadata {
   readonly #listeners = new Set<ViewListener>();
   /** Why the last watch of each address ended. */
   readonly #failures = new Map<string, string>();
-  /** The id of the other cluster that answered at an address, since the last update from this one. */
+  /** The unexpected cluster id that each address has answered with. Cleared when our own cluster answers. */
   readonly #otherClusters = new Map<string, string>();
   readonly #ready: Deferred<void> = deferred();
   #isReady = false;
@@ -101,7 +101,7 @@ export class Metadata {
   /** The errors before the first answer, by address. An address that is only slow has none. */
   readonly #firstErrors = new Map<string, string>();
   #watch: Watch | undefined;
-  /** The other watches, whose first message is late, by address. */
+  /** Metadata streams, by address, that have not answered yet. They stay open while other brokers are tried. */
   readonly #late = new Map<string, Watch>();
   #retryTimer: TimerHandle | undefined;
   #failedInARow = 0;
@@ -110,7 +110,7 @@ export class Metadata {
   #tries = 0;
   #nextRefreshMs = -Infinity;
   #refreshing = false;
-  /** The version of another broker that was ahead of the watched one at the last refresh. */
+  /** The metadata version seen at the last refresh, if it was newer than that of the metadata stream. */
   #aheadVersion: number | undefined;
   #closed = false;
 
@@ -425,7 +425,7 @@ export class Metadata {
     this.#ready.resolve();
   }
 
-  /** Whether all unfenced brokers answer with this other cluster id. A silent one may still be in the old cluster. */
+  /** Whether the cluster was replaced: every unfenced broker's address now answers with this new cluster id. */
   #isReplacedBy(clusterId: string): boolean {
     const brokers = this.view.brokers();
     const isReplaced = ({ address }: KnownBroker): boolean =>

@@ -21,7 +21,7 @@ interface Source<Metrics> {
 interface Value {
   readonly value: number;
   readonly labels?: Readonly<Record<string, string | number>>;
-  /** For histograms: what follows the name. */
+  /** For histograms: the suffix of the metric name, such as `_bucket` or `_sum`. */
   readonly suffix?: string;
 }
 

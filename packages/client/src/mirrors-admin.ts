@@ -156,7 +156,7 @@ export class MirrorsAdmin {
     const { metadata, connections, ports } = this.#deps;
     const [{ name }, { timeoutMs = Infinity, signal }] = [request, options];
     const what = `verifying mirror "${name}"`;
-    // The stream goes to a broker that has just answered, which it does only with an active controller.
+    // First find a broker that is up and reaches the controller, then open the stream to it.
     const probe = { what, timeoutMs: Math.min(timeoutMs, TIMEOUT_MS), attemptMs: 5_000, signal };
     const { address } = await metadata.anyBroker
       .attempt(methods.describeMirrors, { name }, probe)
@@ -256,8 +256,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * Makes topics writable at the last moment that was copied whole, or with `asCopied` as they are. Returns them with
-   * their last known lag, their aborted transactions, and in `handover` the moment and the saved records.
+   * Makes mirrored topics writable, cut back to the last point in time that was fully copied, or
+   * uncut with `asCopied`. Returns each topic's last known lag and aborted transactions; `handover`
+   * has that point in time, and says which records were saved.
    */
   async failover(
     name: string,
@@ -321,7 +322,7 @@ export class MirrorsAdmin {
     const { ports } = this.#deps;
     const sleep = (delayMs: number): Promise<void> =>
       sleepUnlessAborted(ports.timers, delayMs, signal);
-    // Half of the caller's time is left for the last attempt.
+    // Retry for at most half of the timeout, to leave time for the last attempt.
     return waitOut(
       ports,
       { waitMs: Math.min(PASSING_MS, timeoutMs / 2), sleep, problemsOf },
@@ -348,7 +349,7 @@ export class MirrorsAdmin {
     return (await answer.catch(explainNoMirrors)).mirrors;
   }
 
-  /** Waits for the promotion of the plan's topics, and adds what it has noted to the warnings. */
+  /** Waits until the plan's topics are promoted. Returns the plan, with the topics' notes added as warnings. */
   async #carriedOut(
     name: string,
     plan: wire.MirrorPlan,

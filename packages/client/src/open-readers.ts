@@ -1,4 +1,4 @@
-/** Tracks the open consumers and workers of a client. Unlike producers, abandoned ones look the same as slow ones. */
+/** Tracks the open consumers and workers of a client, to close them, report their health and warn of leaks. */
 import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from './errors.ts';
 import type { Activity } from './health/health.ts';
@@ -23,7 +23,7 @@ const FAILURES_KEPT_MAX = 100;
 export class OpenReaders {
   readonly #logger: Logger;
   readonly #labels = new Map<Reader, ReaderLabel & { readonly activity: () => Activity }>();
-  /** Why members have stopped, by their names, until they are replaced. */
+  /** The error of each failed group consumer or worker, by name, until a new one with that name opens. */
   readonly #failures = new Map<string, string>();
   #warnAt = MANY;
 
@@ -74,7 +74,7 @@ export class OpenReaders {
   #noteFailure(reader: Reader, { message }: RelevoError): void {
     const name = this.#labels.get(reader)?.name;
     if (name === undefined || this.#failures.size >= FAILURES_KEPT_MAX) return;
-    // A loop gets the error before its consumer has left, so the application may have replaced it.
+    // Ignore the failure if the application has already opened a new reader with the same name.
     const [newest] = [...this.#labels].findLast(([, label]) => label.name === name) ?? [];
     if (newest === reader) this.#failures.set(name, message);
   }

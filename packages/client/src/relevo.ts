@@ -251,15 +251,15 @@ export class Relevo {
 
   /** With `group`, the consumer shares the partitions of its topics with the other consumers of the group. */
   consumer<Key = DefaultData, Value = DefaultData>(
-    // Groups refuse `partitions`. It is listed so that the compiler knows its type even when this
-    // overload does not match.
+    // `partitions` is rejected at run time. It is listed only so that TypeScript knows its type
+    // while it tries this overload.
     options: GroupConsumerOptions<Key, Value> & Pick<ConsumerOptions<Key, Value>, 'partitions'>,
   ): GroupConsumer<Key, Value>;
-  /** Reads several defined topics in a group. The `topic` of a record tells its types. */
+  /** Reads several topics from `defineTopic` in a group. Checking `record.topic` narrows the key and value types. */
   consumer<From extends Topic>(
     options: TypedGroupOptions<From> & IfSeveral<From>,
   ): TopicsGroupConsumer<From>;
-  /** Reads defined topics in a group. Records are decoded into the schemas of the definitions. */
+  /** Reads topics from `defineTopic` in a group. Records are decoded with the topics' schemas. */
   consumer<From extends Topic>(
     options: TypedGroupOptions<From>,
   ): GroupConsumer<TopicKey<From>, TopicValue<From>>;
@@ -282,13 +282,13 @@ export class Relevo {
     return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
   }
 
-  /** A processor of several defined topics. The `topic` of a record tells its types. */
+  /** A processor of several topics from `defineTopic`. Checking `record.topic` narrows the key and value types. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: Omit<TypedProcessorOptions<From, OutKey, OutValue>, 'handler'> & {
       readonly handler?: TopicsHandler<From, OutKey, OutValue>;
     } & IfSeveral<From>,
   ): Processor<TopicsHandler<From, OutKey, OutValue>>;
-  /** A processor of defined topics. Its handler can also send to defined topics. */
+  /** A processor of topics from `defineTopic`. Its handler can also send to such topics. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: TypedProcessorSetup<From, OutKey, OutValue> & { readonly handler?: never },
   ): Processor<TypedProcessorOptions<From, OutKey, OutValue>['handler']>;
@@ -324,9 +324,9 @@ export class Relevo {
     return new Processor(options, deps);
   }
 
-  /** A worker of several defined topics. The `topic` of a job tells its types. */
+  /** A worker of several topics from `defineTopic`. Checking `job.topic` narrows the key and value types. */
   queue<From extends Topic>(options: TypedQueueOptions<From> & IfSeveral<From>): TopicsQueue<From>;
-  /** A worker whose jobs are the records of defined topics. */
+  /** A worker whose jobs are the records of topics from `defineTopic`. */
   queue<From extends Topic>(
     options: TypedQueueOptions<From>,
   ): Queue<TopicKey<From>, TopicValue<From>>;

@@ -29,7 +29,7 @@ interface RollbackCheckDeps {
 
 export class RollbackCheck {
   readonly #deps: RollbackCheckDeps;
-  /** The partitions in which the view is ahead of the watched broker, by name. */
+  /** The partitions for which the metadata stream reports an older leader epoch than the client has seen. */
   readonly #ahead = new Map<string, PartitionView & { readonly topic: string }>();
   #dueMs = 0;
 

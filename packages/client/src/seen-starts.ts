@@ -1,11 +1,11 @@
 /**
- * The latest start of each broker that the client has seen. Every call names them, so that a broker
- * that was restored from an older copy can refuse it before a stale position is read or committed.
+ * Remembers the id of each broker's latest restart, and sends these ids with every call. A broker
+ * restored from an older disk copy does not know its id, and refuses the client's stale offsets.
  */
 import { incarnationAmong, laterStart, startOf } from '@relevo/base/incarnation';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 
-/** The most broker starts in one request header. Each takes 50 bytes, and proxies limit the size of headers. */
+/** The most brokers listed in the header `relevo-seen-starts`. Each takes 50 bytes, and proxies limit headers. */
 const NAMED_MAX = 16;
 
 export class SeenStarts {
@@ -16,7 +16,7 @@ export class SeenStarts {
     return this.#brokers.map(({ start }) => start.slice(0, start.indexOf('/')));
   }
 
-  /** Records the latest start of each broker from a metadata update. An empty list means that none has changed. */
+  /** Stores the id of each broker's latest restart from a metadata update. An empty list means no change. */
   note(brokers: readonly BrokerMetadata[]): void {
     if (brokers.length === 0) return;
     const seen = new Map(this.#brokers.map(({ id, start }) => [id, start]));
@@ -28,7 +28,7 @@ export class SeenStarts {
       .filter(({ start }) => start !== '');
   }
 
-  /** Records the broker starts that a fetch response reports. */
+  /** Updates the ids of the brokers' latest restarts from a fetch response. */
   advance(starts: string): void {
     this.note(
       this.#brokers.map((broker) => {
@@ -38,7 +38,7 @@ export class SeenStarts {
     );
   }
 
-  /** Builds the header that lists the seen broker starts. It names several, as an address may lead to any broker. */
+  /** Builds the header with the ids of brokers' latest restarts. It lists several, as a proxy may pick any broker. */
   headerFor(address: string): string {
     return this.#brokers
       .toSorted((a, b) => Number(b.address === address) - Number(a.address === address))

@@ -95,7 +95,7 @@ export class Shutdown {
         { waitsFor: this.#working(), unsent: producers.unsent() },
       ),
     );
-    // Handlers may still read other consumers, and open further ones.
+    // Close group members first, because their running handlers may still use other consumers.
     await isDoneBefore(passed, readers.close({ onlyMembers: handlersMs !== undefined }));
     await isDoneBefore(passed, Promise.all([producers.finish(), readers.close()]));
     const report = { unsent: producers.unsent(), unfinished: this.#unfinished };

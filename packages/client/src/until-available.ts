@@ -1,4 +1,4 @@
-/** How Relevo's own libraries wait for the cluster at their start, with a client of any bundle. It is no public API. */
+/** Internal: lets Relevo's libraries, such as streams, wait at startup until the cluster is available. */
 import type { ClientPorts } from './client-ports.ts';
 import type { RelevoError } from './errors.ts';
 import { sleepUnlessAborted } from './waiting.ts';

@@ -11,7 +11,7 @@ export interface AuditEvent {
   readonly node: number;
   /** `wouldDeny`: allowed only because `acl.mode` is `learn`. `dropped`: events that could not be stored. */
   readonly kind: 'login' | 'loginFailed' | 'denied' | 'wouldDeny' | 'change' | 'dropped';
-  /** How many events this record stands for. A summary of a flood leaves out the fields in which they differ. */
+  /** How many events were merged into this record. Fields in which they differ are left out. */
   readonly count: number;
   /** For a failed login: the name that was tried, if such a user exists. */
   readonly user?: string | undefined;

@@ -7,7 +7,7 @@ const MARK = 0xa5;
 
 export const isLastingId = (id: number): boolean => id % 256 === MARK;
 
-/** Changes the last byte of a new id, which is random, so that the id is of the wanted kind. */
+/** Sets or clears the mark in a new producer id's last byte that keeps logs from evicting its state early. */
 export function markedId(id: number, isLasting: boolean): number {
   if (isLasting) return id - (id % 256) + MARK;
   return isLastingId(id) ? id + 1 : id;

@@ -1,7 +1,7 @@
 /**
- * A passing state ends by itself, as the change of a leader or coordinator does. A mirror's errors,
- * blockers and problems travel as text, through two clusters. So the text is what marks such a
- * state, with the advice that brokers give for it everywhere.
+ * Marks and detects transient ("passing") errors, such as a leader change. A mirror's errors travel
+ * between clusters as plain text, without codes, so the mark is the advice to try again in the
+ * text.
  */
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';

@@ -35,7 +35,10 @@ export interface TaskStatus {
   readonly atMs: number;
 }
 
-/** The task states; a pipeline has the first that any task has. `lost`: the worker died or hangs, with no successor. */
+/**
+ * The task states, in order of precedence for the state of the whole pipeline. `lost` means that
+ * the task's worker has died or hangs, and no other has taken over.
+ */
 const STATES = ['retrying', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
 
 export interface CurrentTask extends Omit<TaskStatus, 'state'> {
@@ -68,7 +71,7 @@ export const pipelineIds = (topics: readonly string[]): string[] =>
     .filter((topic) => topic.endsWith(STATUS_SUFFIX))
     .map((topic) => topic.slice(0, -STATUS_SUFFIX.length));
 
-/** Derives a pipeline's status from its status topic's values, oldest first. The group, not a clock, shows liveness. */
+/** Derives a pipeline's status from its status records, oldest first. Its group shows which workers are alive. */
 export function pipelineStatus(
   id: string,
   values: Iterable<string>,
@@ -84,7 +87,8 @@ export function pipelineStatus(
     const isOwned = live.some(({ memberId }) => memberId === place?.memberId);
     const state =
       !isOwned && ['running', 'retrying'].includes(status.state) ? 'lost' : status.state;
-    // Before the first commit, a live worker knows more than the brokers.
+    // Use the brokers' lag bound, unless nothing is committed and a live worker reports its own
+    // lag.
     if (isSink && place?.maxLag && (place.lag !== undefined || !isOwned))
       return { ...status, state, lag: { amount: place.maxLag, unit: 'records', isBound: true } };
     if (isSink && place?.lag !== undefined)

@@ -1,6 +1,6 @@
 /** The names of the topics in which a failover or rejoin saves records: `stranded.[whole.|tail.]TIME-RANDOM.ORIGIN`. */
 
-/** It comes first in the name, so that no prefix of the original topic selects the saved one. */
+/** Starts the name of a topic with records saved in a failover. With a suffix, `orders*` would match it too. */
 export const STRANDED_PREFIX = 'stranded.';
 
 const SAVED = /^stranded\.(?:whole\.|tail\.)?\d{8}T\d{6}-[\da-f]{1,4}\.(.+)/;

@@ -6,7 +6,7 @@ export interface PartitionTime {
   readonly partition: number;
   /** In ms since 1970. It is null until the partition has a time. */
   readonly timeMs: number | null;
-  /** The distance to the most advanced partition that feeds the same store. */
+  /** How far this partition's event time is behind that of the most advanced partition of the same state store. */
   readonly behindMs: number | null;
   /** The stores whose windows and timers wait for this partition, because no other is further behind. */
   readonly holdsBack: readonly string[];

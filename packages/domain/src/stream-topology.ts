@@ -43,7 +43,7 @@ export interface StoredTopology {
   readonly epoch?: number;
   /** The versions that ran last, beginning with this one. */
   readonly versions?: readonly TopologyVersion[];
-  /** The names of the stores that the version with the epoch 0 had. */
+  /** The names of the state stores in the application's first topology (epoch 0). */
   readonly firstStores?: readonly string[];
 }
 
@@ -72,7 +72,7 @@ export interface StoredStore {
   readonly partitions: number;
   /** The application's input topics that it is computed from. */
   readonly sources: readonly string[];
-  /** The input topics of each side of a join, and whether they are re-keyed: `orders and payments with new keys`. */
+  /** Describes the store's input topics, and whether they are re-keyed: `orders and payments with new keys`. */
   readonly origin: string;
   /** Whether the store has windows or timers, whose results wait for the event time of its sources. */
   readonly hasTimers?: boolean | undefined;

@@ -24,7 +24,7 @@ export interface Timeline {
 export interface Fork {
   /** Both timelines have the same batches below these offsets. */
   readonly ends: readonly number[];
-  /** The transactions that begin below these offsets have the same outcome on both. */
+  /** One offset per partition: transactions that begin below it have the same outcome on both timelines. */
   readonly stables: readonly number[];
   /** These producers' open transactions were committed at the fork. All others were aborted. */
   readonly committed: readonly number[];
@@ -48,7 +48,7 @@ export interface TopicHistory {
   readonly timeline: Timeline;
 }
 
-/** A reader has taken all committed records before `offset`, on the timeline with this id. */
+/** A consumer's next offset to read, with the id of the timeline (topic history) that the offset belongs to. */
 export interface TimelinePosition {
   readonly id: string;
   readonly partition: number;
@@ -77,7 +77,7 @@ export function checkPosition(
     : { kind: 'forked', from, resumeAt: Math.min(offset, end) };
 }
 
-/** Returns the forks that the topic has taken since it was known by `id`, or undefined if it never was. */
+/** Returns the topic's failovers, promotions and restores since timeline `id`; undefined if `id` is unknown. */
 export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[] | undefined {
   const at = idsOf(topic).indexOf(id);
   return at < 0 ? undefined : topic.timeline.ancestors.slice(at);
@@ -115,7 +115,7 @@ export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
   return shared && theirs && earlierOf(theirs, shared);
 }
 
-/** Limits `fork` to the offsets of `limit`, as when a copy that lags has not reached it. */
+/** Lowers each partition's offsets in `fork` to at most those in `limit`. */
 function earlierOf(fork: Fork, limit: Fork): Fork {
   const lowest = (which: 'ends' | 'stables'): number[] =>
     fork[which].map((offset, partition) => Math.min(offset, limit[which][partition] ?? 0));

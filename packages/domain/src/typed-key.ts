@@ -6,7 +6,7 @@ export interface TypedKey {
   readonly text: string;
 }
 
-/** A key does not say what it is, so its length decides. */
+/** Guesses a key's type from its length: 4 bytes are an int32, 8 an int64, and 16 a UUID. */
 export function typedKeyOf(bytes: Uint8Array): TypedKey | undefined {
   const view = (): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   if (bytes.length === 4) return { type: 'int32', text: String(view().getInt32(0)) };

@@ -17,7 +17,7 @@ export interface Timeouts {
 /** `unsure` means that this process was blocked and may have missed messages, so the next heartbeat decides. */
 export type LeaseState = 'held' | 'unsure' | 'over';
 
-/** The lease ends this long before the grace period. */
+/** A disconnected member stops reading this long before the coordinator may reassign its partitions. */
 const GRACE_MARGIN_MS = 500;
 /** A timer that is this late means that the process was blocked. */
 const LATE_MS = 500;
@@ -27,7 +27,7 @@ export class Lease {
   /** When the last answered heartbeat was sent. */
   #sentMs = 0;
   #isCut = false;
-  /** When this process must run again at the latest, if nothing blocks it. */
+  /** When the member's next timer is due. If it fires much later, the event loop was blocked. */
   #nextMs = Infinity;
   /** When this process was found to have been blocked. Only a heartbeat sent after that confirms the lease. */
   #blockedMs = -Infinity;
@@ -45,7 +45,7 @@ export class Lease {
     this.#nextMs = nextMs;
   }
 
-  /** The stream has ended, and the coordinator may think that the member ended it. */
+  /** Shortens the lease after the stream broke: the coordinator may now wait only its disconnect grace period. */
   cut(): void {
     this.#isCut = true;
   }

@@ -54,7 +54,7 @@ export interface HeartbeatAnswer extends Timeouts {
   readonly assignment: Assignment | undefined;
 }
 
-/** One step towards the assignment. Partitions are given up first. */
+/** One change that brings a member closer to its target assignment. Revocations come before additions. */
 export type Step =
   | { readonly kind: 'give up'; readonly partitions: readonly GroupPartition[] }
   | { readonly kind: 'take'; readonly partitions: readonly GroupPartition[] };

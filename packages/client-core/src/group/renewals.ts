@@ -17,7 +17,7 @@ export interface RenewedMember {
 
 export interface Renewal<Answer> {
   readonly member: RenewedMember;
-  /** Sends a renewal on this member's stream. `onAnswers` gets one for each member, or none at all. */
+  /** Renews the sessions of `members` over this member's stream. `onAnswers` gets one answer each, or `[]`. */
   carry(members: readonly RenewedMember[], onAnswers: (answers: readonly Answer[]) => void): void;
   /** Called with the answer, or with undefined if the member must send its own heartbeat. */
   done(answer: Answer | undefined): void;

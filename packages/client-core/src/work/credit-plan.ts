@@ -9,15 +9,15 @@
 export interface Source {
   /** 0 is the highest priority. */
   readonly rank: number;
-  /** Jobs that the leader may still send. Negative if jobs crossed a message that took credit back. */
+  /** How many jobs the leader may still send. Negative if jobs were in transit when the worker lowered it. */
   credit: number;
   /** The part of `credit` that the leader has not been told yet. */
   unsent: number;
-  /** The leader has credit but no jobs, or is slow to answer. */
+  /** Whether the leader was asked for jobs but has none, or is slow to answer. */
   isDrained: boolean;
-  /** The source with the lowest turn is asked next. */
+  /** The round-robin position: among sources of equal priority, the lowest is asked for jobs next. */
   turn: number;
-  /** When it was asked, or last delivered jobs. */
+  /** When this leader was last asked for jobs, or last delivered some. */
   askedMs: number;
 }
 
@@ -48,12 +48,12 @@ export function planCredit(
   for (const source of sources) {
     if (wanted === 0 || source.rank > (next?.rank ?? Infinity)) {
       if (source.credit > 0) setCredit(source, 0);
-      // Without credit, the leader does not report new jobs.
+      // A leader that is not asked for jobs does not report new ones, so assume that it has some.
       source.isDrained = false;
     } else if (!source.isDrained) expected += Math.max(0, source.credit);
     else if (source.credit * 2 < wanted || source.credit > wanted * 2) setCredit(source, wanted);
   }
-  // Half of the prefetch is used up first, so that one message asks for several jobs.
+  // Ask for more only when half of the prefetched jobs are used, to need fewer messages.
   if (next === undefined || expected >= wanted || expected > free + prefetch / 2) return;
   if (next.credit <= 0) next.askedMs = nowMs;
   next.turn = lastTurn + 1;

@@ -24,7 +24,7 @@ export interface DeadLetter {
   readonly headers: readonly RecordHeader[];
 }
 
-/** A dead letter can fail again and get more headers, so the last ones count. */
+/** Parses the dead-letter headers of a record. If it was dead-lettered several times, the last ones count. */
 export function deadLetterIn({ headers }: Pick<DeadLetter, 'headers'>): DeadLetter | undefined {
   const origin = headers.findLast(({ key }) => PREFIXES.some((one) => key === `${one}topic`));
   if (origin === undefined) return undefined;

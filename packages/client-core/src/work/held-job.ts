@@ -19,7 +19,7 @@ export interface JobFailure {
 /** Called with the failure of an acknowledgement, or with undefined when the leader has confirmed it. */
 export type OnOutcome = (failure: JobFailure | undefined) => void;
 
-/** The link that a job has come from. */
+/** The connection to the leader that delivered a job. The job must be acknowledged there. */
 export interface JobOrigin {
   /** Calls `done` once, possibly within this call. `canWait`: it may be sent a little later, with others. */
   acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait?: boolean): void;
@@ -29,7 +29,7 @@ export interface HeldJob {
   readonly origin: JobOrigin;
   readonly topic: string;
   readonly topicId: string;
-  /** A worker that has passed the job on may drop its key, value and headers. */
+  /** The job's record. To save memory, its key, value and headers may be dropped once they are delivered. */
   record: JobRecord;
   readonly attempt: number;
   /** The epoch of the leader that has locked it. */
@@ -40,9 +40,9 @@ export interface HeldJob {
   readonly startByMs: number;
   /** When the worker treats the job's lock as expired, a little before the leader does. */
   lockEndMs: number;
-  /** Set when its partition has a new leader: the job is lost then, unless it is acknowledged before. */
+  /** Set after a leader change: the time at which the job counts as lost, unless it is acknowledged by then. */
   handOverMs?: number;
-  /** `automatic`: the link renews the lock. `sent`: such a renewal is under way. */
+  /** Who renews the job's lock: the caller (`manual`) or `LeaderLink`. `sent`: an automatic renewal is in flight. */
   renewal: 'manual' | 'automatic' | 'sent';
   /** Why the worker does not hold the job any more; undefined: it does. */
   ended: string | undefined;

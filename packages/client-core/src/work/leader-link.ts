@@ -27,7 +27,7 @@ import type {
 } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
 
-/** The grace period until the leader has told its own. */
+/** How long a leader is assumed to keep a disconnected worker's locks, until it reports the real value. */
 const ASSUMED_GRACE_MS = 3_000;
 /** The lease and the heartbeat interval, as parts of the grace period. */
 const LEASE_PART = 0.75;
@@ -62,7 +62,7 @@ export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
 
 export interface LinkEvents {
   onJob(job: HeldJob): void;
-  /** The leader has sent a message; its jobs were reported before. */
+  /** Called after each message from the leader is processed, with the queue's limit of attempts per job. */
   onHeard(attemptsMax: number): void;
   /** The owner must call `flush` soon. */
   onChanged(): void;
@@ -134,11 +134,12 @@ export class LeaderLink implements JobOrigin {
     else this.#linger ??= this.#deps.timers.after(LINGER_MS, () => this.#sendSoon());
   }
 
-  /** Sends credits and acknowledgements. `isIdle`: no further acknowledgements are worth waiting for. */
+  /** Sends pending requests for jobs, and acknowledgements. With `isIdle`, these do not wait to be batched. */
   flush(isIdle: boolean): void {
     this.#pending.failExpired(this.#deps.clock.monotonicMs(), EXPIRED_UNSENT);
     const credits = this.#state === 'active' ? this.#takeCredits() : [];
-    // Acknowledgements on a stream that may never connect would have an unknown outcome.
+    // Wait for the leader's first response. If the stream failed to connect, we could not tell
+    // whether acknowledgements sent on it had arrived.
     const canAcknowledge = this.#isAnswered && this.#pending.hasUnsent;
     if (credits.length > 0 || (canAcknowledge && (this.#mustSend || isIdle))) {
       this.#send({ credits, acknowledgements: this.#pending.take() });
@@ -160,12 +161,11 @@ export class LeaderLink implements JobOrigin {
     this.#send({ stop: true });
   }
 
-  /** Reports the jobs as lost for which `isLost` is true. */
   loseJobs(isLost: (job: HeldJob) => boolean, why: string): void {
     for (const job of this.#held) if (isLost(job)) this.#lose(job, why);
   }
 
-  /** The partitions of these jobs have a new leader. If the old one still answers, they get a moment to finish. */
+  /** Handles a leader change. If the old leader still answers, the affected jobs get `HAND_OVER_MS` to finish. */
   handOver(isReplaced: (job: HeldJob) => boolean): void {
     if (!this.#isAnswered) return this.loseJobs(isReplaced, NEW_LEADER);
     const untilMs = this.#deps.clock.monotonicMs() + HAND_OVER_MS;
@@ -315,7 +315,7 @@ export class LeaderLink implements JobOrigin {
 
   #tick(dueMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    // This process was blocked, so restart the lease. The next answer shows which jobs are held.
+    // A late timer means that this process was blocked. Do not count that as the leader's silence.
     if (nowMs - dueMs >= LATE_MS) this.#leaseStartMs = nowMs;
     const silentMs = nowMs - this.#leaseStartMs;
     if (silentMs >= this.#graceMs * LEASE_PART) {

@@ -23,7 +23,7 @@ export type JobAction =
   | Action<'renew', { progress: Uint8Array | undefined }>
   | Action<'giveBack', object>;
 
-/** A client can leave the action out. */
+/** The action of an acknowledgement as received. `case` is undefined if the client has sent none. */
 export type GivenAction = JobAction | { readonly case: undefined };
 
 /** Acknowledges the jobs from `firstOffset` to `lastOffset`: all of them, or none. */

@@ -3,7 +3,7 @@ import { errorCodeOf } from '@relevo/base/errors';
 import type { HeldJob, JobFailure, OnOutcome } from './held-job.ts';
 import type { JobAction, JobOutcome, RangeAcknowledgement } from './leader-messages.ts';
 
-/** Ranges in one message. With results of 16 KiB, that is 8 MiB. */
+/** The most offset ranges acknowledged in one message. Each may carry a 16 KiB job result: 8 MiB in all. */
 const RANGES_MAX = 500;
 
 interface Entry {
@@ -68,7 +68,7 @@ export class PendingAcknowledgements {
     this.#throttled = [];
   }
 
-  /** An acknowledgement that is sent after the end of its lock could hit the next delivery of the job. */
+  /** Fails unsent acknowledgements whose job lock has expired. The leader could apply them to a redelivery. */
   failExpired(nowMs: number, failure: JobFailure): void {
     const isExpired = ([{ job }]: Range): boolean => nowMs >= job.lockEndMs;
     const expired = this.#unsent.filter(isExpired);

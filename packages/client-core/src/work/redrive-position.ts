@@ -43,15 +43,17 @@ export class RedrivePosition {
   #hasStoredMarks = false;
 
   /**
-   * A position in an earlier topic with the same name is ignored. One from an earlier timeline holds, because a group's
-   * offsets move and are restored together with the records.
+   * Parses a stored position. It is ignored if the topic has since been deleted and re-created. It
+   * stays valid after a failover or restore, which carries committed offsets along with the
+   * records.
    */
   constructor(
     topicId: string,
     { offset, metadata }: StoredPosition = { offset: 0, metadata: '' },
     timeline: Timeline = firstTimeline(topicId),
   ) {
-    // Older clients know only the topic's id, and other clusters only the ids of its timelines.
+    // Pick the id to store. Older clients recognise only the topic id, and other clusters only
+    // timeline ids. So use the topic id if it is also a timeline id, else the current timeline's.
     this.#topicId = timeline.ancestors.some(({ id }) => id === topicId) ? topicId : timeline.id;
     const storedId = metadata && idsOf({ topicId, timeline }).find((id) => metadata.startsWith(id));
     if (storedId === undefined) return;
@@ -83,14 +85,14 @@ export class RedrivePosition {
     return false;
   }
 
-  /** Whether a letter at this offset is settled whatever its error. */
+  /** Whether the dead letter at this offset is marked as resent or discarded. Marks by error filter are ignored. */
   coversOffset(offset: number): boolean {
     return (
       offset < this.#offset || this.#runs.some(({ from, end }) => from <= offset && offset < end)
     );
   }
 
-  /** All letters before the returned offset that pass the filter are settled. */
+  /** Returns the offset below which all dead letters that match the error filter were resent or discarded. */
   endOf(filter: ErrorFilter): number {
     return this.#filters.get(filter) ?? 0;
   }

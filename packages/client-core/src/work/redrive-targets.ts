@@ -10,7 +10,7 @@ interface TopicCount {
   readonly count: number;
 }
 
-/** The most topics of withheld letters that are listed. */
+/** The most topics that a redrive lists as those to which it was not allowed to send dead letters back. */
 const WITHHELD_MAX = 100;
 
 export class RedriveTargets {

@@ -154,7 +154,7 @@ export class WorkSession {
     for (const link of this.#active.values()) unconfirmed += link.unconfirmed;
     const wanted = unconfirmed > WORKER_JOBS_MAX ? NO_DEMAND : this.#owner.demand();
     const demand = this.#mayPrefetch ? wanted : { ...wanted, prefetch: 0 };
-    // The prefetch varies, so a small surplus is kept.
+    // Keep up to twice the prefetch count, so that jobs are not returned whenever that count dips.
     const keptMax = demand.free + 2 * demand.prefetch;
     this.#keepOnly((job, index) => index < keptMax && canStart(job, nowMs));
     planCredit(this.#sources, demand, this.#buffer.length, nowMs);

@@ -47,7 +47,7 @@ export interface OpenConsumer {
 export interface ConsumerDeps extends PartitionSetDeps {
   /** Called when the consumer opens, or recovers from a failure. Throws CLOSED if the client is closed. */
   readonly onOpened: (consumer: OpenConsumer, activity: () => Activity) => void;
-  /** Called when the consumer closes or fails. Only group members pass an error: others may just be abandoned. */
+  /** Called when the consumer closes or fails. Only consumers in a group pass their error, for health checks. */
   readonly onClosed: (consumer: OpenConsumer, error?: RelevoError) => void;
 }
 
@@ -338,7 +338,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#close(abortedError('the consumer', { cause: this.#options.signal?.reason }));
   };
 
-  /** Continues after a failure, with what has changed in the meantime. */
+  /** Resumes a failed consumer, and adds the partitions that its topics have gained in the meantime. */
   #recover(): void {
     this.#attach();
     const { view } = this.#deps.metadata;

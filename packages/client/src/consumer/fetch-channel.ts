@@ -19,10 +19,10 @@ import type { PartitionReader } from './partition-reader.ts';
 const GRACE_MS = 5_000;
 /** In-flight requests per stream: one less than a broker accepts. */
 const REQUESTS_MAX = 15;
-/** With this many requests in flight, further ones only wait briefly. */
+/** With this many fetches in flight, further ones get a short `maxWaitMs`. */
 const LONG_REQUESTS_MAX = 4;
 const BRIEF_WAIT_MS = 25;
-/** The longest fetch wait at low bandwidth, where the only request in flight holds up all other partitions. */
+/** Caps `maxWaitMs` at low bandwidth. Only one fetch is then in flight, and all other partitions wait for it. */
 const NARROW_WAIT_MS = 500;
 
 export interface SentFetch {

@@ -7,11 +7,11 @@
  */
 import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
 
-/** The interval of the checks for a partly received answer. Each check after its first halves the window. */
+/** How often to check for a partly received response. If one spans two checks, the fetch size is halved. */
 const CHECK_MS = 500;
-/** On a busy link, an answer that takes longer has waited behind too many others. */
+/** If a fetch takes longer than this while data keeps arriving, the link is congested: the fetch size shrinks. */
 const QUEUED_MS = 1500;
-/** A link is fast if it brings a large answer in this time, so that a few times as much delays no heartbeat. */
+/** If a large response arrives within this time, fetches can grow further without delaying heartbeats. */
 const FAST_MS = 100;
 const GROWTH = 1.25;
 /** Below this window size, only one fetch is in flight. It equals two batches of the producer's default size. */
@@ -40,7 +40,7 @@ export class FetchWindow {
     return this.#bytes;
   }
 
-  /** Whether only one fetch may be in flight. A small window is not enough, as each answer has a whole batch. */
+  /** Whether bandwidth is so low that only one fetch may be in flight. Even a small fetch returns a whole batch. */
   get isNarrow(): boolean {
     return this.#bytes < Math.min(NARROW_BYTES, this.#bytesMax);
   }
@@ -62,7 +62,7 @@ export class FetchWindow {
 
   answered(bytes: number, tookMs: number): void {
     this.#isFast = bytes >= this.#bytesMax / 4 && tookMs < FAST_MS;
-    // A small answer says nothing about the bandwidth.
+    // Adjust the fetch size only after large responses: small ones do not show the bandwidth.
     if (this.#checks <= 1 && bytes >= this.#bytes / 4) {
       const wasQueued = this.#isBusy && tookMs > QUEUED_MS;
       this.#scale(wasQueued ? 1 / GROWTH : GROWTH);

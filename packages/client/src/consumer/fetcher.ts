@@ -26,7 +26,10 @@ import { FetchChannel } from './fetch-channel.ts';
 import type { SentFetch } from './fetch-channel.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
-/** The time that a group has to take away a partition that its member may no longer read. */
+/**
+ * How long TOPIC_AUTHORIZATION_FAILED is retried for a topic that only matches a subscription
+ * pattern. In that time, the coordinator should revoke the topic's partitions from this member.
+ */
 const REFUSAL_GRACE_MS = 3_000;
 
 export interface FetcherEvents {
@@ -186,7 +189,7 @@ export class Fetcher {
     reader.follower = undefined;
   }
 
-  /** Each request has a fixed cost on both sides, so a backlog is read in pieces as large as a partition's share of the buffer. */
+  /** The fetch size per partition when catching up. It is as large as the buffer allows, to need fewer requests. */
   #backlogBytes(): number {
     const { backlogFetchBytes, bufferBytes } = this.#settings;
     return Math.min(backlogFetchBytes, Math.floor(bufferBytes / this.#readers.size));
@@ -266,7 +269,7 @@ export class Fetcher {
     else this.pump();
   }
 
-  /** Empty answers arrive at about the same time. A short delay lets their partitions share a request. */
+  /** Fetches after a short delay, so that partitions whose empty responses arrive together share one request. */
   #pumpTogether(): void {
     this.#gathering ??= this.#deps.ports.timers.after(GATHER_MS, () => {
       this.#gathering = undefined;
@@ -434,8 +437,9 @@ function inParts(group: readonly LedReader[]): LedReader[][] {
 }
 
 /**
- * Rotates the partitions of a request. The broker's own rotation counts the requests of all
- * clients, so it could starve partitions of consumers that run in lockstep.
+ * Rotates the partition order of a fetch, so that the response size limit does not always cut off
+ * the same ones. The broker rotates too, but with one counter for all clients, which can starve
+ * some.
  */
 function rotated(group: readonly LedReader[], fraction: number): LedReader[] {
   const first = Math.floor(fraction * group.length);

@@ -106,7 +106,7 @@ export class PartitionReader {
   #batch: OpenBatch | undefined;
   #decompressing = false;
   #seeks = 0;
-  /** The offset after the last fetched batch, and after the last one that is not skipped. */
+  /** The offset after the last fetched batch. `#visibleEnd` is the same without markers and aborted batches. */
   #fetchedEnd = 0;
   #visibleEnd = 0;
   /** Leader epochs before the fetch offset with their start offsets, as far as known. */
@@ -210,8 +210,8 @@ export class PartitionReader {
   }
 
   /**
-   * Continues fetching and reading at `offset` and drops the fetched records. `lastEpoch`: leader epoch of
-   * the record before it, if known. At a divergence it is known here, so the leader checks that record too.
+   * Seeks to `offset` and drops the fetched records. `lastEpoch` is the leader epoch of the record
+   * before it, with which the leader detects truncation. After a truncation, it is filled in here.
    */
   moveTo(offset: number, lastEpoch?: number): void {
     this.abandonFetch();
@@ -268,7 +268,7 @@ export class PartitionReader {
   resumeFetch(offset: number): { readonly from: number; readonly to: number } | undefined {
     const from = this.#lostAt;
     this.#lostAt = undefined;
-    // Each replica deletes old records by itself, so a new leader may still have them.
+    // The old leader had deleted this offset, but the new one still has it, so continue there.
     if (from !== undefined && this.#wasDeleted && offset <= from) {
       this.fetchOffset = from;
       this.start = undefined;
@@ -356,7 +356,7 @@ export class PartitionReader {
     if (batch?.isOnRecord !== true) return;
     batch.isOnRecord = false;
     const next = batch.cursor.offset + 1;
-    // If only skipped batches follow, the lag is 0 and a commit includes them, without another read.
+    // If only markers and aborted batches follow, move past them now, so that the lag reaches 0.
     this.position = next === this.#visibleEnd ? this.#fetchedEnd : next;
   }
 

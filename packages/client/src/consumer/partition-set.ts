@@ -70,7 +70,7 @@ export interface PartitionSetEvents {
   onNoStart(readers: readonly PartitionReader[], error: RelevoError): void;
 }
 
-/** What a read returns for a record. `view` changes with the next record. */
+/** Builds the value that a read returns for a record. Do not keep `view`: it is reused for the next record. */
 export type MakeItem<Key, Value, Item> = (
   record: ConsumedRecord<Key, Value>,
   reader: PartitionReader,
@@ -377,7 +377,7 @@ export class PartitionSet<Key, Value> {
         value: this.#value.deserialize(view.value as Buffer | null),
         headers: view.headers,
       };
-      // Defined topics allow no serializers, so the record still has its bytes.
+      // The cast is safe: with `defineTopic` there are no deserializers, so these are raw bytes.
       const decode = this.#deps.decoderOf?.(record as ConsumedRecord<DefaultData, DefaultData>);
       return decode === undefined ? record : Object.assign(record, decode());
     } catch (error) {
@@ -428,7 +428,10 @@ export class PartitionSet<Key, Value> {
     );
   }
 
-  /** Fails the consumer once the earlier records are handled. Otherwise a seek past this one would skip them too. */
+  /**
+   * Fails the consumer at an invalid record, but only after handlers have finished the records
+   * before it. Otherwise an application that seeks past the invalid record would also skip those.
+   */
   #failAtRecord(reader: PartitionReader, failure: unknown): void {
     const error = callError(reader.name, failure);
     const failing = this.#events.untilHandled?.(reader)?.then(() => Promise.reject(error));
@@ -478,7 +481,7 @@ export class PartitionSet<Key, Value> {
       this.#options.onGap?.({ topic, partition, ...gap });
     }
     this.#fetcher.pump();
-    // The partition may start at its `until`, so that no records will come.
+    // The start is already at the requested end offset, so wake the reads that wait for records.
     if (offset >= reader.until) {
       if (!reader.hasData) reader.moveTo(offset);
       this.serve();
@@ -495,7 +498,7 @@ export class PartitionSet<Key, Value> {
     this.resolveStarts([reader]);
   }
 
-  /** Handles a truncated log: fetches prefetched records again, or reports it if lost ones were already returned. */
+  /** Handles log truncation. It is reported only if the application got lost records; else they are refetched. */
   #onDiverging(reader: PartitionReader, from: EpochEnd): void {
     const { topic, partition, name, position } = reader;
     const divergence = reader.commonEnd(from);

@@ -18,7 +18,7 @@ export interface StartOffsetEvents {
   onFailed(readers: readonly PartitionReader[], error: RelevoError): void;
 }
 
-/** Whether the start can be the end of the log, so that it moves until it is looked up. */
+/** Whether a start position can resolve to the log end offset: `latest`, or a timestamp after the last record. */
 export const mayBeEnd = (start: StartPosition | undefined): boolean =>
   start === 'latest' || (typeof start === 'object' && 'timestamp' in start);
 

@@ -34,7 +34,7 @@ export class WaitingReads {
     });
   }
 
-  /** Passes available records to the reads. If that leads to a `failure`, the others end with it. */
+  /** Passes available records to the waiting reads. If `failure()` returns an error, the rest are rejected. */
   serve(failure: () => RelevoError | undefined): void {
     if (this.#isServing) return;
     this.#isServing = true;
@@ -54,7 +54,7 @@ export class WaitingReads {
     if (error !== undefined) this.end(error);
   }
 
-  /** Fails the waiting reads. During `serve`, this is left to it, because the current read may have got records. */
+  /** Rejects the waiting reads. If `serve` is running, it does so itself, after completing the current read. */
   fail(error: RelevoError): void {
     if (!this.#isServing) this.end(error);
   }

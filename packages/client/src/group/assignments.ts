@@ -31,7 +31,7 @@ import { SlowRecords, busyText } from './slow-records.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 export interface AssignmentEvents {
-  /** Called when a heartbeat renews the lease, so reading can continue. `slow` has the ids of slow work in `busy`. */
+  /** Called when a heartbeat confirms the assignment. `slow` identifies the records whose processing hangs. */
   onRenewed(slow: ReadonlySet<object>): void;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
@@ -53,7 +53,7 @@ export class Assignments<Key, Value> {
   readonly offsets: GroupOffsets;
   readonly slowRecords: SlowRecords;
   readonly callbacks: Callbacks = new Callbacks();
-  /** Records whose handlers wait for the SDK itself, so that the log must not blame them. */
+  /** Records whose handler the SDK itself delays. They are left out of the warnings about slow handlers. */
   readonly heldBack: Set<object> = new Set();
   readonly #listeners: Listeners;
   readonly #settings: GroupSettings;
@@ -75,7 +75,7 @@ export class Assignments<Key, Value> {
   #dropped: string | undefined;
   /** Whether partitions that are assigned later start paused. */
   isPaused = false;
-  /** Resolves when all transactions that have taken offsets so far have ended. */
+  /** Resolves when all transactions begun so far that commit this consumer's offsets have ended. */
   transactionsEnded: Promise<void> = Promise.resolve();
 
   constructor(
@@ -133,7 +133,7 @@ export class Assignments<Key, Value> {
           return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
         })
         .filter((each) => {
-          // Other members never commit a start found by timestamp, so do not wait for it.
+          // Skip other members' partitions that start at a timestamp: that offset is not committed.
           const start = this.#startOf(each);
           return start === 'latest' || (mayBeEnd(start) && this.find(each) !== undefined);
         });
@@ -339,7 +339,7 @@ export class Assignments<Key, Value> {
     try {
       await this.#untilAnswered(ownerships, commit);
     } catch (error) {
-      // The coordinator takes the partitions of a deleted topic away. The others were committed.
+      // Ignore a deleted topic: its partitions get revoked, and the other offsets were committed.
       if (!isGone(error)) throw error;
     }
     for (const { ownership, offset } of starts) ownership.committed ??= { offset, leaderEpoch: -1 };
@@ -410,7 +410,7 @@ export class Assignments<Key, Value> {
     this.#deps.ports.logger.info(event, { group, partitions });
   }
 
-  /** Where a partition without a committed offset starts. Those newer than this consumer start at their beginning. */
+  /** Where to start without a committed offset. For partitions created after joining, `latest` means `earliest`. */
   #startOf({ topic, topicId, partition }: GroupPartition): StartPosition {
     const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
     const isNew = partition >= (this.#countsAtStart.get(topicId) ?? 0);

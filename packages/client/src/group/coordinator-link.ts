@@ -74,7 +74,7 @@ export class CoordinatorLink {
   /** Callers who wait for the next stream. */
   #nextStream: Deferred<void> | undefined;
   #coordinator: Coordinator | undefined;
-  /** Where streams were opened since the last answer. */
+  /** The addresses of the last coordinator that answered, and of all brokers tried since. */
   readonly #tried = new Set<string>();
   #nextId = 1;
   #failedInARow = 0;
@@ -144,14 +144,14 @@ export class CoordinatorLink {
     this.#renewals?.add({
       member,
       carry: (members, onAnswers) => {
-        // A later stream may lead to another broker.
+        // The stream has ended meanwhile. Do not use a new one, which may go to another broker.
         if (!this.#answers.has(correlationId)) return onAnswers([]);
         this.send({ case: 'renewal', value: { members } }, (answer) =>
           onAnswers(answer?.renewal?.members ?? []),
         );
       },
       done: (heartbeat) => {
-        // Drop the answer if the stream has ended: the grace period may have begun since.
+        // Ignore the renewal if this member's stream has ended: the coordinator may soon evict it.
         if (this.#answers.delete(correlationId))
           onAnswer(heartbeat && memberResponse({ heartbeat }));
       },
@@ -258,10 +258,10 @@ export class CoordinatorLink {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
     const code = error?.code;
-    // The coordinator treats a revoked right as a lost connection. If the topic only matched a
-    // pattern, the member continues without it.
+    // The member has lost the right to read a topic, which the coordinator treats as a disconnect.
+    // Reconnect: if the topic only matched a pattern, the member can continue without it.
     const isRevocation = code === 'TOPIC_AUTHORIZATION_FAILED';
-    // Only a broker sends codes, so it has ended the stream itself.
+    // Network failures have no error code, so a code means that the broker ended the stream.
     const isByBroker = error === undefined || (code !== undefined && !isRevocation);
     this.#events.onEnded(isByBroker ? 'ended by the coordinator' : 'cut');
     this.#forgetAnswers();

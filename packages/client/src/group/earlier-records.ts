@@ -20,7 +20,7 @@ interface OwnPartition {
 const PARTITIONS_MAX = 10_000;
 
 export class EarlierRecords {
-  /** The returned offsets by partition name, not topic id, so old offsets are not committed to a re-created topic. */
+  /** The offsets that the application got, by partition name, so that they also match a re-created topic. */
   readonly #ranges = new Map<string, OffsetRange>();
 
   /** Remembers the records that were returned from a partition that is now revoked or lost. */

@@ -61,7 +61,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   #running: Deferred<void> | undefined;
   #closing: Promise<void> | undefined;
   readonly #closed = deferred<void>();
-  /** Whether `close` resolved while a loop was busy. The end of that loop then waits until closing is complete. */
+  /** Whether `close` stopped waiting for a busy for-await loop. That loop then ends only once closing is done. */
   #isClosingLate = false;
   /** When to warn if the consumer still has neither a loop nor a handler, monotonic ms. */
   #unreadAtMs: number | undefined;
@@ -144,7 +144,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   stream(): RecordStream<ConsumedRecord<Key, Value>> {
     const last = new LastReturned();
     return new GroupStream(this.#records(last), () => {
-      // Finds out whether the lease is over.
+      // Called for its side effect: it marks the partitions as lost if the session has expired.
       this.#assignments.membership.mayRead();
       return !last.isLost;
     });
@@ -289,7 +289,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
     const assignments = consumer.#assignments;
-    // A revocation that waits for the loop must now wait for the transaction.
+    // Keep the partitions marked as busy, so that none is revoked before the transaction takes
+    // over.
     const { ownerships } = assignments;
     for (const ownership of ownerships) ownership.enter();
     if (!assignments.callbacks.isInside) for (const last of consumer.#lastReturned) last.finish();
@@ -298,7 +299,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return offsets;
   }
 
-  /** For the processor. Applications only get the type of this class, so they cannot call it. */
+  /** Gives `Processor` access to private state. It is static, and applications get only the instance type. */
   static assignmentsOf<Key, Value>(consumer: GroupConsumer<Key, Value>): Assignments<Key, Value> {
     return consumer.#assignments;
   }

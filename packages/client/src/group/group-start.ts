@@ -21,7 +21,7 @@ interface GroupStartDeps {
   readonly ports: ClientPorts;
   readonly link: CoordinatorLink;
   readonly partitions: Pick<PartitionSet<unknown, unknown>, 'find' | 'checkNotEnded'>;
-  /** The partitions of the group that may start at their end. */
+  /** Returns the group's partitions that may start at their log end offset if nothing is committed. */
   readonly atEnd: () => readonly TopicPartition[];
 }
 

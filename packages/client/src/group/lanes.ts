@@ -22,7 +22,7 @@ export class Lanes<Item> {
   /** Lanes with waiting items and without current work. */
   readonly #ready = new Fifo<Lane<Item>>();
 
-  /** The items from which `next` will take. */
+  /** The queue of items that the next call of `next` takes from; undefined if none is ready. */
   get upcoming(): Pick<Fifo<Item>, 'size' | 'last'> | undefined {
     return this.#ready.peek()?.items;
   }
@@ -44,7 +44,7 @@ export class Lanes<Item> {
     const lane = this.#ready.shift();
     const first = lane?.items.shift();
     if (lane === undefined || first === undefined) return undefined;
-    // A push to an empty array would reserve room for 17 items, for each record.
+    // Start with a literal: on a push to an empty array, V8 allocates room for 17 items.
     const items: Item[] = [first];
     for (let item = lane.items.peek(); item !== undefined && items.length < max;) {
       items.push(item);

@@ -20,13 +20,13 @@ export class LastReturned {
   add(ownership: Ownership, offset: number): void {
     ownership.enter();
     const item = { ownership, open: ownership.open(offset), lastOffset: offset };
-    // A push to an empty array would reserve room for 17 items, for each record.
+    // Start with a literal: on a push to an empty array, V8 allocates room for 17 items.
     if (this.#isOver) this.#items = [item];
     else this.#items.push(item);
     this.#isOver = false;
   }
 
-  /** The records of the last item end with this offset. */
+  /** Sets the offset of the last record of the batch that was just returned. */
   extend(lastOffset: number): void {
     const item = this.#items.at(-1);
     if (item !== undefined) item.lastOffset = lastOffset;

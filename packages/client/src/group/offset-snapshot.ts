@@ -27,15 +27,19 @@ export class OffsetSnapshot {
   readonly group: string;
   /** The partitions with something to commit. */
   readonly entries: readonly Entry[];
-  /** Resolves when earlier snapshots' transactions end. These offsets cover their records too: wait, then `check`. */
+  /**
+   * Resolves when the consumer's earlier transactions have ended. Await it and call `check` before
+   * committing: if one of them has failed, these offsets would skip its records.
+   */
   readonly earlierEnded: Promise<void>;
   readonly #ended = deferred<void>();
   readonly #source: Source;
   readonly #dropped: string | undefined;
 
   /**
-   * `dropped`: a partition whose records the transaction may have used, but whose offset it cannot commit. `reachedIn`: for a
-   * transaction that takes less than what is processed.
+   * `dropped` names a partition that was lost, revoked or rewound with uncommitted records; `check`
+   * then throws. `reachedIn` gives the offset to commit, by default the one after all processed
+   * records.
    */
   constructor(
     group: string,
@@ -68,7 +72,7 @@ export class OffsetSnapshot {
 
   /** Throws FENCED_MEMBER_EPOCH if the snapshot is invalid. */
   check(): void {
-    // Finds out whether the lease is over.
+    // Called for its side effect: it marks the partitions as lost if the session has expired.
     this.#source.membership.mayRead();
     const name = this.#dropped ?? this.entries.find((entry) => !isValid(entry))?.ownership.name;
     if (name === undefined) return;

@@ -31,7 +31,7 @@ const TIMEOUT_MS = 30_000;
 /** Offsets per request, so that a request with long metadata is still small. */
 export const OFFSETS_PER_REQUEST_MAX = 200;
 
-/** Codes of single partitions that are retriable, but not for a commit. */
+/** Partition errors that are normally retriable, but for which retrying an offset commit cannot help. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STALE_MEMBER_EPOCH']);
 
 export class GroupOffsets {
@@ -100,7 +100,7 @@ export class GroupOffsets {
       if (refused === undefined) return;
       const { topic, partition } = refused;
       const where = `${what}: ${topic}-${partition}`;
-      // The epoch stays the same, so another attempt would be refused too.
+      // A retry would send the same member epoch and fail again, so report the member as fenced.
       if (errorCodeOf(refused.error) === 'STALE_MEMBER_EPOCH') {
         throw new RelevoError('FENCED_MEMBER_EPOCH', `${where} may have another owner by now`);
       }
@@ -138,7 +138,8 @@ export class GroupOffsets {
     const endMs = clock.monotonicMs() + TIMEOUT_MS;
     let refusals = 0;
     for (;;) {
-      // With a new membership, the partitions may belong to others.
+      // Stop if the consumer has dropped out of the group since the call began, even if it
+      // rejoined.
       if (round !== this.#membership.round || this.#membership.epoch === 0) {
         const message = `${what}: the consumer is not a member any more, and its partitions may have other owners`;
         throw new RelevoError('FENCED_MEMBER_EPOCH', message);
@@ -154,7 +155,8 @@ export class GroupOffsets {
         if (link.isClosed) throw failure;
         if (link.isOpen) await sleepUnlessAborted(timers, waitMs);
         else {
-          // A new stream usually leads to a new coordinator.
+          // Retry as soon as the stream reopens, and reset the backoff: the coordinator is likely
+          // new.
           await Promise.race([sleepUnlessAborted(timers, waitMs), link.opened()]);
           if (link.isOpen) refusals = 0;
         }

@@ -100,7 +100,7 @@ export class Ownership implements AssignedPartition {
     this.#highest = Math.max(this.#highest, this.reader.position ?? 0);
     this.committedByHand = 0;
     this.progress.drop();
-    // Release the reader, because no unfinished record is left whose end would do so.
+    // Lift the read-ahead pause here. A finishing record normally does, but all were just dropped.
     this.reader.isHeld = false;
   }
 

@@ -15,7 +15,7 @@ export interface OpenRecords {
   isFinished: boolean;
   /** The handler has failed, or hangs. */
   isStuck: boolean;
-  /** The memory that is free when these records and all before them are finished. */
+  /** The bytes that are freed once these records and all earlier ones are processed. */
   bytes: number;
   /** Set by a seek or a rewind, after which these records must not be processed. */
   isDropped: boolean;
@@ -37,7 +37,7 @@ export class Progress {
   unfinishedCount = 0;
   #allFinished: Deferred<void> | undefined;
 
-  /** The records that the committed offset cannot pass. */
+  /** The oldest unfinished records. Nothing after them can be committed yet. */
   get first(): OpenRecords | undefined {
     return this.#open.peek();
   }
@@ -60,7 +60,7 @@ export class Progress {
     return records;
   }
 
-  /** Counts memory until all records that are open now are finished. */
+  /** Adds `bytes` to the memory in use. They are subtracted once all records handed out so far are processed. */
   addBytes(bytes: number): void {
     const last = this.#open.last();
     if (last === undefined) return;
@@ -83,7 +83,7 @@ export class Progress {
     if (this.#open.size === 0) this.#allFinished?.resolve();
   }
 
-  /** Resolves when no record is open, but only for the latest caller. Undefined: none is open now. */
+  /** Resolves when all handed-out records are processed; undefined if they are. Only the last caller is woken. */
   untilFinished(): Promise<void> | undefined {
     return this.#open.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
   }

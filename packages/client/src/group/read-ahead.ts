@@ -31,7 +31,7 @@ export class ReadAhead {
   readonly #mayOvertake: boolean;
   /** Since when each stuck record has blocked its partition, in monotonic ms. */
   readonly #holdingMs = new WeakMap<OpenRecords, number>();
-  /** The memory of all partitions; undefined: it must be counted again. */
+  /** Caches the bytes of records read ahead in all partitions; undefined if the sum must be recomputed. */
   #bytes: number | undefined;
 
   constructor(settings: Omit<RunSettings<never, never>, 'handle'>, deps: ReadAheadDeps) {
@@ -49,19 +49,19 @@ export class ReadAhead {
     return this.#bytes < this.#bytesMax;
   }
 
-  /** How many records to take at once from a partition that is not held. */
+  /** How many more records to read ahead from this partition in one go. */
   roomIn({ openCount }: Ownership): number {
     return openCount < this.#window ? this.#window - openCount : this.#recordsMin;
   }
 
-  /** Records were taken. This holds their reader if they fill its window. */
+  /** Counts records that were read ahead, and pauses their partition if it has reached its read-ahead limit. */
   taken(ownership: Ownership, bytes: number): void {
     ownership.progress.addBytes(bytes);
     if (this.#bytes !== undefined) this.#bytes += bytes;
     if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
   }
 
-  /** Releases a held reader, and returns true, once half its window is free. Call it when records finish or hang. */
+  /** Resumes a partition that was paused at its read-ahead limit, once it is down to half. True if it resumed. */
   review(ownership: Ownership): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;
@@ -81,7 +81,8 @@ export class ReadAhead {
   }
 
   #limitOf({ progress: { stuckCount } }: Ownership): number {
-    // If a whole window is stuck, the cause is not in the records, and further ones would only use up their attempts.
+    // Read past stuck records, so that other keys proceed. But if very many are stuck, the cause is
+    // probably an outage, and further records would only use up their retries.
     const isOvertaking = this.#mayOvertake && stuckCount > 0 && stuckCount < this.#window;
     const wanted = isOvertaking ? Infinity : this.#window;
     return wanted === this.#recordsMin || this.hasMemory ? wanted : this.#recordsMin;

@@ -124,7 +124,7 @@ export class Runner<Key, Value> {
     }
   }
 
-  /** Marks slow handlers as stuck, and releases held readers. Call it after each heartbeat. */
+  /** Marks the records of slow handlers as stuck, so other keys may read past them. Call it after each heartbeat. */
   review(slow: ReadonlySet<object>): void {
     for (const tasks of this.#slots) {
       if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
@@ -133,7 +133,7 @@ export class Runner<Key, Value> {
     this.pump();
   }
 
-  /** The records that hold their partitions, and those that are being retried. */
+  /** Lists the records that block their partitions or are being retried, for health reports. */
   troubles(): HandlerTrouble[] {
     const troubles = this.#ahead.troubles();
     for (const { task, sinceMs, ...failure } of this.#failing.values()) {
@@ -145,7 +145,7 @@ export class Runner<Key, Value> {
     return troubles;
   }
 
-  /** Goes on with partitions that are not paused any more, and frees the lanes of those that are gone. */
+  /** Requeues the work of partitions that were resumed, and of revoked ones, whose work is then discarded. */
   resume(): void {
     for (const [ownership, jobs] of this.#paused) {
       if (ownership.isOpen && ownership.reader.isPaused) continue;
@@ -200,12 +200,13 @@ export class Runner<Key, Value> {
     if (this.#isPulling) return;
     this.#isPulling = true;
     this.#host.partitions
-      // A batch that waited for a decompression must start even if that yields no records.
+      // 0 ends the wait without new records, so that those already queued reach their handler.
       .next(() => this.#pullBatch() ?? (this.#fillBatch() ? 0 : undefined))
       .then(
         ({ done }) => {
           this.#isPulling = false;
-          // A partition that is assigned again has the same lanes as before.
+          // `resume` also clears paused work of an earlier assignment, which would block new
+          // records.
           if (done !== true) this.resume();
         },
         // The consumer has failed, and reports the error itself.
@@ -246,7 +247,7 @@ export class Runner<Key, Value> {
     else this.#lanes.add(ownership.name, task, by === 'partition');
   }
 
-  /** Takes fetched records until the next batch is full. False: there is no batch, or more of it is being decompressed. */
+  /** Gathers records for the next handler call. False if there are none, or more are still being decompressed. */
   #fillBatch(): boolean {
     const tasks = this.#lanes.upcoming;
     if (tasks === undefined) return false;

@@ -20,7 +20,7 @@ export interface BusyRecords<Partition = Ownership> {
 const SLOW_MS = 30_000;
 
 export class SlowRecords {
-  /** The application has said with `timeoutMs` how long its handlers may take, so none counts as hanging. */
+  /** Whether handlers have a `timeoutMs`. If so, none is reported as hanging. */
   hasTimeout = false;
   readonly #group: string;
   readonly #ports: Pick<Ports, 'clock' | 'logger'>;

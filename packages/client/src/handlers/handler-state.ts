@@ -9,7 +9,7 @@ export interface HandlerState {
 
 /** A record on which the application makes no progress. */
 export interface HandlerTrouble extends TopicPartition {
-  /** `holding`: the record hangs or fails, and the other keys of its partition cannot get further ahead of it. */
+  /** `holding`: the record is stuck and the read-ahead limit is reached, so its whole partition waits. */
   readonly kind: 'hanging' | 'failing' | 'holding';
   readonly offset: number;
   readonly forMs: number;

@@ -10,7 +10,10 @@ interface TimeLimit {
   readonly closed: Promise<void>;
 }
 
-/** The timeout runs in steps, and a blocked event loop costs only one, so CPU-bound handlers do not fail each other. */
+/**
+ * A timeout is split into this many consecutive timers. A blocked event loop then uses up only one
+ * of them, so a CPU-bound handler does not make the other handlers time out.
+ */
 const STEPS = 10;
 
 /**

@@ -1,8 +1,9 @@
 /**
- * Judges what readers and writers say of themselves.
+ * Derives liveness and readiness from the state of a client's consumers, workers and producers.
  *
- * A restart loses buffered records, and cannot mend the cluster. So the client stays live while it is disconnected. A handler
- * may wait for a send, so it counts as hanging only from the last check that found anything unavailable.
+ * A disconnected client counts as live, because a restart would only lose buffered records.
+ * Handlers may be waiting for a send, so they count as hanging only from the end of the last
+ * outage.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { Metadata } from '../metadata.ts';

@@ -11,9 +11,9 @@ import type { Deferred } from '../waiting.ts';
 /** A transaction is starved when the event loop was blocked for this part of its timeout. */
 const STARVED_PART = 1 / 4;
 const CHECKS_PER_TIMEOUT = 50;
-/** After a starved transaction, handlers also wait for this many further ones. */
+/** Once handlers have delayed a transaction by blocking the event loop, they pause during this many commits. */
 const PROTECTED_COMMITS = 100;
-/** Each handler that was already running can starve another attempt. */
+/** The attempts per transaction. It is high, as each running handler may block the event loop and fail one. */
 const ATTEMPTS_MAX = 100;
 
 export class BackgroundCommits {
@@ -43,7 +43,8 @@ export class BackgroundCommits {
     this.#running = running;
     this.#watch(0);
     const mayRepeat = (): boolean => {
-      // Repeat only a transaction with offsets: only they fence a member that lost its partitions.
+      // Retry only with offsets: without them, brokers cannot fence a member that lost its
+      // partitions.
       if (!this.#isStarved || request.offsets?.isEmpty !== false) return false;
       this.#protectedLeft = PROTECTED_COMMITS;
       this.#watch(0);

@@ -1,4 +1,4 @@
-/** How Relevo's own libraries get a `TransactionalMember` from a client, also one of another bundle. It is no public API. */
+/** Internal: lets Relevo's libraries get a `TransactionalMember` from a client, even of another copy of the SDK. */
 import { invalid } from '../options.ts';
 import type { TransactionalMember, TransactionalMemberOptions } from './transactional-member.ts';
 

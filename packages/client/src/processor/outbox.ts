@@ -8,7 +8,7 @@ interface Waiting {
   readonly rewinds: number;
 }
 
-/** What a transaction can still take: inputs, and bytes of their outputs. */
+/** The remaining capacity of a transaction: a number of input records, and bytes of output records. */
 interface Room {
   records: number;
   bytes: number;
@@ -29,7 +29,7 @@ export class Outbox {
     if (waiting.outputs.records.length > 0) this.#waiting.push(waiting);
   }
 
-  /** Uses up `room` for the outputs below the offset. Returns the first input for which none is left; undefined: all fit. */
+  /** Subtracts the inputs before `offset` from `room`. Returns the offset of the first that does not fit, if any. */
   firstBeyond(room: Room, offset: number): number | undefined {
     for (const { outputs, bytes } of this.#below(offset)) {
       if (room.records <= 0 || room.bytes <= 0) return outputs.offset;

@@ -8,7 +8,7 @@ import type { TopicPartition } from '../topic-partition.ts';
 export interface OwnedPartition extends TopicPartition {
   /** False while the partition is being revoked, and once it is lost. */
   readonly isOpen: boolean;
-  /** The next offset to read. Undefined until the transactions of earlier owners that have an offset for it have ended. */
+  /** The next offset to read. Undefined while an earlier owner's open transaction may still commit an offset. */
   readonly position: number | undefined;
   /** What was committed with the offset at which reading began; undefined: there was no such offset. */
   readonly metadata: string | undefined;

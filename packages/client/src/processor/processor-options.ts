@@ -95,7 +95,7 @@ export interface ProcessorSetup<Key, Value, OutKey, OutValue>
 export interface ProcessorSettings {
   readonly input: InputOptions;
   readonly owner: Owner;
-  /** What the processor leaves to `run` of its consumer. */
+  /** The options that the processor passes to its consumer's `run`. */
   readonly run: GroupHandlingOptions;
   readonly timeoutMs: number | undefined;
   readonly attempts: number;

@@ -63,7 +63,7 @@ class Round {
   readonly ended = deferred<void>();
 }
 
-/** A transaction takes at most this many rounds of outputs, so a backlog behind a stuck record cannot time it out. */
+/** Caps a transaction at this multiple of `commitRecords` and `commitBytes`, so a backlog cannot time it out. */
 const ROUNDS_PER_TRANSACTION_MAX = 2;
 
 export class Processor<Handler = never> {
@@ -79,7 +79,7 @@ export class Processor<Handler = never> {
   readonly #commits: BackgroundCommits;
   #nextTurn = deferred<void>();
   #round = new Round();
-  /** `commitRecords`, or less while brokers refuse outputs. */
+  /** How many handled records trigger a commit: `commitRecords`, or fewer after brokers have rejected an output. */
   #roundRecordsMax: number;
   #running: Promise<void> | undefined;
   #failure: RelevoError | undefined;
@@ -127,7 +127,7 @@ export class Processor<Handler = never> {
       },
       {
         ...deps,
-        // The transform makes the spans, because it also sees the errors that end in dead letters.
+        // `Transform` does the tracing instead, as the consumer never sees dead-lettered errors.
         tracing: undefined,
         onOpened: (consumer, activity) =>
           deps.onOpened(consumer, () => this.#withCommits(activity())),
@@ -264,7 +264,10 @@ export class Processor<Handler = never> {
     return records >= this.#roundRecordsMax || bytes >= this.#settings.commitBytes;
   }
 
-  /** Halves the records per transaction. An abort finds only one refused output, but reruns all its handlers. */
+  /**
+   * Halves the records per transaction after a broker has rejected an output. Each rejected output
+   * aborts a transaction, whose records are all handled again, so smaller ones waste less work.
+   */
   #shrinkRounds(refused: Round): void {
     const records = Math.min(refused.records, this.#roundRecordsMax);
     this.#roundRecordsMax = Math.max(1, Math.floor(records / 2));
@@ -294,7 +297,8 @@ export class Processor<Handler = never> {
 
   async #commit(transactor: Transactor, round: Round): Promise<void> {
     const { offsets, isPartial } = this.#nextOffsets();
-    // After a failure, even an empty transaction is useful: it settles the last one, which blocks the committed offsets.
+    // Skip an empty transaction, unless the previous one may still be open. Running a new one ends
+    // it, and until then the committed offsets cannot be fetched.
     if (offsets.isEmpty && !transactor.isUnsettled) {
       this.#committing = undefined;
       return;

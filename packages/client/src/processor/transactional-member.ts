@@ -53,7 +53,7 @@ export interface TransactionalMemberOptions {
 
 type MemberDeps = ConsumerDeps & { readonly admin: Admin };
 
-/** Each partition has its own buffer: one that waits for another must not keep that from being fetched. */
+/** Buffers are limited per partition, not in total, so an unread partition cannot stop fetches for the others. */
 const BUFFERS = {
   bufferBytes: Infinity,
   partitionBufferBytes: 1024 * 1024,
@@ -97,7 +97,7 @@ export class TransactionalMember {
     });
     const onFailed = (error: RelevoError): void => void (this.#closing ??= this.#close(error));
     const onGap = (gap: Gap): void => {
-      // If no record follows, the position would stay before the gap, and the lag would never end.
+      // Move past the deleted offsets now. Otherwise the lag stays above 0 until a record arrives.
       const reader = this.#partitions.find(gap.topic, gap.partition);
       if (reader?.position === gap.from) reader.moveTo(gap.to);
       options.onGap?.(gap);
@@ -197,9 +197,9 @@ export class TransactionalMember {
   }
 
   /**
-   * Commits records and positions, which do not expire. Resolves to the offset of each list's last
-   * record (-1: unknown), or to undefined if it may have failed: then rewind. Rejects if a rewind
-   * cannot help.
+   * Writes the records and commits the offsets, which never expire, in one transaction. Resolves to
+   * the offset of each list's last record (-1: unknown), or to undefined if the transaction may
+   * have failed: then call `rewind`. Rejects if that cannot help.
    */
   async commit(
     lists: readonly (readonly PreparedRecord[])[],
@@ -217,7 +217,7 @@ export class TransactionalMember {
       }
     };
     const check = (): void => {
-      // Finds out whether the lease is over.
+      // Called for its side effect: it marks the partitions as lost if the session has expired.
       this.mayRead();
       if (!progress.every((each) => each.isValid()))
         throw new RelevoError('FENCED_MEMBER_EPOCH', 'a partition was lost');

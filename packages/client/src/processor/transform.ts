@@ -79,7 +79,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
           ? { ...raw, key: key.deserialize(raw.key), value: value.deserialize(raw.value) }
           : (decoded(raw) as ConsumedRecord<Key, Value>);
     } catch (cause) {
-      // All schemas are loaded, so this rejects with the reason why one cannot be used.
+      // Schemas were loaded earlier, so a pending one is unusable. Awaiting it throws the reason.
       if (isSchemaPending(cause)) await cause.loading;
       const message = `the record cannot be deserialized: ${messageOf(cause)}`;
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);

@@ -50,13 +50,13 @@ export interface AccumulatorDeps {
 export interface AccumulatorEvents {
   /** Called when the accumulator is active but empty: before its first record, and whenever it has drained. */
   onIdle(accumulator: Accumulator): void;
-  /** Called when the accumulator's streams have ended, after `rest` or `close`. */
+  /** Called when the accumulator has closed its produce streams, because it was idle or is closed. */
   onRested(accumulator: Accumulator): void;
 }
 
 export interface AccumulatorOptions {
   readonly settings: ProducerSettings;
-  /** Gets the outcome of records without a handle. */
+  /** Called with the outcome of records from `enqueue`, which have no promise. */
   readonly onDelivery?: DeliveryHandler | undefined;
   /** Makes all batches transactional. */
   readonly transactional?: TransactionalIdentity;
@@ -86,7 +86,7 @@ export class Accumulator {
   /** Writers with unsettled batches. */
   readonly #active = new Set<PartitionWriter>();
   readonly #stalls: StallReport;
-  /** Writers that got records while others waited for memory. */
+  /** The partition writers that got records while the buffer was full. They send without lingering. */
   readonly #grown = new Set<PartitionWriter>();
   #wasShort = false;
   #isInArray = false;
@@ -279,7 +279,7 @@ export class Accumulator {
     return checkedRecord(record, view, this.#settings.maxRecordBytes);
   }
 
-  /** The records that `submitAll` submits may share larger batches. */
+  /** Runs `submitAll`, which adds the records of one `send([...])`. Meanwhile, batches may exceed `batchBytes`. */
   asArray<Result>(submitAll: () => Result): Result {
     this.#isInArray = true;
     try {
@@ -441,7 +441,7 @@ export class Accumulator {
     return '';
   }
 
-  /** Resolves when all current records, or those of the share, are settled, whether they wait or are buffered. */
+  /** Resolves when all records accepted so far have succeeded or failed. With `share`, only one producer's count. */
   #settledOf(share: Share | undefined): Deferred<void> {
     const all = deferred<void>();
     this.#waiting.onceGone(share, () => {
@@ -551,7 +551,7 @@ export class Accumulator {
       lookUp: (topic) => this.#metadata.waitForTopic(topic, { timeoutMs, signal }),
       onFound: (topic, view) => {
         if (this.#topics.has(topic)) return;
-        // The topic may have been deleted and created again in the meantime, so the view takes precedence.
+        // Prefer the current metadata: the topic may have been re-created during the lookup.
         const latest = this.#metadata.view.topic(topic) ?? view;
         const sticky = new StickyPartition(this.#ports, this.#settings.batchBytes);
         if (!this.#closed) this.#topics.set(topic, { view: latest, sticky, writers: [] });

@@ -33,7 +33,7 @@ export class IdentitySource {
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
-  /** The previous producer id. If a restore has fenced it, the broker refuses to issue a new one. */
+  /** The previous producer id. Requests for a new id name it, so a cluster restored from backup can refuse them. */
   #formerId: ProducerId | undefined;
   #issuer = '';
   #issuerDirectoryIds: readonly string[] = [];
@@ -57,7 +57,7 @@ export class IdentitySource {
     if (this.#isFenced) return true;
     if (this.#issuer === '') return false;
     if (this.#issuer !== this.#metadata.view.clusterId) return true;
-    // A restored cluster may have the old cluster's id, but has none of its disks.
+    // A cluster restored from backup may keep its id, so detect it by its all-new directory ids.
     const { directoryIds } = this.#seenStarts;
     return (
       directoryIds.length > 0 && !directoryIds.some((id) => this.#issuerDirectoryIds.includes(id))

@@ -24,7 +24,7 @@ export class Linger {
   readonly #queue = new Fifo<LingeringBatch>();
   #timer: TimerHandle | undefined;
   #dueSoon = false;
-  /** The unsettled batches that were sealed in the last round or since. Undefined: the linger is not adaptive. */
+  /** The batches in flight. Once all are answered, lingering ends early. Undefined if the linger time is fixed. */
   readonly #inFlight: Set<ProducerBatch> | undefined;
 
   constructor(
@@ -88,7 +88,8 @@ export class Linger {
       this.#queue.shift();
       if (!next.writer.makeDue(next.batch) || isSending) continue;
       isSending = true;
-      // A partition that gets no answers must not delay every later round.
+      // Forget older in-flight batches, or one stalled partition would always force the full
+      // linger.
       this.#inFlight?.clear();
       this.#inFlight?.add(next.batch);
     }

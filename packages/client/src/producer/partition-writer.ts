@@ -43,7 +43,6 @@ export interface TransactionalIdentity {
   get(): ProducerIdentity | undefined;
 }
 
-/** What the writers of a producer share. */
 export interface WriterContext {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
@@ -58,12 +57,11 @@ export interface WriterContext {
   channel(address: string): ProduceChannel;
   /** Whether open batches must be sent without waiting for more records. */
   isHurried(): boolean;
-  /** Whether the records of an array are being added. */
+  /** Whether the records now being added come from one `send([...])` call. */
   isInArray(): boolean;
   onOpened(writer: PartitionWriter, batch: ProducerBatch): void;
   /** A batch was closed for new records, so records without a key may switch to another partition. */
   onSealed(writer: PartitionWriter, batch: ProducerBatch): void;
-  /** A batch was acknowledged. */
   onWritten(writer: PartitionWriter): void;
   /** A batch has failed for good. */
   onFailed(error: RelevoError): void;
@@ -330,7 +328,10 @@ export class PartitionWriter implements ChannelUser {
     }
   }
 
-  /** Fails the records of one closed producer. A batch is still sent if other producers or the sequence need it. */
+  /**
+   * Fails the sends of one closed producer. Their batch is still sent if it also has records of
+   * other producers, or if dropping it would leave a gap in the sequence numbers.
+   */
   withdraw(share: Share, error: (outcomeUnknown: boolean) => RelevoError): void {
     if (this.#open?.isAbandoned === true) this.#seal(this.#open);
     const { queue } = this.#producer;

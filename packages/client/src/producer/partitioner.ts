@@ -40,7 +40,7 @@ export function keyedPartition(key: Uint8Array | string, partitionCount: number)
 
 const warnedTopics = new WeakSet<TopicView>();
 
-/** Warns, once per client and topic, if a forwarded record's partition does not match its key. It may be intended. */
+/** Warns if a consumed record is sent on with its old `partition`, and its key hashes to another. Once per topic. */
 export function checkForwarded(
   topic: TopicView,
   key: Uint8Array | string | null,

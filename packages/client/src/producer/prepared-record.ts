@@ -47,7 +47,7 @@ export interface PreparedRecord extends PartitionChoice, Keyed {
 export type AnyRecord<Key, Value> = ProducerRecord<Key, Value> | DefinedRecord;
 type DefinedRecord = Omit<ProducerRecord<unknown, unknown>, 'topic'> & { readonly topic: Topic };
 
-/** Starts the record's span, which ends with `handle`, and submits the record with the span's context. */
+/** Submits a record with trace headers, in a new span that ends when the send succeeds or fails. */
 type TracedSubmit = (
   record: PreparedRecord,
   handle: SendHandle | undefined,
@@ -125,7 +125,7 @@ export class RecordPreparer<Key, Value> {
   #defined(input: DefinedRecord, read: Readings | undefined): PreparedRecord {
     const { topic, key, value, ...rest } = input;
     const record = this.#named({ ...rest, topic: topic.name });
-    // The producer's partitioner also sees these records, whatever their types.
+    // A custom partitioner also gets records of `defineTopic` topics, whose types may differ.
     const choose =
       record.choose && this.#chooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
     return Object.assign(

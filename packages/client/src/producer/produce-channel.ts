@@ -24,10 +24,9 @@ const GRACE_MS = 1_000;
 /** With acks "none": how long `close` waits at least for the broker to receive the last requests. */
 const CLOSE_WAIT_MS = 500;
 
-/** One attempt to send a batch. */
 export type BatchAttempt = Attempt<ProducerBatch, ProduceResponse>;
 
-/** A partition's writer. */
+/** The callbacks through which a produce stream reports to the sender of a batch. */
 export interface ChannelUser {
   onAnswer(attempt: BatchAttempt, answer: ProduceResponse): void;
   onBroken(attempt: BatchAttempt): void;

@@ -39,7 +39,6 @@ export class ProducerBatch {
   readonly needsTokens: boolean;
   /** The linger time is over: send it as soon as possible. */
   due = false;
-  /** The encoded batch. */
   bytes: Uint8Array | undefined;
   /** The part of `sizeInBytes` that belongs to removed records. */
   removedBytes = 0;
@@ -170,7 +169,7 @@ export class ProducerBatch {
     return this.#wasPacked ? undefined : this.#divide([this.#recordCount])?.[0];
   }
 
-  /** Moves the records to new batches that end before these positions. Undefined if they are compressed. */
+  /** Splits the batch. `ends` has the exclusive end index of each part's records. Undefined if it is compressed. */
   #divide(ends: readonly number[]): ProducerBatch[] | undefined {
     const { bytes } = this;
     assert(bytes !== undefined, 'only an encoded batch can be divided');
@@ -323,6 +322,5 @@ export interface BatchPlace {
   /** On the monotonic clock, ms. */
   readonly createdMs: number;
   readonly deadlineMs: number;
-  /** The producer has the option `receiptTokens`. */
   readonly needsTokens: boolean;
 }

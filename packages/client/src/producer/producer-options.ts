@@ -156,7 +156,10 @@ export interface ProducerSettings {
   readonly idempotent: boolean;
   readonly lingerMs: number;
   readonly isLingerAdaptive: boolean;
-  /** The records of an array may fill a batch beyond `batchBytes`. Only an idempotent producer keeps their order if it is split. */
+  /**
+   * Whether `send([...])` may fill a batch beyond `batchBytes`. This needs idempotence: the broker
+   * may reject the batch as too large, and only sequence numbers keep the order when it is split.
+   */
   readonly growsForArrays: boolean;
   readonly batchBytes: number;
   readonly maxRecordBytes: number;

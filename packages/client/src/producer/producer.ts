@@ -194,7 +194,6 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     await Promise.all([records, this.#transactions.close(timeoutMs)]);
   }
 
-  /** Throws if the record is invalid. */
   #prepare(input: AnyRecord<Key, Value>): PreparedRecord {
     if (this.#isClosing) throw closedError('the producer');
     this.#transactions.checkOutside();

@@ -58,7 +58,7 @@ export class Producers implements AccumulatorEvents {
     return this.#shared;
   }
 
-  /** Keeps a producer's transactions for `close`, until `work` is settled. */
+  /** Tracks a running transaction until `work` settles, so that closing the client can wait for it or abort it. */
   hold(transactions: Transactions, work: Promise<unknown>): void {
     const release = (): void => void this.#running.delete(work);
     this.#running.set(work, transactions);

@@ -3,7 +3,6 @@ import { Writable } from 'node:stream';
 import type { RelevoError } from '../errors.ts';
 import type { ProducerRecord, Receipt } from './producer-options.ts';
 
-/** The part of a producer that the stream uses. */
 interface Sender<Key, Value> {
   send(record: ProducerRecord<Key, Value>): Promise<Receipt>;
   drained(): Promise<void>;

@@ -18,7 +18,7 @@ export function allWritten<Prepared>(
     if (left === 0) resolve([]);
     records.forEach((record, index) => {
       const settle = (outcome: Outcome): void => {
-        // A record whose wait was aborted gets a second outcome from its batch.
+        // Keep the first outcome. An aborted send is settled again when its batch completes.
         if (outcomes[index] !== undefined) return;
         outcomes[index] = outcome;
         if (--left > 0) return;

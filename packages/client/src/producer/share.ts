@@ -6,9 +6,9 @@ interface Batch {
 }
 
 export class Share {
-  /** The unsettled batches, and what this share has added to each. */
+  /** The unacknowledged batches, with the bytes that this producer has added to each. */
   readonly #parts = new Map<Batch, { bytes: number }>();
-  /** This producer's pending flushes. Closing resolves them, even if their batches are still sent for others. */
+  /** This producer's pending `flush` calls. Closing it resolves them, even if shared batches are still in flight. */
   readonly flushes: Set<Deferred<void>> = new Set();
   #bufferedBytes = 0;
   #isClosed = false;

@@ -48,7 +48,6 @@ export class StallReport {
     });
   }
 
-  /** A batch of the writer was acknowledged. */
   written(writer: PartitionWriter): void {
     if (!this.#stalled.delete(writer) || this.#stalled.size > 0) return;
     this.#ports.logger.info('records are written again', { partition: writer.name });

@@ -30,14 +30,14 @@ export interface WaitingRoomEvents {
   hasRoom(waiting: WaitingRecord): boolean;
   place(waiting: WaitingRecord): void;
   refuse(waiting: WaitingRecord, error: RelevoError): void;
-  /** A record left, or now waits for memory. */
+  /** Called when a record has stopped waiting, or has moved to the queue of those that wait for buffer space. */
   onMoved(): void;
 }
 
 interface Waiting extends WaitingRecord {
   waitsFor: 'topic' | 'memory';
   onGone: (() => void)[] | undefined;
-  /** Set if the record's schema was refused. The record still leaves in order, because `onceGone` relies on that. */
+  /** Set if the record's schema was refused. It fails only at the queue's head, as `flush` relies on the order. */
   failure?: RelevoError | undefined;
 }
 
@@ -128,7 +128,8 @@ export class WaitingRoom {
           queue.push(waiting);
           continue;
         }
-        // Whoever waits for this record also waits for those before it.
+        // A flush that waits for this record must still wait for earlier ones, so move its
+        // callback.
         const before = queue.last();
         if (before && waiting.onGone) (before.onGone ??= []).push(...waiting.onGone.splice(0));
         this.#refuse(waiting, error);
@@ -145,7 +146,7 @@ export class WaitingRoom {
     return [...this.#byTopic.values()].flatMap((queue) => queue.peek() ?? []);
   }
 
-  /** Calls `run` when all records that wait now, or those of the share, have left; immediately if there are none. */
+  /** Calls `run` once all records now waiting are batched or failed. With `share`, only one producer's count. */
   onceGone(share: Share | undefined, run: () => void): void {
     const lasts = this.#queues().flatMap(
       (queue) =>

@@ -86,7 +86,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     this.attempt = held.attempt;
     this.#held = held;
     this.#context = context;
-    // Defined topics allow no serializers, so the job still has its bytes.
+    // The cast is safe: with `defineTopic` there are no deserializers, so these are raw bytes.
     if (context.decoderOf !== undefined) Object.assign(this, context.decoderOf(this as Job)());
     held.onLost = ({ code, message }) => {
       context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });

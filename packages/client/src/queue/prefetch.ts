@@ -1,6 +1,6 @@
 /** Estimates how many jobs a worker will start soon. Fast jobs are fetched ahead; slow ones are left to other workers. */
 
-/** Jobs are fetched for this much work. It hides a round trip, and lets one message carry several jobs. */
+/** A worker prefetches as many jobs as it can process in this time, so it need not wait for a round trip. */
 const AHEAD_MS = 80;
 /** The prefetch estimate is reset if the worker is busy for this long without finishing a job. */
 const SLOW_JOB_MS = 200;
@@ -16,7 +16,7 @@ export class Prefetch {
   #jobBytes = 0;
   /** The prefetch grows by at most one with each finished job, so a few fast jobs cannot make it large. */
   #finished = 0;
-  /** When the estimate starts again, unless a job finishes. */
+  /** When the measured job duration expires and prefetching stops, unless another job finishes before. */
   #staleMs = -Infinity;
 
   constructor(max: number) {

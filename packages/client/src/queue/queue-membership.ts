@@ -60,7 +60,8 @@ export class QueueMembership {
     const channel = connections.channel(metadata.anyBroker.pick());
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
       onMessage: ({ metadataIndex }) => {
-        // A stream that was opened for a replaced cluster lacks the settings, so it is left to time out.
+        // Ignore answers if the cluster was replaced. The stream then times out, and the next one
+        // sends the queue's settings to the new cluster.
         const isCurrent = this.#stream === stream && clusterId === metadata.view.clusterId;
         if (isCurrent && this.#left === undefined) this.#onAnswer(clusterId, metadataIndex);
       },

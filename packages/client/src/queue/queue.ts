@@ -329,7 +329,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       held.renewal = 'automatic';
       this.#watch.current[loop] = held;
       try {
-        // The job is its own context, so that its signal is only created if the handler asks for it.
+        // Pass the job as the context too: its `signal` getter creates the signal only on use.
         await handler(job, job);
         this.#watch.succeeded();
         // The handler may have acknowledged the job itself. A lost lock is reported as a failed accept.

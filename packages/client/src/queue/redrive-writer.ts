@@ -30,7 +30,7 @@ export type NewJob = ProducerRecord<Bytes, Bytes>;
 
 /** The next offset to read in a dead-letter topic. */
 interface Position extends JobReceipt {
-  /** The offset's metadata. It holds the topic id, which Kafka's record for offsets with their own expiry lacks. */
+  /** The metadata of the committed offset. It holds the topic id, to detect a re-created dead-letter topic. */
   readonly metadata: string;
 }
 

@@ -30,9 +30,9 @@ export interface RedriveTask {
 interface Step {
   readonly jobs: readonly NewJob[];
   readonly skipped: number;
-  /** The offset after these records, or that of the first withheld letter. */
+  /** The offset to commit: after these records, or at the first dead letter that may not be sent to its topic. */
   readonly offset: number;
-  /** The offsets of the jobs that come after a withheld letter. */
+  /** The offsets beyond `offset` of dead letters that were sent back, so that the next redrive skips them. */
   readonly later: readonly number[];
 }
 

@@ -10,7 +10,7 @@ import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { Judgement, ReplicaCopy } from './verdict.ts';
 
-/** Rewrites a receipt's claim with this cluster's topic id and no leader epoch, so local replicas can check it. */
+/** Adapts a receipt from another cluster for checking here: it gets the local topic id, and no leader epoch. */
 export const localClaim = (claim: ReceiptClaim, { topic }: TopicDescription): ReceiptClaim => ({
   ...claim,
   topicId: topic?.topicId ?? '',
@@ -30,7 +30,9 @@ export function judgeMoved(
   const history = { topicId, timeline: timeline ?? firstTimeline(topicId) };
   const checked = checkPosition(history, { id, partition, offset: offset + 1 });
   if (has('identical') || local.verdict === 'unknown') return local;
-  // The timelines do not list the id that the topic had in a cluster where it was promoted.
+  // An unknown topic id rules the receipt out only if the topic never failed over or was restored.
+  // Otherwise it may be the id that the topic had in an intermediate cluster, which is not
+  // recorded.
   if (checked.kind === 'unrelated' && history.timeline.ancestors.length === 0) return undefined;
   if (isMirrored && local.verdict === 'lost' && !has('different'))
     return {

@@ -109,7 +109,7 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   });
 }
 
-/** Finds the claims that may be from another cluster or timeline, and describes their topics. */
+/** Finds the receipts that may predate a mirroring, failover or restore, and looks up their topics. */
 async function movedClaims(
   deps: VerifyDeps,
   places: Places,
@@ -168,7 +168,7 @@ class Places {
     return this.#partitions.get(`${topic}:${topicId}:${partition}`);
   }
 
-  /** Whether the partition is here, and has reached the claim's leader epoch. A restore goes back to earlier epochs. */
+  /** Whether the receipt can be from this cluster: its partition exists, and has reached its leader epoch. */
   isLocal(claim: ReceiptClaim): boolean {
     return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
   }

@@ -1,4 +1,4 @@
-/** Lets streams and processors say which record their output was made from, so that no transform is applied twice. */
+/** Keeps a schema's transforms (such as zod's) from being applied again when a consumed value is produced. */
 import { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart } from '@relevo/schema/framing';
@@ -10,9 +10,9 @@ import { warnerOf } from './warnings.ts';
 
 /** What a record's key and value were before and after their schema's transforms, if those changed them. */
 export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
-  /** Whether user code has built the value, so that it may equal the consumed value only by chance. */
+  /** Whether user code has computed the output value. If it equals the consumed value, that may be coincidence. */
   readonly isRemade?: boolean;
-  /** Whether a field of an output is known not to be copied from the consumed record. It runs the user's code again. */
+  /** Whether the output field at `path` is independent of the consumed record. It reruns user code to find out. */
   readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
 };
 
@@ -40,7 +40,7 @@ function partReading(
   return noteReading(output, JSON.parse(Buffer.from(json).toString()));
 }
 
-/** What the part's schema must encode for this key or value. Throws a `PayloadError`. */
+/** Returns the key or value to encode, undoing schema transforms applied on reading. Throws a `PayloadError`. */
 export function inputFor(
   part: TopicPart,
   data: unknown,
@@ -71,16 +71,19 @@ export function inputFor(
   return input;
 }
 
-/** The warning for a primitive that equals the consumed value. It is no error, as forwarding one must keep working. */
+/** The warning for a primitive output that equals the consumed value: it may be a copy, or a new value. */
 const BARE_COPY =
   "equals the value that was read, so it counts as a copy, and is not converted again; if it is a new value, define the topic with { takes: 'input' }, and otherwise with { takes: 'output' }";
 
-/** The topics' values for which equal primitives count as copies, so that streams need not run their steps twice. */
+/**
+ * The value schemas for which a primitive output that equals the consumed value is assumed to be a
+ * copy of it. Remembering that saves running the user's code again for each record to find out.
+ */
 const takesBareCopies = new WeakSet<TopicPart>();
 
 const warned = new WeakSet<TopicPart>();
 
-/** Warns if a schema transform may be applied twice. It cannot throw: a derived value looks like a valid new input. */
+/** Warns if a schema transform may be applied twice. It is no error, as the value may also be a valid new input. */
 export function warnOfConversion(
   { name, takes }: Topic,
   part: TopicPart,

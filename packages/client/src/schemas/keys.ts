@@ -36,7 +36,10 @@ export function hasKeyForms(
   return known.get(schema) === true;
 }
 
-/** The metadata for the first version of a key's subject. It asks for canonical keys unless that could move existing ones. */
+/**
+ * Returns the registry metadata for a topic's first key schema. It enables canonical encoding
+ * (equal keys get equal bytes), unless that could move existing keys to other partitions.
+ */
 export async function firstKeyMetadata(
   schemas: Pick<SchemasAdmin, 'get'>,
   query: SchemaQuery & { readonly subject: string },
@@ -46,7 +49,7 @@ export async function firstKeyMetadata(
   if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS : '';
   const deleted = await unlessMissing(schemas.get({ ...query, deleted: true }));
   if (deleted !== undefined) return deleted.metadata;
-  // With its id in a header, a key can have the bytes of one that was written without a schema.
+  // With the schema id in a header, keys may have to match the bytes of older, schemaless keys.
   return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS : '';
 }
 
@@ -55,7 +58,7 @@ export function canonicalKeyOf(schema: AnySchema, key: never): Payload | undefin
   return schema.encode(schema.hasMaps ? withSortedMaps(key) : key);
 }
 
-/** Returns a function that gives a record's key the form that its registered schema names. It warns at most once. */
+/** Returns a function that switches a record's key to canonical encoding, if the registered schema asks for it. */
 export function keyFormOf(
   { schemaIdIn, keyForm }: Topic,
   registered: SchemaSource & { readonly type: string; readonly metadata: string },
@@ -78,7 +81,7 @@ export function keyFormOf(
   };
 }
 
-/** Gives the key the form that a new topic would have. The test driver of streams has no registry to ask. */
+/** Encodes the key canonically, as for a new topic. It is for the streams test driver, which has no registry. */
 export function withNewTopicKey<Encoded extends Keyed & { readonly definition: Topic }>(
   record: Encoded,
 ): Encoded {

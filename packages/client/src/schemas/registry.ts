@@ -152,7 +152,7 @@ export class Registry {
     }
   }
 
-  /** Returns a function that finds a schema after its references. Each is sent once, although many may refer to it. */
+  /** Returns a function that registers or looks up a schema, its references first. Each reference is sent once. */
   #finder(
     method: 'register' | 'lookUp',
     type: SchemaType,

@@ -38,7 +38,7 @@ export interface SchemaDeletion extends Partial<wire.DeleteVersionsRequest>, Adm
   readonly subject: string;
 }
 
-/** An absent setting stays, and an empty one is inherited again. Without `subject`, the defaults change. */
+/** Omitted settings are unchanged, and empty ones are reset. Without `subject`, the registry's defaults change. */
 export interface SubjectChange
   extends Partial<wire.AlterSubjectSettingsRequest>, AdminCallOptions {}
 
@@ -123,7 +123,7 @@ export class SchemasAdmin {
     return answer?.versions ?? [];
   }
 
-  /** The settings of a subject. A context alone, or no subject, gives the defaults. */
+  /** Returns a subject's settings. For no subject, or only a context such as `:.prod:`, it returns the defaults. */
   async settings(subject = '', options: AdminCallOptions = {}): Promise<SubjectSettings> {
     const request = checked('settings', { ...options, subject }, wire.getSubjectSettingsRequest);
     return this.#read(methods.getSubjectSettings, request, 'reading subject settings', options);
@@ -182,7 +182,7 @@ export const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | unde
     throw error;
   });
 
-/** Whether this is a generated JSON Schema that may match an equivalent text. With further fields, it must be exact. */
+/** Whether this JSON Schema was generated (from zod, say), and has no id, version, metadata, rules or references. */
 const isDefinition = (schema: wire.NewSchema): boolean =>
   schema.type === 'JSON' &&
   isDerived(schema.text) &&

@@ -74,10 +74,10 @@ export type TopicKey<Of extends Topic> = Of extends Topic<infer Key> ? Key : nev
 /** The values that readers of a topic get: `TopicValue<typeof orders>`. */
 export type TopicValue<Of extends Topic> = Of extends Topic<unknown, infer Value> ? Value : never;
 
-/** For a union of topics, this is what all of them accept. */
+/** The input type of a topic's key or value. For a union of topics, it is the type that all of them accept. */
 type Accepted<Part> = [Part] extends [TopicPart<infer In>] ? In : never;
 
-/** A record for a defined topic. */
+/** A record to send to a topic from `defineTopic`. */
 export type TopicRecord<To extends Topic> = Omit<
   ProducerRecord<never, never>,
   'topic' | 'key' | 'value'
@@ -93,8 +93,9 @@ export type TopicRecords<To extends readonly Topic[]> = readonly [
 ];
 
 /**
- * The parameter of the last overload of `send`, which accepts nothing new. The compiler reports only that overload, so this
- * makes it name the wrong field. For `Parameters<…>` and for implementations, it is still `Untyped`.
+ * The parameter type of the last overload of `send`, which only improves compiler errors.
+ * TypeScript reports just the last overload, so this type lets it name the wrong field of a typed
+ * record. If `To` is not a topic, as in `Parameters<…>`, it is `Untyped`.
  */
 export type Reported<To, Untyped> = unknown extends To
   ? Untyped

@@ -1,4 +1,4 @@
-/** Turns options with defined topics into those with names, which the rest of the SDK works with. */
+/** Replaces `defineTopic` results in options with topic names, which the rest of the SDK works with. */
 import { assert } from '@relevo/base/assert';
 import type { NewTopic, TopicConfig } from '../admin-options.ts';
 import type {

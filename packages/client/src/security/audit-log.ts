@@ -76,7 +76,7 @@ export async function* readAudit(
   }
 }
 
-/** The result says whether an id comes for the first time. */
+/** Returns a function that is true for a new event id, and false for one that it has recently seen. */
 function withoutRepeats(): (id: string) => boolean {
   let [older, recent] = [new Set<string>(), new Set<string>()];
   return (id) => {

@@ -168,7 +168,7 @@ export class SecurityAdmin {
     );
   }
 
-  /** Tells which of the rights that the tasks need a user has. A prefix is checked as one name that begins with it. */
+  /** Checks each right that tasks such as `produce` need for a user. For `orders.*`, it checks one matching name. */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
     checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
     const needed = rightsFor(options);

@@ -33,7 +33,8 @@ export class OpenTelemetry implements Tracing {
   prepared(record: PreparedRecord, parent: Context = context.active()): PreparedRecord {
     const active = trace.getSpanContext(parent) ?? INVALID_SPAN_CONTEXT;
     const given = contextIn(record.headers);
-    // Keep the application's own trace header. One of the active trace was copied from an input.
+    // Keep a trace header from a different trace: the application set it on purpose. A header from
+    // the active trace was just copied from a consumed record, and is replaced.
     const isKept = given !== undefined && given.traceId !== active.traceId;
     const options = isKept
       ? { kind: SpanKind.CLIENT, links: [{ context: given }] }
@@ -48,7 +49,7 @@ export class OpenTelemetry implements Tracing {
         try {
           accumulator.submit({ ...checked, headers, trace: undefined }, handle);
         } catch (error) {
-          // With a handle, the caller rejects it, which records the error on the span.
+          // For `send`, the span gets the error when the promise is rejected. `enqueue` has none.
           if (handle === undefined) noteError(span, error);
           throw error;
         } finally {

@@ -18,9 +18,9 @@ export interface RecordSpan extends RecordTracing {
 }
 
 export interface Tracing extends RecordTracing {
-  /** Starts the span of `handle`, for a library that processes a record in several synchronous parts. */
+  /** Starts the span for processing a consumed record. Unlike with `handle`, the caller must end it. */
   begin(group: string, record: TracedRecord): RecordSpan;
-  /** Like `prepared`, but it ignores the active span. */
+  /** Adds tracing to an outgoing record, without making the active span its parent. */
   preparedAsRoot(record: PreparedRecord): PreparedRecord;
   /** Runs a handler that the client calls. */
   handle<Result>(

@@ -17,7 +17,7 @@ export interface CoordinatorCall<Request, Response> {
   /** The method to call. It must be safe to retry. */
   readonly method: Method<Request, Response, 'unary'>;
   readonly request: NoInfer<Request>;
-  /** Replaces `request` until the coordinators' topic is known. */
+  /** Sent to any broker instead of `request` while the coordinators' internal topic is not in the metadata. */
   readonly requestForAnyBroker?: NoInfer<Request>;
   /** Throws if the response is a refusal. */
   readonly check?: (response: Response) => void;
@@ -76,7 +76,7 @@ async function callOnce<Request, Response>(
   const { what, topic, key, method, request, requestForAnyBroker = request, signal } = call;
   metadata.checkNotFailed();
   if (metadata.view.topic(topic) === undefined) {
-    // The broker creates the topic, and passes the call on.
+    // Ask any broker: it creates the internal topic, and forwards the call to the coordinator.
     return metadata.anyBroker.call(method, requestForAnyBroker, {
       what,
       timeoutMs: deadlineMs,

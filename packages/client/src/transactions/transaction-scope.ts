@@ -1,7 +1,7 @@
 /** Tells calls from the function of a transaction apart from calls that only happen at the same time. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-/** The transaction functions that the current code runs in. Producers share it, as each storage slows down promises. */
+/** The transaction callbacks that enclose the running code. It is global, as each instance slows down promises. */
 const storage = new AsyncLocalStorage<readonly Call[]>();
 let running = 0;
 

@@ -85,7 +85,7 @@ export class TransactionSession {
     const idleMs = this.#deps.ports.clock.monotonicMs() - this.#answeredMs;
     if (this.#due === undefined && idleMs >= this.renewalMs) {
       this.#due = 'init';
-      // A random id has no successor, so it starts again even if it was fenced meanwhile.
+      // No other producer can have a random transactional id, so start afresh, even if fenced.
       if (this.#settings.isRandomId) this.#identity = undefined;
     }
     while (this.#due !== undefined) {

@@ -46,8 +46,9 @@ const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
 ]);
 
 /**
- * Whether a write that failed like this can succeed in a new transaction. A refused batch is not split if an earlier attempt
- * got no answer, so all its records may be valid.
+ * Whether a write that failed with this error can succeed in a new transaction. That includes a
+ * rejected batch with an unknown outcome: it could not be split, so it may only have been too
+ * large.
  */
 export const isTransient = ({ code, outcomeUnknown }: RelevoError): boolean =>
   TRANSIENT.has(code) || (isRecordRefused(code) && outcomeUnknown);
@@ -229,8 +230,8 @@ export class Transactor {
       const drained = open.drain();
       if (open.failure === undefined) await this.#accumulator.hurryUntil(drained);
       if (open.failure !== undefined) throw open.failure;
-      // Check ownership again: this member may have lost the partitions, rejoined and read the old
-      // offsets. From now on, any new owner waits for the pending offsets.
+      // Check again that the member owns the partitions: it may have lost them during the writes. A
+      // later loss is safe, because a new owner waits for the offsets of this open transaction.
       offsets?.check?.();
       return result;
     } finally {
