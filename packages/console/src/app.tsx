@@ -63,7 +63,6 @@ export function App(): VNode {
   );
 }
 
-/** Which path shows which view. */
 function View({
   path: [section, name, tab, partition, offset],
 }: {

@@ -10,7 +10,6 @@ import type { Parent } from './components/layout.tsx';
 import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
 
-/** The frame around every view, with the sidebar and the dialogs. */
 export function Shell({
   session,
   isConnected,
@@ -18,7 +17,7 @@ export function Shell({
 }: Parent & { session: Session; isConnected: boolean }): VNode {
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
-    // The link that had the focus may have gone with its view.
+    // If navigating has removed the focused link from the page, focus the main content instead.
     if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
   }, [usePath().join('/')]);
   useEffect(() => {

@@ -28,7 +28,7 @@ import { cutOff } from './transactions/transitions.ts';
  */
 const EPOCHS_PASSED = 10_000;
 
-/** Fences every producer, because a restore cuts all logs. */
+/** Returns records that fence all transactional producers, since a restore may have lost their latest writes. */
 export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
   [...table.all].flatMap(([id, known]) => table.recordsFor(id, cutOff(known, wallMs)));
 

@@ -1,6 +1,7 @@
 /**
- * The transactional producers that write to the log of a shard. Elsewhere the log checks epochs and markers. Here the shard
- * must do it, because its state is ahead of its log.
+ * Checks producer epochs and transaction markers for a coordinator's partition. For other
+ * partitions the log does that, but a coordinator applies its records in memory before they are
+ * appended.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ShardMarker, ShardProducer } from './shard.ts';
@@ -29,8 +30,9 @@ export class ShardProducers {
   }
 
   /**
-   * False: the marker is a repeat. Throws an ApiError if it comes from a deposed coordinator. Any other marker must be
-   * written even without an open transaction: only a committed append proves that this broker still leads.
+   * Whether a transaction marker must be written; false for a duplicate. Throws an ApiError if its
+   * coordinator is fenced. A marker is written even if no transaction is open here, because this
+   * broker may be a stale leader, and only a committed append rules that out.
    */
   isNew(marker: ShardMarker, transactionVersion: number): boolean {
     const { producerId, producerEpoch, coordinatorEpoch } = marker;
@@ -57,7 +59,7 @@ export class ShardProducers {
   }
 }
 
-/** Whether a marker ends a transaction of `epoch`. From version 2 on, it has the epoch of the next transaction (KIP-890). */
+/** Whether a marker ends a transaction of producer epoch `epoch`. With KIP-890, markers carry a bumped epoch. */
 export const endsEpoch = (
   markerEpoch: number,
   transactionVersion: number,

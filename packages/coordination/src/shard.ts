@@ -17,7 +17,7 @@ export interface CoordinatorRecord {
   readonly value: Uint8Array | null;
 }
 
-/** A change that may be too large for one decision. The records of each step are written together. */
+/** A large change of a coordinator's state, split into lists of records. Each list is written atomically. */
 export type Steps = Generator<readonly CoordinatorRecord[], void>;
 
 export interface Now {
@@ -68,7 +68,7 @@ export interface Decision<Response, Notice> {
   readonly producer?: ShardProducer;
   /** A transaction marker, which is appended and replayed after the records. */
   readonly marker?: ShardMarker;
-  /** Replies are sent when all records so far are committed, even if this decision writes none. */
+  /** The replies to callers. They are sent once all records that the coordinator has written so far are committed. */
   readonly replies: readonly Reply<Response>[];
   /** Notifications, for example to connected members. They are sent with the replies, and may be lost. */
   readonly notices: readonly Notice[];
@@ -76,7 +76,6 @@ export interface Decision<Response, Notice> {
 
 export const NOTHING: Decision<never, never> = { records: [], replies: [], notices: [] };
 
-/** Where a replayed record is in the log. */
 export interface ReplayedAt {
   readonly offset: number;
   readonly timestampMs: number;
@@ -88,7 +87,7 @@ export interface ReplayedAt {
 /** The state that a call would create, which must fit into the broker's budgets. */
 export interface NewState {
   readonly kinds: readonly StateKind[];
-  /** Whether the caller has state already, and adds to it. Default: it is a newcomer. */
+  /** Whether an existing client adds to its state, which has a more lenient memory limit. Default: false. */
   readonly isGrowth?: boolean;
   /** The code of a refusal. Default: COORDINATOR_LOAD_IN_PROGRESS, which all of Kafka's clients retry. */
   readonly code?: ErrorCode;
@@ -96,23 +95,25 @@ export interface NewState {
 
 export interface Shard<Request, Response, Notice> {
   /**
-   * Decides about a call. Only `replay` may change what is in the log; sessions, timers and waiting calls are changed
-   * here. Every call gets exactly one reply, now or later.
+   * Handles a request, and returns the records to write and the replies. It may change transient
+   * state such as timers, but only `replay` changes persisted state. Each call gets exactly one
+   * reply, now or later.
    */
   handle(request: Request, call: CallId, now: Now): Decision<Response, Notice>;
   /**
-   * Whether an outdated answer would do harm. Such a call is handled only while no other coordinator can have been
-   * elected. Calls that write need not say so: their records could not be committed. Default: false.
+   * Whether the request must not be answered from stale state. It is then handled only while no
+   * other coordinator can have been elected. Writes do not need this, because a deposed coordinator
+   * cannot commit them. Default: false.
    */
   needsLatest?(request: Request): boolean;
   /**
-   * Whether the call is also handled while no controller answers. Its reply then waits until the followers have confirmed
-   * this coordinator. Default: false.
+   * Whether the request is served even while no controller is reachable. Its reply then waits until
+   * the partition's followers confirm that this broker still leads. Default: false.
    */
   worksWithoutController?(request: Request): boolean;
   /**
-   * Whether the answer may depend on an earlier decision whose records could not be written. Such a call is refused
-   * from then on, until the state is loaded again. Default: false.
+   * Whether to refuse the request after a failed log write, until the coordinator has reloaded. Use
+   * it if the response could expose state that never reached the log. Default: false.
    */
   needsAllWritten?(request: Request): boolean;
   /** Returns the estimated heap size of the state that clients have created. It is called often. */
@@ -120,8 +121,8 @@ export interface Shard<Request, Response, Notice> {
   /** Returns undefined for a call that only uses the state that exists. Such a call is never refused for memory. */
   newState?(request: Request): NewState | undefined;
   /**
-   * Whether clients send this call only once, whatever the answer. A coordinator that cannot decide it yet still does so
-   * later, before any newer call that needs a lease. Default: false.
+   * Whether clients never retry this request, such as LeaveGroup. If the coordinator cannot handle
+   * it now, it queues the request and handles it when it can. Default: false.
    */
   isSentOnce?(request: Request): boolean;
   /** Called when the caller no longer waits for its reply. */
@@ -138,6 +139,6 @@ export interface Shard<Request, Response, Notice> {
   replay(record: CoordinatorRecord, at: ReplayedAt): void;
   /** Applies a transaction marker. Only shards that write in transactions need it. */
   replayMarker?(marker: ShardMarker): void;
-  /** All records were replayed, and calls are served from now on. Members get a full session. */
+  /** Called once the whole log is replayed, before requests are served. Session timeouts start anew here. */
   loaded(now: Now): Decision<Response, Notice>;
 }

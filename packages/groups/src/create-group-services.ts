@@ -16,7 +16,7 @@ import { GroupService } from './group-service.ts';
 import { GroupStatuses } from './group-status.ts';
 import type { GroupStatusesDeps } from './group-status.ts';
 
-/** The consumer group services that the doors (the code for each client protocol) call. */
+/** The consumer group services that the handlers of all client protocols call. */
 export interface GroupServices {
   readonly groupService: GroupService;
   readonly groupMembers: GroupMembers;

@@ -9,7 +9,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { LogEnds, PartitionOfTopic, ReadPosition } from './backlogs.ts';
 import type { LogOffsets } from './log-offsets.ts';
 
-/** Limit for offset look-ups in one round of computing lag. Each is a call to a leader. */
+/** The most offset-by-timestamp requests to partition leaders in one computation of consumer lag. */
 const LOOK_UPS_MAX = 100;
 
 interface Arrival {

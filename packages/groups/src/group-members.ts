@@ -37,8 +37,9 @@ export class GroupMembers implements MemberRegistry {
       notify: (notice) => this.#members.get(keyOf(notice))?.notify(),
       lost: (partition) => {
         this.#close(partition, 'another broker coordinates the group now');
-        // Forget the disconnected members: they may reach another coordinator before this broker
-        // coordinates their groups again.
+        // This broker no longer coordinates these groups, so forget which members are disconnected.
+        // They may reconnect to the new coordinator, and must not be removed if the groups move
+        // back here.
         for (const [key, away] of this.#away) {
           if (away.partition === partition) this.#away.delete(key);
         }
@@ -71,9 +72,9 @@ export class GroupMembers implements MemberRegistry {
   }
 
   /**
-   * Renews the sessions of several members at once, in place of their heartbeats. Only members
-   * whose stream is open are renewed, so a late renewal cannot end the grace period of one that is
-   * gone.
+   * Renews the sessions of several group members at once, in place of their heartbeats. Members
+   * without an open stream are skipped, so a delayed request cannot keep a disconnected member
+   * alive.
    */
   async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
     checkCount('members', members.length, ENTRIES_PER_TURN);

@@ -25,10 +25,7 @@ export interface GroupServiceDeps {
 }
 
 export class GroupService {
-  /**
-   * Looks up topics, for protocols that name them by id. It ignores rights, so tell a client only
-   * about topics that an authorized call has returned.
-   */
+  /** Resolves topic ids and names without checking ACLs. Reveal a result only to a client that is authorized. */
   readonly catalog: TopicCatalog;
   /**
    * A variant of this service whose `callHere` and `fetchOffsetsHere` forward to the group's
@@ -144,7 +141,6 @@ export class GroupService {
   }
 }
 
-/** What the description of a group shows about a member. */
 export const clientOf = ({ clientId, address }: Caller): Client => ({
   clientId,
   host: address.replace(/:\d+$/, ''),

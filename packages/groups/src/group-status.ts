@@ -97,7 +97,6 @@ export interface GroupStatusesDeps {
   };
 }
 
-/** A partition of a group, with what is known about it so far. */
 interface Behind extends PartitionStatus {
   lag: number | undefined;
   lagMs: number | undefined;
@@ -115,10 +114,7 @@ interface Unread extends UnreadRecord {
   readonly emptyAtMs: number;
 }
 
-/**
- * For each partition, an upper bound of the offset that the group will read next. Partitions that
- * are known to have no unread records have no entry.
- */
+/** The offset from which to look for a group's first unread record, for each partition that may have one. */
 type Positions = Map<Behind, ReadPosition>;
 /**
  * The start and end offsets of logs, by topic and partition; undefined if the leader did not
@@ -264,8 +260,8 @@ export class GroupStatuses {
     for (const [{ log }, next] of positions) {
       const name = positionName(next);
       const known = unread.get(name) ?? earlier.get(name);
-      // A cached first unread record stays valid. A cached "nothing to read" is valid only if it
-      // reaches up to the present high watermark.
+      // A cached first unread record stays valid. But if the cached look-up found no record up to
+      // the offset `emptyTo`, it must be repeated once the log has grown beyond that.
       const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
       if (known !== undefined && isCurrent) unread.set(name, known);
       else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);
@@ -373,9 +369,9 @@ function compare(
   const offsets =
     log && Math.max(0, log.highWatermark - Math.max(committed?.offset ?? 0, log.logStartOffset));
   const lag = committed && offsets;
-  // The lag is exact only if the committed offset is at least `exactFrom`. Before that, some
-  // offsets may hold no record. Or the offset is below the log start, and the client may reset to
-  // the end.
+  // The offset difference equals the number of unread records only from `exactFrom` on. Below that,
+  // the log may have gaps such as transaction markers, or is deleted, so the client may reset to
+  // its end.
   const exactFrom = Math.max(log?.contiguousFrom ?? Infinity, log?.logStartOffset ?? 0);
   const isExact = lag === 0 || (committed?.offset ?? -1) >= exactFrom;
   const lagMs = lag === 0 ? 0 : undefined;

@@ -48,14 +48,14 @@ export class LogOffsets {
     return this.#retried(() => this.#try(name, partition, { spec }, upTo));
   }
 
-  /** Returns the offset after the records up to a leader epoch, or -1. It needs `HIDDEN_ENDS_LEVEL`. */
+  /** Returns a leader epoch's end offset in the partition, or -1. Needs metadata.version `HIDDEN_ENDS_LEVEL`. */
   epochEnd(name: string, partition: number, endOfEpoch: number): Promise<number> {
     return this.#retried(() =>
       this.#try(name, partition, { spec: 'latest', endOfEpoch }, 'committed'),
     );
   }
 
-  /** Returns the last stable offset in a hidden topic. It does not wait for a leader to be elected. */
+  /** Returns the last stable offset of a soft-deleted topic's partition. Fails at once if it has no leader. */
   hiddenEnd(topicId: Uuid, partition: number): Promise<number> {
     return this.#retried(async () => {
       const { leader = NO_BROKER } =

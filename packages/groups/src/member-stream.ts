@@ -183,8 +183,8 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#deps.groups.callHere('memberDisconnected', request).then(
       (isStillThere) => this.#tellAgain(member, isStillThere),
       (error: unknown) => {
-        // Report the disconnect again, unless another broker coordinates the group now. That broker
-        // waits for the full session timeout, as the member does.
+        // Retry reporting the member's disconnect, unless the group has moved to another
+        // coordinator. That one removes the member when its session times out.
         const isLoading = error instanceof ApiError && error.code !== 'NOT_COORDINATOR';
         this.#tellAgain(member, isLoading);
       },

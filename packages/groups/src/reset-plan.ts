@@ -17,7 +17,6 @@ export interface ExactOffset {
   readonly metadata: string;
 }
 
-/** The log of the partition, as its leader sees it. */
 export interface LogBounds {
   readonly earliest: number;
   readonly latest: number;

@@ -135,7 +135,6 @@ export class ResetPlanner {
   }
 }
 
-/** Throws the first error of a plan. */
 export function checkPlans(plans: readonly ResetPartition[]): void {
   const failed = plans.find(({ error }) => error !== 'NONE');
   if (failed === undefined) return;

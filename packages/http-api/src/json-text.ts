@@ -1,7 +1,7 @@
 /** Works on JSON as text, because JSON.parse would round 9007199254740993, and turn 1.10 into 1.1. */
 import { JSON_VALUES_MAX, NESTING_MAX } from './limits.ts';
 
-/** Calls `see` with each of `{}[]:,` outside strings. Brackets have the depth of what they enclose. */
+/** Calls `see` for each of `{}[]:,` outside strings, with its nesting depth: 1 for the outermost brackets. */
 function scan(json: string, see: (character: string, at: number, depth: number) => void): void {
   let depth = 0;
   for (let at = 0; at < json.length; at++) {
@@ -37,13 +37,13 @@ function membersOf(json: string): ReadonlyMap<unknown, string> {
   return members;
 }
 
-/** Gives the text of a member. The JSON is scanned once, and only if one is needed. */
+/** Returns a function that gives the raw JSON text of a property or array item. Its first call scans the JSON. */
 export function lazyMembers(json: () => string): (name: string | number) => string {
   let members: ReadonlyMap<unknown, string> | undefined;
   return (name) => (members ??= membersOf(json())).get(name) ?? '';
 }
 
-/** Why parsing this text would cost too much; undefined: it would not. */
+/** Returns an error text if the JSON is nested too deeply or has too many values, otherwise undefined. */
 export function excessIn(json: string): string | undefined {
   let [values, deepest] = [0, 0];
   scan(json, (character, at, depth) => {

@@ -8,8 +8,9 @@ export class NamedSchemas {
   readonly all: Record<string, Schema> = {};
 
   /**
-   * Replaces each object in `schema` with a reference. Its name is its `title`, or else its place:
-   * an item of `topics` in `ListTopicsResponse` is a `ListTopicsResponseTopicsItem`.
+   * Replaces each object type in `schema` with a `$ref` to a named schema. The name is its `title`,
+   * or is built from its path: an item of `topics` in `ListTopicsResponse` is
+   * `ListTopicsResponseTopicsItem`.
    */
   refer(schema: Schema, place: string): Schema {
     const name = schema.title ?? capitalized(place);

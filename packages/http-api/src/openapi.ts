@@ -37,7 +37,7 @@ export function openApiDocument(): object {
   };
 }
 
-/** Converts a zod type to JSON Schema. The input form is used for responses too, so they can gain fields later. */
+/** Converts a zod type to JSON Schema. `io: 'input'` allows unknown properties, so responses can gain fields. */
 export function schemaOf(type: z.ZodType): Schema {
   const { $schema: _, ...schema } = z.toJSONSchema(type, { io: 'input' });
   return schema;

@@ -63,7 +63,6 @@ function object(what: string, value: unknown, names: readonly string[]): Fields 
   throw new TypeError(`"${unknown}" is not a field of a record; ${hint}`);
 }
 
-/** `textOf` gives the JSON text of a field. */
 function bytes(
   name: string,
   given: unknown,

@@ -30,7 +30,7 @@ export const boolean = z.boolean();
 export const ids = z.array(number);
 export const nothing = z.object({});
 
-/** Text from a caller. Half a surrogate pair has no UTF-8 bytes. */
+/** A string in a request. Lone surrogates are rejected, because they cannot be encoded as UTF-8. */
 export const text = string
   .max(32_767)
   .refine((given) => !/\p{Surrogate}/u.test(given), 'has half of a surrogate pair');
@@ -89,7 +89,6 @@ const decodedWith = z
 const decodeError = string
   .optional()
   .describe('Why it could not be decoded, and is shown as it is stored.');
-/** These fields appear only with `decode`. */
 export const decoding = {
   keySchema: decodedWith,
   keyError: decodeError,

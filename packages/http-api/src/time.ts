@@ -33,7 +33,7 @@ function timeMs(given: string): number {
 export const looksLikeSeconds = (timestamp: number): boolean =>
   timestamp >= 1e9 && timestamp < 1e10;
 
-/** Words the warning for a timestamp in seconds. `isExpired` means that the topic does not keep records that old. */
+/** Returns the warning for a timestamp that seems to be in seconds. `isExpired`: it is older than the retention. */
 export const secondsWarning = (ms: number, isExpired: boolean): string =>
   `timestamp ${ms} looks like seconds, but timestamps are in milliseconds: it is stored as ${new Date(ms).toISOString()}` +
   (isExpired ? ', and retention may delete the record at once' : '') +

@@ -18,8 +18,8 @@ export const decodeSubscription = (bytes: Uint8Array): ConsumerProtocolSubscript
   decode(ConsumerProtocolSubscriptionCodec, bytes);
 
 /**
- * The topics of a subscription. All versions start like version 0, and some clients send its fields with a later
- * version.
+ * Decodes only the topics of a consumer's subscription. It always reads version 0, because some
+ * clients declare a later version but omit that version's extra fields.
  */
 export const readTopics = (bytes: Uint8Array): readonly string[] => {
   subscriptionVersion(bytes);

@@ -104,7 +104,7 @@ export class FrameReader {
   readonly #onFrame: (frame: Uint8Array, isOwn: boolean) => void;
   readonly #hasRoom: (bytes: number, start: Uint8Array) => boolean;
   readonly #memory: Memory;
-  /** The size of the next frame, as far as its four bytes have arrived. */
+  /** The next frame's 4-byte length prefix, accumulated as its bytes arrive. */
   #size = 0;
   #sizeBytes = 0;
   /** The start of a frame that does not arrive in one piece. */
@@ -114,9 +114,9 @@ export class FrameReader {
   #waiting: Uint8Array[] | undefined;
 
   /**
-   * `onFrame` gets each frame without its size: as a view if it arrived in one chunk, else in its
-   * own buffer. `hasRoom` is asked, with the frame's start, before that buffer grows. Default: it
-   * may.
+   * `onFrame` gets each frame without its length prefix: as a view if it arrived in one chunk, else
+   * in its own buffer. Before that buffer grows, `hasRoom` gets the extra size and the frame's
+   * first bytes, and may refuse. By default it never does.
    */
   constructor(
     bytesMax: number,

@@ -26,7 +26,7 @@ export interface MessageCodec<Message> extends VersionedCodec<Message> {
   sizeOf(message: Message, version: number): number;
   /** Writes an int16 before the message, into the same allocation. */
   encodeAfter(prefix: number, message: Message, version: number): Uint8Array;
-  /** Reads the message at `start`, and ignores what follows. `itemsMax`: of all lists together; default: no limit. */
+  /** Decodes the message at byte `start`, ignoring trailing bytes. `itemsMax`, if set, limits its total list items. */
   decodeFrom(bytes: Uint8Array, start: number, version: number, itemsMax?: number): Message;
   /** The first version with the flexible encoding; Infinity: none. */
   readonly flexibleFrom: number;

@@ -38,7 +38,7 @@ const SHORT_TEXT_BYTES = 32;
 
 export const NO_BYTES: Uint8Array = new Uint8Array(0);
 
-/** For fields that can be null only in some versions. */
+/** Throws if a field is null in a message version in which it is not nullable. */
 export function required<Value>(value: Value | null, field: string): Value {
   if (value === null) throw new RangeError(`${field} cannot be null in this version`);
   return value;
@@ -57,7 +57,7 @@ export class Encoder {
   #bytes: Uint8Array = NO_BYTES;
   #at = 0;
   #flexible = false;
-  /** Records that are not copied into the message, with the positions that they belong to. */
+  /** Record batches that are sent as separate buffers to avoid a copy, each with its byte position in the message. */
   #apart: { readonly at: number; readonly records: Uint8Array }[] | undefined;
   #apartBytes = 0;
 
@@ -107,7 +107,7 @@ export class Encoder {
     return total;
   }
 
-  /** Reserves a place for the size of a tagged field. */
+  /** Reserves a slot in `#sizes` for a tagged field whose size is not known yet. Returns its index for `close`. */
   open(): number {
     return this.#sizes.push(0) - 1;
   }
@@ -313,7 +313,6 @@ export class Decoder {
     this.#items = itemsMax;
   }
 
-  /** Position of the next byte. */
   get position(): number {
     return this.#at;
   }
@@ -406,7 +405,8 @@ export class Decoder {
   ): readonly Item[] | null {
     const count = this.#count();
     if (count < 0) return null;
-    // Each item has at least one byte. So a wrong count does not create millions of them.
+    // Each item takes at least one byte, so reject a count above the remaining bytes before
+    // allocating.
     if (count > this.#bytes.length - this.#at) {
       throw new MalformedMessage(`a list of ${count} items at ${this.#at} is truncated`);
     }
@@ -521,7 +521,6 @@ export const readString = (decoder: Decoder): string => decoder.string();
 // ---------------------------------------------------------------------------------------------
 // codecs
 
-/** The functions of a generated codec. */
 export interface MessageFormat<Message> {
   readonly versions: readonly [min: number, max: number];
   /** The first version with the flexible encoding; Infinity: none. */

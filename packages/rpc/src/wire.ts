@@ -57,7 +57,7 @@ export function uint64Size(value: number): number {
 export const int64Size = (value: number): number =>
   value < 0 ? VARINT_BYTES_MAX : uint64Size(value);
 
-/** The zig-zag form needs one bit more than a number can hold exactly, so the lowest bits are split off. */
+/** The size of a zig-zag varint. Doubling the value could exceed 2^53, so the first byte is counted separately. */
 export function sint64Size(value: number): number {
   const rest = Math.floor((value < 0 ? -value - 1 : value) / 64);
   return rest === 0 ? 1 : 1 + uint64Size(rest);
@@ -85,7 +85,7 @@ export class Encoder {
     this.#nextSize = 0;
   }
 
-  /** Reserves a place for the size of a nested message or packed list. */
+  /** Reserves a slot in `#sizes` for a nested message or packed list. Returns its index for `close`. */
   open(): number {
     return this.#sizes.push(0) - 1;
   }

@@ -1,6 +1,6 @@
 /**
- * Which broker the page talks to. It stays with one until that one fails, and then tries the next.
- * Leaving a broker ends all requests to it, so one late heartbeat also frees the streams that hang.
+ * Chooses the broker that the console sends requests to, and switches to the next when it fails.
+ * Switching aborts all open requests to the failed broker, including event streams that hang.
  */
 export interface Line {
   readonly url: string;
@@ -14,7 +14,7 @@ export const currentLine = (): Line => line;
 
 export const brokerCount = (): number => urls.length;
 
-/** Sets the brokers to fail over to. The page's origin stays: it may be a load balancer, and the only route. */
+/** Sets the broker URLs to fail over to. The page's own origin is kept, as it may be the only reachable URL. */
 export function learnBrokers(known: readonly string[]): void {
   urls = [...new Set([location.origin, ...known])];
 }

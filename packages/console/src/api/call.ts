@@ -22,7 +22,6 @@ export class ApiError extends Error {
 interface Options {
   readonly signal?: AbortSignal;
   readonly headers?: Readonly<Record<string, string>>;
-  /** The body of `writeRecords`. */
   readonly body?: string;
 }
 

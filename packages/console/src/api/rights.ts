@@ -19,7 +19,10 @@ export const onGroup = (action: Action, name: string): Right => ({ action, type:
 export const describeRight = ({ action, type, name }: Right): string =>
   `the right "${action}" on the ${type}${type === 'cluster' ? '' : ` "${name}"`}`;
 
-/** Whether the user has one of these rights, if any are given. Asking first keeps refusals out of the audit log. */
+/**
+ * Whether the user has any of these rights (true if none are given). Views check this before they
+ * send a request, because a denied request would appear in the audit log.
+ */
 export function useMay(...rights: Right[]): Query<boolean> {
   const mustAsk = useContext(SessionContext)?.aclMode === 'enforce' && rights.length > 0;
   const { data, error } = useQuery('checkRights', mustAsk ? { rights } : undefined, 0);

@@ -32,7 +32,7 @@ export function refresh(): void {
   generation.set(generation.value + 1);
 }
 
-/** Calls a route, and again after each `everyMs` (0: never) while the tab is visible. Without an input, it waits. */
+/** Polls an API route every `everyMs` (0: once) while the tab is visible. Does nothing if `input` is undefined. */
 export function useQuery<Route extends Name>(
   name: Route,
   input: Input<Route> | undefined,

@@ -4,13 +4,13 @@ import { pathTo } from '../lib/router.ts';
 
 export interface Column<Row> {
   readonly title: string;
-  /** What is sorted and filtered by, and shown if there is no `cell`. */
+  /** Returns the value by which a row is sorted and filtered. It is also displayed, unless `cell` is set. */
   readonly value?: (row: Row) => string | number | undefined;
   readonly cell?: (row: Row) => ComponentChildren;
   readonly kind?: 'number' | 'prose' | 'buttons';
 }
 
-/** The usual columns. A table hands this to its view, so that the type of the rows is inferred. */
+/** Factory methods for common kinds of table columns. They are a class so that all share one `Row` type. */
 export class Columns<Row> {
   text(
     title: string,
@@ -20,7 +20,6 @@ export class Columns<Row> {
     return { title, value, cell };
   }
 
-  /** Text that may need several lines. */
   prose(title: string, value: (row: Row) => string | undefined): Column<Row> {
     return { title, value, kind: 'prose' };
   }

@@ -17,7 +17,6 @@ const opened = new Store<ComponentChildren>(undefined);
 const toast = new Store('');
 const warned = new Store<Outcome | undefined>(undefined);
 
-/** What was done, in words, and the warnings in the broker's answer. */
 export interface Outcome {
   readonly done: string;
   readonly warnings: readonly string[] | undefined;

@@ -85,7 +85,6 @@ export function Check({
   );
 }
 
-/** A checkbox for a parameter of the URL. */
 export function Toggle({ label, param }: { label: string; param: string }): VNode {
   const isOn = useParams()(param) !== '';
   return (

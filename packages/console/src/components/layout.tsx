@@ -1,4 +1,3 @@
-/** The pieces that views are laid out with. */
 import { Fragment, type ComponentChildren, type VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { visible } from '../lib/visible.ts';
@@ -11,7 +10,7 @@ export interface Parent {
 
 interface PageProps extends Parent {
   readonly title: string;
-  /** Links to the views above this one. */
+  /** The breadcrumb links to this page's parent pages. */
   readonly above?: readonly (readonly [label: string, path: string])[];
   readonly status?: ComponentChildren;
   readonly actions?: ComponentChildren;
@@ -38,10 +37,10 @@ export function Page({ title, above = [], status, actions, children }: PageProps
 
 interface TabsProps {
   readonly base: string;
-  /** The last part of the path. Default: the first tab. */
+  /** The URL path segment of the selected tab. Default: the first tab. */
   readonly current: string | undefined;
   readonly tabs: Readonly<Record<string, VNode>>;
-  /** The paths of tabs whose labels differ from them. */
+  /** URL path segments for those tabs whose segment is not derived from their label. */
   readonly paths?: Readonly<Record<string, string>>;
 }
 
@@ -119,7 +118,6 @@ const TONES: Readonly<Record<string, Tone>> = {
   aborted: 'bad',
 };
 
-/** The state of a group, queue, job or transaction. */
 export function State({ name }: { name: string }): VNode {
   const words = name.replace(/(?<=[a-z])[A-Z]/g, ' $&').toLowerCase();
   return <Badge tone={TONES[words] ?? 'plain'}>{words}</Badge>;

@@ -29,7 +29,6 @@ interface Props {
   readonly alter: Alter;
 }
 
-/** The settings of a topic, a queue or brokers. */
 export function SettingsTable({ settings, right, alter }: Props): VNode {
   const showsAll = useParams()('changed') === '';
   return (

@@ -16,7 +16,6 @@ interface TableProps<Row> {
   readonly empty?: VNode;
   /** The prefix of this table's URL parameters. A view's main table has none, and gets the filter box. */
   readonly id?: string;
-  /** Shown next to the filter. */
   readonly tools?: ComponentChildren;
 }
 

@@ -6,12 +6,14 @@ type Line = readonly [mark: ' ' | '+' | '-', text: string];
 const CELLS_MAX = 25_000_000;
 
 export function lineDiff(before: readonly string[], after: readonly string[]): Line[] {
-  // In JSON, a new member gives the one before it a comma, which is no change.
+  // Ignore trailing commas, so that appending a JSON property does not mark the line above as
+  // changed.
   const [a = [], b = []] = [before, after].map((all) => all.map((line) => line.replace(/,$/, '')));
   let [start, endA, endB] = [0, a.length, b.length];
   while (start < Math.min(endA, endB) && a[start] === b[start]) start++;
   const fits = (): boolean => (endA - start) * (endB - start) <= CELLS_MAX;
-  // Matching from the end would take the closing brace of an added object, so it is done only to save room.
+  // Skip the texts' common last lines only if the diff table would be too large. Skipping them can
+  // pair the closing brace of an added object with an old brace, which makes a confusing diff.
   while (!fits() && a[endA - 1] === b[endB - 1]) [endA, endB] = [endA - 1, endB - 1];
   const width = endB - start + 1;
   const table = new Uint16Array(fits() ? (endA - start) * width : 0);

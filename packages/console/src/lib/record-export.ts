@@ -28,7 +28,7 @@ export function recordsAsCsv(records: readonly ApiRecord[], keyFormat: string): 
   return `\ufeff${[COLUMNS, ...rows.map((row) => row.map(cell).join())].join('\r\n')}\r\n`;
 }
 
-/** Null is an empty cell, and empty text a quoted one. An apostrophe keeps a spreadsheet from running text as a formula. */
+/** Formats a CSV cell. Text that a spreadsheet would run as a formula is prefixed with an apostrophe. */
 function cell(value: unknown): string {
   if (typeof value !== 'string') return typeof value === 'number' ? String(value) : '';
   const isFormula = /^(\s*[=+\-@]|[\t\r])/.test(value) && !/^-\d+(\.\d+)?$/.test(value);

@@ -1,6 +1,5 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 
-/** A value that lives outside of components. */
 export class Store<Value> {
   readonly #listeners = new Set<() => void>();
   #value: Value;

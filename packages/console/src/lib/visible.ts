@@ -18,7 +18,7 @@ function nameOf(character: string): string {
 
 export const visible = (text: string): string => text.replace(HIDDEN, nameOf);
 
-/** Marks the white space at both ends, which a page hides. In a key, only a single space between words stays. */
+/** Shows leading and trailing white space as symbols. In a record key, all but single inner spaces are shown. */
 export const markSpaces = (text: string, isKey: boolean): string =>
   text.replace(/\s+/g, (run, at: number) =>
     at === 0 || at + run.length === text.length || (isKey && run !== ' ')

@@ -1,6 +1,7 @@
 /**
- * The state of a source cluster's coordinators, as a mirror carries it. Mirrors store these entries
- * as packed rows, so a field can be added but not changed. Topic ids are those of the source.
+ * The coordinator state that a mirror copies from its source cluster, such as group offsets, queues
+ * and MQTT sessions. Entries have the source's topic ids. They are stored on disk, so fields can be
+ * added but not changed.
  */
 import type {
   BatchProducer,
@@ -18,9 +19,9 @@ import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';
 export const KEYS_TOPIC = '__relevo_idempotency';
-/** The text of the operator's note that lists queues with state in a topic that was promoted earlier. */
+/** Heads the list of queues that have already failed over, because one of their mirrored topics was promoted. */
 export const MOVED_QUEUES = 'these queues have moved with an earlier part';
-/** The text of the note that lists producers whose pending offset commits a log truncation would cancel. */
+/** Heads the list of producers whose open transactions have offset commits that a log truncation would cancel. */
 export const CUT_PRODUCERS = 'these producers must be fenced first';
 
 interface Fields {
@@ -39,11 +40,11 @@ interface Fields {
     topicId: string;
     partition: number;
     window: StoredWindow;
-    /** Identifies the queue's delayed jobs and notes. Missing if the source reported only a start offset. */
+    /** Locates the queue's delayed jobs and job results. Missing if the source cluster gave only a start offset. */
     store?: { storeId: string; topicPartitions: number; lastDelayPage: number };
     deadLetters?: DeadLetterBatch | undefined;
   };
-  /** Pages of delayed jobs and notes have the value of their record as `bytes`. */
+  /** A chunk of a queue's delayed jobs. Here and in `note`, `bytes` is the value of the coordinator's record. */
   page: { storeId: string; page: number; bytes: Uint8Array };
   note: { storeId: string; offset: number; kind: number; bytes: Uint8Array };
   settings: { group: string; settings: [string, string][]; owner: string };
@@ -67,7 +68,7 @@ export type Entry<Type extends keyof Fields = keyof Fields> = {
   [One in Type]: { readonly type: One } & Readonly<Fields[One]>;
 }[Type];
 
-/** The cast is safe, because only packed entries are stored and sent. */
+/** Decodes an entry. The cast is safe, because mirrors store and send only encoded `Entry` values. */
 export const unpackEntry = (bytes: Uint8Array): Entry => unpackRow(bytes) as Entry;
 
 export const ofType = <Type extends Entry['type']>(
@@ -91,7 +92,7 @@ export interface AdoptedTopic {
   readonly partitionCount: number;
   readonly isPromoted: boolean;
   startOf(partition: number): number;
-  /** Returns the highest offset that adopted state may refer to in the partition. It can be Infinity. */
+  /** Returns the upper limit, possibly Infinity, for offsets copied from the source cluster into this partition. */
   endOf(partition: number): number;
 }
 
@@ -101,16 +102,16 @@ export interface AdoptedTopic {
  */
 export interface Adoption {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
-  /** The topics that are in this phase, by their ids here. */
+  /** The mirrored topics whose state is to be applied, by their topic id in this cluster. */
   readonly topics: ReadonlyMap<string, AdoptedTopic>;
-  /** All topics of the mirror, by their ids at the source. */
+  /** All local topics of the mirror, by the id of the original topic in the source cluster. */
   readonly copies: ReadonlyMap<string, AdoptedTopic>;
   readonly entries: readonly Entry[];
   /** If true, no offset is changed while that would cancel an offset of an open transaction. */
   readonly sparesTransactions: boolean;
   readonly wallMs: number;
   readonly selectsGroup: (group: string) => boolean;
-  /** Tells the operator something. Subjects with the same text are listed together. */
+  /** Reports a warning about `subject`, such as a group, to the operator. Equal texts are merged into one list. */
   readonly note: (text: string, subject: string) => void;
 }
 

@@ -25,7 +25,7 @@ import type { CoordinatorRecord } from '../shard.ts';
 import { WINDOW_TYPES } from '../shares/share-states.ts';
 import { TRANSACTION_STATES } from '../transactions/transaction.ts';
 
-/** An exact moment needs these topics, and they can be masked. */
+/** The internal topics that a mirror must read to fail over to one consistent point in time. */
 export const MOMENT_TOPICS: readonly string[] = [
   GROUPS_TOPIC,
   TRANSACTIONS_TOPIC,
@@ -34,7 +34,6 @@ export const MOMENT_TOPICS: readonly string[] = [
 
 const [HIDDEN, DECISION] = [0x7fff, 0x7ffe];
 
-/** What a mirror may see. */
 export interface Mask {
   readonly showsOffset: (group: string, storageName: string) => boolean;
   readonly showsQueue: (group: string, topicId: string) => boolean;
@@ -55,7 +54,7 @@ export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord):
   value[8] = Number(TRANSACTION_STATES[logged.transactionStatus] === 'PrepareCommit');
 }
 
-/** Updates the producers whose commit is decided, if the record is a masked transaction. */
+/** Adds a producer id to `committing` or removes it, according to a redacted `__transaction_state` record. */
 export function replayDecision(committing: Set<number>, { key, value }: CoordinatorRecord): void {
   if (value === null || recordType(key) !== DECISION) return;
   const producerId = Number(viewOf(value).getBigInt64(0));
@@ -74,7 +73,8 @@ function isShown(mask: Mask, topic: string, { key, value }: CoordinatorRecord): 
     const { groupId, topicId } = decodeRecordKey(shareSnapshotRecord, key);
     return mask.showsQueue(groupId, topicId);
   }
-  // A store that is being deleted has no queue any more. Its tombstones have only numbers.
+  // Always show tombstones of delayed jobs and job results. Their queue may be deleted, so rights
+  // on it cannot be checked, and they reveal only ids and numbers.
   const showsStore = ({ storeId }: { storeId: string }): boolean =>
     value === null || mask.stores.has(storeId);
   if (type === shareJobNoteRecord.type) return showsStore(decodeRecordKey(shareJobNoteRecord, key));

@@ -1,6 +1,7 @@
 /**
- * Rows that each belong to an owner, such as a topic. Only the rows of selected owners show. The
- * others are kept, so that a change of the selection needs no second read of the source.
+ * Holds state that a mirror has read from its source cluster, as rows grouped by an owner such as a
+ * topic. Only the rows of selected owners are output. The others are kept, so that selecting them
+ * later needs no second read of the source.
  */
 import { packRow } from '../mqtt/table.ts';
 import type { Row } from '../mqtt/table.ts';
@@ -20,13 +21,12 @@ export class SelectedRows {
     if (this.#selected.has(owner)) this.#changed.set(`${owner} ${name}`, value);
   }
 
-  /** Makes these the only rows of the owner. */
   replace(owner: string, rows: ReadonlyMap<string, Row>): void {
     for (const name of this.#rows.get(owner)?.keys() ?? []) this.set(owner, name, null);
     for (const [name, row] of rows) this.set(owner, name, row);
   }
 
-  /** Selects these owners, and yields what may have changed since the last call. The last of a key counts. */
+  /** Selects `owners`, and yields the rows changed since the last call (null: removed). A key's last value wins. */
   *changes(owners: ReadonlySet<string>): Generator<[string, Uint8Array | null]> {
     yield* this.#changed;
     this.#changed.clear();

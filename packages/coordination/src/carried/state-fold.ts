@@ -1,4 +1,4 @@
-/** Folds the logs of another cluster's coordinators into the entries that a mirror carries. */
+/** Replays the source cluster's internal topics, to get the offsets, queues and sessions that a mirror copies. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
@@ -42,7 +42,7 @@ export class StateFold {
   readonly #selectsGroup: (group: string) => boolean;
   readonly #rows = new SelectedRows();
   readonly #transactions = new TransactionTable();
-  /** The committing producers of a masked log, which has no transactional ids. */
+  /** The ids of producers in PrepareCommit, from records whose transactional id the source cluster has redacted. */
   readonly #decided = new Set<number>();
   readonly #pending: PendingOffsets[] = [];
   /** The committed offsets by the storage name of their topic, and then by partition and group. */
@@ -57,7 +57,7 @@ export class StateFold {
     this.#selectsGroup = selectsGroup;
   }
 
-  /** The producers whose commit is decided, but may lack markers. */
+  /** The ids of the producers whose transaction is in PrepareCommit, so that commit markers may be missing. */
   get committing(): number[] {
     return [...this.#transactions.open.values()]
       .flatMap(({ state, producerId }) => (state === 'PrepareCommit' ? producerId : []))
@@ -95,7 +95,7 @@ export class StateFold {
       for (const pending of this.#pending) this.#end(pending, producerId, 'commit');
   }
 
-  /** Yields the changes since the last call. `facts` are the entries that come from no log. */
+  /** Yields the entries changed since the last call. `facts` adds entries that are in no coordinator's log. */
   *changes(
     topics: readonly SelectedTopic[],
     facts: ReadonlyMap<string, Entry>,
@@ -150,7 +150,8 @@ export class StateFold {
     const topicId = this.#ids.get(topic) ?? '';
     const { offset = -1, metadata = '', topicId: committedId = '' } = value ?? {};
     this.idleMs.delete(offsetKey(committedId, partition, group));
-    // An earlier topic can have had the same storage name. Commits of old clients have no topic id.
+    // Ignore offsets of a deleted topic with the same name. Old clients' commits have no topic id
+    // to check.
     const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
     const isPermanent = value !== undefined && decodeOffset(value).expiresMs === NEVER_MS;
     const entry: Entry = {

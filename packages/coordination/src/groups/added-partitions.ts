@@ -23,7 +23,7 @@ export interface AddedPartitionsDeps {
 /** How many partitions topics had, by topic id. */
 export type PartitionCounts = ReadonlyMap<string, number>;
 
-/** Returns records that commit offset 0 for newly added partitions. `moved` has those that change owner. */
+/** Returns records that commit offset 0 for the partitions in `moved` that were newly added to their topic. */
 export function startsOfAdded(
   { before, now }: GroupChange,
   moved: Moves,

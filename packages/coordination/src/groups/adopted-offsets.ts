@@ -22,7 +22,10 @@ const BEYOND_COPY = 'these groups have read records at the source that the copy 
 const MAY_HAVE_EXPIRED =
   'the source no longer has offsets of these groups, and they may have expired, so their copies stay; to read everything again, delete the groups here too';
 
-/** Adjusts offsets to truncated logs. During mirroring, it only reports copied offsets that the source lacks. */
+/**
+ * Adjusts committed offsets after a mirrored topic's log was truncated. In the phase `mirroring`,
+ * it only warns about copied offsets that the source cluster no longer has.
+ */
 export function* adoptOffsets(
   adoption: Adoption,
   committed: CommittedOffsets,
@@ -69,8 +72,9 @@ export function* adoptOffsets(
 }
 
 /**
- * Returns the offsets of open transactions that the cut cancels: those beyond it, and those of a
- * group that takes the source's offset. Any record for their key cancels all of them.
+ * Returns a group's pending transactional offset commits for a partition, if truncating its log
+ * would cancel them. That happens if one is beyond the new log end, or if the source cluster's
+ * offset replaces the group's own.
  */
 function cancelledAt(
   { phase, selectsGroup }: Adoption,
@@ -97,7 +101,8 @@ function positionOf(
       carried ?? (known && { ...known, offset: topic.startOf(partition), metadata: '' });
     return source && { ...source, origin: 'mirror' };
   }
-  // The mirror may have raised this offset past the failover point, which would skip records.
+  // The mirror may have advanced the group's offset beyond the point in time that is failed over
+  // to. Go back to the source cluster's offset at that time, so that no records are skipped.
   const mayBeRaised = known.origin === 'clientWhileMirrored';
   return mayBeRaised && carried && carried.offset < known.offset
     ? { ...known, offset: carried.offset, metadata: carried.metadata }

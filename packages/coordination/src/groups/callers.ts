@@ -1,4 +1,4 @@
-/** Who called, for descriptions and logs. */
+/** Identifies the client and the group member that sent a request to the group coordinator. */
 export interface Caller {
   readonly clientId: string;
   readonly host: string;

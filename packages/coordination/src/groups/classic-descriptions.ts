@@ -1,4 +1,3 @@
-/** What tools see of a classic group. */
 import { partitionName } from '@relevo/base/ids';
 import { decodeAssignment, decodeSubscription } from '@relevo/kafka-protocol/consumer-protocol';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
@@ -104,8 +103,8 @@ export function ownersIn(group: ClassicGroup, topics: TopicCatalog): ReadonlyMap
 }
 
 /**
- * How many partitions the topics had when they were assigned. In the middle of a cooperative rebalance, a partition may
- * have no owner. Then the member that had it before still names it in its subscription.
+ * Infers each topic's partition count at the last rebalance from the highest assigned partition.
+ * Previously owned partitions count too, because a cooperative rebalance leaves some unassigned.
  */
 export function countAssigned(group: ClassicGroup, topics: TopicCatalog): PartitionCounts {
   const counts = new Map<string, number>();

@@ -69,7 +69,7 @@ export class ClassicGroup {
   readonly pendingIds: Set<string> = new Set();
   /** Members that have not asked for their assignment in this generation. */
   readonly toSync: Set<string> = new Set();
-  /** The first rebalance waits for a while, even if all known members have joined. */
+  /** True during an empty group's first rebalance, which waits `group.initial.rebalance.delay.ms` for members. */
   isFirstRebalance = false;
   /** The topics that the members read. Undefined if they are unknown, or the members are not consumers. */
   subscribedTopics: ReadonlySet<string> | undefined;
@@ -114,7 +114,6 @@ export class ClassicGroup {
     return this.members.get(this.#instances.get(instanceId) ?? '');
   }
 
-  /** The first member decides the protocol type. */
   add(member: ClassicMember, protocolType: string): void {
     const { id, instanceId } = member;
     if (this.members.size === 0) this.protocolType = protocolType;
@@ -164,7 +163,6 @@ export class ClassicGroup {
     this.#countSupport(protocols, 1);
   }
 
-  /** Members that wait for the others to join. */
   get joiningCount(): number {
     return this.#joining;
   }
@@ -173,7 +171,6 @@ export class ClassicGroup {
     return this.#joining === this.members.size && this.pendingIds.size === 0;
   }
 
-  /** The longest rebalance timeout of all members. */
   get rebalanceTimeoutMs(): number {
     let longest = 0;
     for (const member of this.members.values()) {

@@ -50,8 +50,8 @@ import { ALL_CLASSIC, KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /**
- * A new member that waits for others cannot send heartbeats. It is removed after this time, and
- * asks again if it lives.
+ * How long a new member's first JoinGroup may wait before the member is removed. The session
+ * timeout cannot be used, because the member sends no heartbeats yet.
  */
 const NEW_MEMBER_TIMEOUT_MS = 300_000;
 /** The most members that the reason of a rebalance lists by name. */
@@ -72,7 +72,7 @@ export class ClassicGroups {
   readonly #deps: ClassicGroupsDeps;
   readonly #newId: () => string;
   readonly #timers = new ClassicTimers();
-  /** Groups with a new member since their first rebalance was last put off. */
+  /** The groups that gained a member during their initial rebalance delay, so that the delay is extended. */
   readonly #withNewMember = new Set<string>();
 
   constructor(settings: GroupSettings, deps: ClassicGroupsDeps) {
@@ -86,7 +86,7 @@ export class ClassicGroups {
   // --------------------------------------------------------------------------------------------
   // join
 
-  /** Handles JoinGroup. `generation` is the last epoch, if the group was a consumer group before. */
+  /** Handles JoinGroup. For a former KIP-848 group, pass its last group epoch as the initial `generation`. */
   join(request: JoinGroup, call: CallId, turn: GroupTurn, generation = 0): void {
     const known = this.groups.get(request.group);
     if (known === undefined && request.memberId !== '') {
@@ -140,8 +140,8 @@ export class ClassicGroups {
     const isSame = sameProtocols(member.protocols, protocols);
     const isLeader = group.leaderId === memberId;
     const name = nameOf(member);
-    // The member may have lost the answer, so it is repeated. But a leader that rejoins a stable
-    // group wants a new assignment.
+    // An unchanged JoinGroup is probably a retry, so repeat the response without a rebalance. The
+    // exception is the leader of a stable group, which rejoins to trigger a rebalance.
     if (
       isSame &&
       (group.state === 'CompletingRebalance' || (group.state === 'Stable' && !isLeader))
@@ -204,10 +204,7 @@ export class ClassicGroups {
     member.readyMs = turn.now.monotonicMs;
   }
 
-  /**
-   * A static member is back without its id: it takes the place of its predecessor, which may still
-   * run.
-   */
+  /** Replaces a static member with a new process that joins under the same instance id. The old one may still run. */
   #replace(
     group: ClassicGroup,
     before: ClassicMember,
@@ -231,7 +228,8 @@ export class ClassicGroups {
     if (isSettled && this.#store(group, turn) <= GROUP_BYTES_MAX) {
       group.setJoinCall(member, undefined);
       const answer = joinAnswer(group, memberId);
-      // An older client would assign the partitions if it saw that it is the leader.
+      // The assignment must not change. A client that lacks `skipAssignment` would compute a new
+      // one if it were named as leader, so it is told the previous leader id.
       turn.answer(
         call,
         request.canSkipAssignment
@@ -369,7 +367,7 @@ export class ClassicGroups {
     turn.answer(call, undefined);
   }
 
-  /** A member that commits offsets is alive too. */
+  /** Treats a member's offset commit as a heartbeat, which renews its session. */
   committed({ group: groupId, memberId }: ClassicClaim, now: Now): void {
     const member = this.groups.get(groupId)?.members.get(memberId);
     if (member === undefined) return;
@@ -541,7 +539,7 @@ export class ClassicGroups {
   // -------------------------------------------------------------------------------------------
   // moves
 
-  /** The group becomes a consumer group. Members that wait have to join again. */
+  /** Deletes a classic group that is being upgraded to KIP-848. Pending requests fail, so their members rejoin. */
   giveUp(group: ClassicGroup, turn: GroupTurn): void {
     for (const member of group.members.values()) {
       this.#answerBoth(group, member, rebalancing(group), turn);
@@ -590,7 +588,8 @@ export class ClassicGroups {
       for (const { id, sessionTimeoutMs } of group.members.values()) {
         this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
       }
-      // The limit was lowered. The members join again, until the group is full.
+      // `group.max.size` was lowered. A rebalance drops the members that rejoin after the group is
+      // full.
       if (group.members.size > this.#settings.classicMaxSize) {
         this.#rebalance(group, 'group.max.size allows fewer members now', turn);
       } else if (group.members.size > 0 && group.leaderId === undefined) {

@@ -27,7 +27,6 @@ export class ClassicHistory {
     return { rebalances: this.#rebalances.length, partitions: this.#owners.size };
   }
 
-  /** `owners`: the member that has each partition when the history begins. */
   startWith(owners: ReadonlyMap<string, string>, atMs: number, reason: string): void {
     this.#owners = new Map(
       [...owners].map(([name, memberId]) => [name, { memberId, atMs, reason }]),

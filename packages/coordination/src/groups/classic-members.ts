@@ -169,7 +169,6 @@ export class ClassicMembers {
   }
 }
 
-/** The member, or why it cannot leave. */
 function leavingMember(
   group: ConsumerGroup,
   { memberId, instanceId }: LeavingMember,

@@ -20,7 +20,8 @@ export const classicOffsetRules = (group: ClassicGroup): OffsetRules => ({
     if (!isMember) throw unknownClassicMember(group.id, memberId);
     memberOf(group, memberId, instanceId);
     if (memberEpoch !== group.generation) throw illegalGeneration(group, claim);
-    // The member's assignment is outdated. Transactional producers do not expect this error.
+    // Refuse commits until the new assignment is known. Transactional commits are exempt, because
+    // producers do not handle REBALANCE_IN_PROGRESS.
     if (group.state === 'CompletingRebalance' && claim.producer === undefined)
       throw rebalancing(group);
     return () => undefined;

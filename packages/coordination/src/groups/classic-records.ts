@@ -68,7 +68,7 @@ export function readClassicGroup(record: CoordinatorRecord): {
         caller: { clientId: member.clientId, host: member.clientHost },
         sessionTimeoutMs: sessionTimeout,
         rebalanceTimeoutMs: rebalanceTimeout < 0 ? sessionTimeout : rebalanceTimeout,
-        // Copies: the views would keep the whole batch in memory.
+        // Copy the bytes, because views of the record would keep its whole batch in memory.
         protocols: [{ name: value.protocol ?? '', metadata: member.subscription.slice() }],
         assignment: member.assignment.slice(),
         joinCall: undefined,

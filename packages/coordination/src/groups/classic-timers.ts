@@ -1,7 +1,7 @@
 /** The timers for the phases of a classic group's rebalance. */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 
-/** If a deadline is noticed this late, the process was paused and could hear nobody. */
+/** If a rebalance timer fires this late, the broker was probably frozen, so all such timers start over. */
 const PAUSE_MS = 1000;
 
 export interface GroupWait {
@@ -34,7 +34,8 @@ export class ClassicTimers {
   /** Returns a group that has waited long enough, and for what. */
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
-      // The queue is cleared, because a postponed deadline would still look late at the next call.
+      // The broker was frozen, so restart all timers. Clear them first: the queue would still
+      // report the old deadline, and the next call would detect the same freeze again.
       this.#deadlines.clear();
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;

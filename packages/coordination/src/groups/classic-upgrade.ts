@@ -40,7 +40,6 @@ export function upgradeOf(group: ClassicGroup, topics: TopicCatalog): Upgrade {
   return { epoch, members };
 }
 
-/** What a member was assigned, and what it had when it last joined. */
 interface Claim {
   readonly member: ClassicMember;
   readonly subscription: ConsumerProtocolSubscription;
@@ -65,8 +64,9 @@ function claimOf(group: ClassicGroup, member: ClassicMember, topics: TopicCatalo
 }
 
 /**
- * A cooperative member that was just told to give something up may still read it: it has to say that
- * it has stopped. While the group has no new assignment, members keep what they had.
+ * Returns a classic member's assignment state for the upgrade to KIP-848. `others` are partitions
+ * that it owned but is no longer assigned. In a stable group it must still confirm their
+ * revocation; during a rebalance it keeps them.
  */
 function ownership(
   { state }: ClassicGroup,
@@ -179,7 +179,8 @@ export function downgraded(
     );
   }
   classic.protocol = classic.selectProtocol();
-  // No member made this assignment. Without a leader, the group also rebalances after a reload.
+  // A group without a leader rebalances when it is loaded. So the rebalance that must follow this
+  // downgrade happens even after a coordinator failover.
   classic.leaderId = undefined;
   classic.restore(nowMs);
   return classic;

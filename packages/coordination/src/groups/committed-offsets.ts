@@ -7,9 +7,9 @@ import { ZERO_UUID } from '@relevo/base/ids';
 /** Who has written a committed offset. Only offsets with the origin `client` expire. */
 export type OffsetOrigin =
   | 'client'
-  /** A mirror has copied the offset, which follows the source forwards and backwards. */
+  /** A mirror has copied the offset from the source cluster, and keeps it equal to the offset there. */
   | 'mirror'
-  /** The group has committed here, in a topic that is mirrored. The mirror may only raise the offset. */
+  /** A local consumer has committed in a mirrored topic. The mirror may raise this offset, but not lower it. */
   | 'clientWhileMirrored';
 
 export interface StoredOffset {
@@ -24,7 +24,7 @@ export interface StoredOffset {
   readonly expiresMs: number;
 }
 
-/** An offset as the coordinator describes it to others. For its origin, ask `TopicOffsets.originOf`. */
+/** A committed offset, with the time of its last change. */
 export interface KnownOffset extends Omit<StoredOffset, 'origin'> {
   /** When the offset last changed. A commit of the same offset does not count. */
   readonly movedMs: number;
@@ -47,7 +47,7 @@ export class TopicOffsets {
   readonly #leaderEpochs: number[] = [];
   readonly #committedMs: number[] = [];
   readonly #movedMs: number[] = [];
-  // Most offsets have the defaults for these three, and so no entry.
+  // These maps have entries only for the few partitions whose value is not the default.
   #origins: Map<number, OffsetOrigin> | undefined;
   #metadata: Map<number, string> | undefined;
   #expiresMs: Map<number, number> | undefined;
@@ -92,7 +92,8 @@ export class TopicOffsets {
   }
 
   *partitions(): Generator<number> {
-    // `forEach` and `in` skip holes; a plain loop would not end for a partition of 2^31.
+    // The array is sparse, so iterate over its keys: counting up to its length could take 2^31
+    // steps.
     for (const partition of Object.keys(this.#offsets)) {
       if (this.has(Number(partition))) yield Number(partition);
     }

@@ -162,7 +162,6 @@ export const rebalanceRecord = (
     },
   );
 
-/** Deletes a group without members. */
 export const groupDeletion = ({
   id,
   patterns,
@@ -179,8 +178,8 @@ export const groupDeletion = ({
 // ---------------------------------------------------------------------------------------------- replay
 
 /**
- * Applies a record of a consumer group, and returns the group. `groupOf` returns the group with an
- * id; for a record that deletes something, undefined if there is none.
+ * Applies a record to its consumer group, and returns the group. `groupOf` finds the group, and
+ * creates a missing one unless the record is a tombstone.
  */
 type Replay = (
   record: CoordinatorRecord,

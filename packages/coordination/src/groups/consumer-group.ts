@@ -17,7 +17,6 @@ import type { TopicVisibility } from './topic-visibility.ts';
 /** The epoch of a static member that has left and will be back. */
 export const AWAY_EPOCH = -2;
 
-/** The metadata that a member has sent in its heartbeats. */
 export interface MemberFacts {
   readonly instanceId: string | undefined;
   readonly rack: string | undefined;
@@ -44,7 +43,7 @@ export interface GroupMember {
   readonly actor?: Actor | undefined;
 }
 
-/** The members of a classic group, as a consumer group starts with them. */
+/** The initial epoch and members of a KIP-848 group that is upgraded from a classic group. */
 export interface Upgrade {
   readonly epoch: number;
   readonly members: readonly GroupMember[];
@@ -71,9 +70,9 @@ export class ConsumerGroup {
   readonly id: string;
   readonly visibility: TopicVisibility;
   epoch = 0;
-  /** The group epoch for which the targets were made. */
+  /** The group epoch at which the target assignment was computed. */
   targetEpoch = 0;
-  /** Identifies the state of the topics for which the targets were made. */
+  /** A hash of the subscribed topics' metadata at the time when the target assignment was computed. */
   topicsHash = 0;
   readonly members: Map<string, GroupMember> = new Map();
   readonly targets: Map<string, Partitions> = new Map();
@@ -117,13 +116,11 @@ export class ConsumerGroup {
     return this.members.get(this.#instances.get(instanceId) ?? '');
   }
 
-  /** The names of the topics that the member reads. */
   *topicsOf({ facts: { subscription }, actor }: GroupMember): Generator<string> {
     yield* subscription.topics;
     yield* this.visibility.visible(this.patterns.get(subscription.topicPattern), actor);
   }
 
-  /** The names of all topics that members read. */
   subscribedTopics(): ReadonlySet<string> {
     const names = new Set<string>();
     for (const member of this.members.values()) {
@@ -175,8 +172,8 @@ export class ConsumerGroup {
   }
 
   /**
-   * While a log is loaded, compaction can have removed the record in which the earlier owner gave
-   * the partition up: the later record is right.
+   * Records the member as the owner of these partitions, replacing any other owner. There can be
+   * one during loading, if compaction has removed the record in which it released the partition.
    */
   #own(memberId: string, partitions: OwnedPartitions): void {
     for (const [topicId, partition] of eachPartition(partitions)) {

@@ -56,7 +56,7 @@ export interface Outcome<Response> {
 
 /** The most groups that one tick checks for changed topics. */
 const GROUPS_PER_SLICE = 50;
-/** After so many bytes of records, the other groups wait for the next tick. */
+/** A timer tick stops once it has produced this many bytes of records. Remaining groups wait for the next. */
 const TICK_BYTES_MAX = 200_000;
 
 const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
@@ -82,7 +82,7 @@ export class ConsumerGroups {
   readonly #patterns = new TopicPatterns();
   readonly #visibility: TopicVisibility;
   readonly #searches = new Set<PatternSearch>();
-  /** Groups that may need a new target, and why. */
+  /** The ids of the groups that may need a new target assignment, each with the reason. */
   readonly #toCheck = new Map<string, string>();
 
   constructor(settings: GroupSettings, deps: AddedPartitionsDeps, mayDescribe: MayDescribe) {
@@ -150,7 +150,7 @@ export class ConsumerGroups {
     });
   }
 
-  /** A fast path with the same result, for the usual heartbeat: no change, and the target is reached. */
+  /** A fast path for a heartbeat that changes nothing. Returns undefined if the full handling is needed. */
   #steadyHeartbeat(
     request: ConsumerHeartbeat,
     now: Now,
@@ -201,11 +201,11 @@ export class ConsumerGroups {
     const reason = `member ${nameOf(member.id, member.facts)} was removed by an administrator`;
     this.#remove(change, [member.id], reason);
     const outcome = this.#outcome(change, member.id, undefined);
-    // Its lease is not awaited, so a removed member reads on until a heartbeat is refused.
+    // Prompt the removed member to send a heartbeat now: it keeps consuming until one is refused.
     return { ...outcome, notices: [{ group: group.id, memberId: member.id }, ...outcome.notices] };
   }
 
-  /** Removes members. `why` follows each id in the group's history. */
+  /** Removes members from the group. The rebalance reason is recorded as "member <id> <why>". */
   removeMembers(
     group: ConsumerGroup,
     memberIds: readonly string[],
@@ -256,7 +256,8 @@ export class ConsumerGroups {
       }
       return newMember(memberId);
     }
-    // With the classic protocol, a member cannot say that it will be back.
+    // A static member of the classic protocol does not announce a restart with epoch -2. So a join
+    // with the same instance id replaces it even if it has not left.
     const isReplaced = member.id !== memberId && (isClassic || member.facts.classic !== undefined);
     if (isJoining && (isReplaced || member.assignment.epoch === AWAY_EPOCH)) {
       const back: GroupMember = {
@@ -314,7 +315,7 @@ export class ConsumerGroups {
     this.#rebalance(change, reason);
   }
 
-  /** A static member will be back: it keeps its partitions for a full session. */
+  /** Marks a static member as temporarily gone. It keeps its partitions until its session times out. */
   #sendAway(change: GroupChange, member: GroupMember): void {
     const assigned = new Map<string, ReadonlyMap<number, number>>();
     for (const [topicId, partitions] of member.assignment.assigned) {
@@ -335,7 +336,7 @@ export class ConsumerGroups {
     this.sessions.revoking(groupId, member.id, change.now.monotonicMs, undefined);
   }
 
-  /** Keeps the patterns of the group up to date. Returns true if the member reads other topics. */
+  /** Updates the group's topic patterns for a member's new subscription. Returns whether the subscription changed. */
   #changeSubscription(
     change: GroupChange,
     before: MemberFacts,
@@ -361,7 +362,7 @@ export class ConsumerGroups {
     rebalance(change, reason, this.#deps, watch);
   }
 
-  /** Finds the topics that match the pattern: at once if they are few, else in slices. */
+  /** Matches topic names against a subscription pattern. A long list is finished later, over several ticks. */
   #search(groupId: string, pattern: string, names: Iterable<string>, change?: GroupChange): void {
     let search = [...this.#searches].find(
       (pending) => pending.groupId === groupId && pending.pattern === pattern,
@@ -406,7 +407,7 @@ export class ConsumerGroups {
     return `topic "${name}" has ${count} ${count === 1 ? 'partition' : 'partitions'} now`;
   }
 
-  /** True if topics that the members read were created, deleted or changed since the last target. */
+  /** Whether subscribed topics were created, deleted or changed since the target assignment was computed. */
   #hasOtherTopics(change: GroupChange): boolean {
     const topics = new Map<string, CatalogTopic>();
     for (const member of change.members()) {
@@ -428,7 +429,10 @@ export class ConsumerGroups {
     return hasWork ? 0 : this.sessions.nextDeadlineMs();
   }
 
-  /** Does one kind of work at a time, so that no group changes twice in a decision. */
+  /**
+   * Expires members, matches topic patterns, or checks for changed topics. It stops after the first
+   * of these that produces records, because the next would see groups without those changes.
+   */
   tick(now: Now): Outcome<undefined> {
     const steps = [this.#expire(now), this.#continueSearch(now), this.#checkTopics(now)];
     const records: CoordinatorRecord[] = [];
@@ -527,7 +531,7 @@ export class ConsumerGroups {
     return true;
   }
 
-  /** All members get a full session, whatever they did while no coordinator was there. */
+  /** Called after the coordinator has loaded its log. Restarts the session timeout of every member. */
   loaded(now: Now): void {
     for (const group of this.groups.values()) {
       for (const { id, assignment, facts } of group.members.values()) {

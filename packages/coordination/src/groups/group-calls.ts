@@ -84,7 +84,7 @@ export interface CommitOffsets extends MemberClaim {
   readonly offsets: readonly OffsetToCommit[];
 }
 
-/** Offsets that count when the producer's transaction is committed (KIP-447). */
+/** An offset commit that takes effect only when the producer's transaction commits (KIP-447). */
 export interface CommitInTransaction extends CommitOffsets {
   readonly producer: ShardProducer;
   /** Older Kafka clients do not name a member, so membership is not checked. Only their transactional id fences them. */
@@ -100,7 +100,7 @@ export interface OffsetRound {
 export interface CopyOffsets extends OffsetRound {
   readonly group: string;
   readonly topicId: string;
-  /** The offset -1 says that the source has deleted it. That needs metadata.version 17. */
+  /** The source cluster's committed offsets. From metadata.version 17 on, -1 means that one was deleted there. */
   readonly offsets: readonly (Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'> & {
     readonly isPermanent?: boolean;
   })[];
@@ -114,7 +114,7 @@ export interface FetchedOffset extends CommittedOffset {
 export interface FetchOffsets extends MemberClaim {
   /** Report the partitions for which an open transaction has an offset. Default: false. */
   readonly requireStable?: boolean;
-  /** Mark offsets that never expire, so that `isMarkedPermanent` knows them. Default: false. */
+  /** Whether offsets that never expire are returned with a special leader epoch, for mirrors. Default: false. */
   readonly marksPermanent?: boolean;
   /** The partitions whose offsets are fetched, or undefined for all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
@@ -242,7 +242,7 @@ export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly describeGroup: [{ readonly group: string }, GroupDescription];
   readonly deleteGroup: [{ readonly group: string }, undefined];
   readonly removeMember: [RemoveMember, undefined];
-  /** Returns each partition's lowest offset. Those with neither a commit nor a live group are left out. */
+  /** Returns each partition's lowest committed offset over all groups. Partitions that no group uses are omitted. */
   readonly lowestOffsets: [{ readonly topics: ReadonlySet<string> }, readonly LowestOffset[]];
 }
 

@@ -29,7 +29,7 @@ export class GroupChange {
   topicsHash: number;
   /** The records with offsets that the coordinator commits for the group. */
   readonly offsets: CoordinatorRecord[] = [];
-  /** These maps hold only what differs from `before`. An undefined value marks a removed entry. */
+  /** These maps hold only the entries that this change modifies. An undefined value marks a removal. */
   readonly #members = new Map<string, GroupMember | undefined>();
   readonly #targets = new Map<string, Partitions | undefined>();
   readonly #patterns = new Map<string, ReadonlySet<string> | undefined>();
@@ -104,7 +104,7 @@ export class GroupChange {
     this.setTarget(memberId, undefined);
   }
 
-  /** A static member is back under another id: it gets everything that was for the old one. */
+  /** Transfers a static member's state to the new member id with which it has rejoined. */
   replace(oldId: string, member: GroupMember): void {
     const target = this.target(oldId);
     this.remove(oldId);
@@ -113,7 +113,7 @@ export class GroupChange {
     this.#successors.set(oldId, member.id);
   }
 
-  /** The member that took the place of this one; itself if none did. */
+  /** Returns the new member id of a static member that rejoins in this change; otherwise `memberId` itself. */
   successorOf(memberId: string): string {
     return this.#successors.get(memberId) ?? memberId;
   }
@@ -140,7 +140,6 @@ export class GroupChange {
     this.#patterns.set(pattern, topics);
   }
 
-  /** The names of the topics that the member reads. */
   *topicsOf({ facts: { subscription }, actor }: GroupMember): Generator<string> {
     yield* subscription.topics;
     yield* this.before.visibility.visible(this.pattern(subscription.topicPattern), actor);
@@ -166,7 +165,6 @@ export class GroupChange {
     return undefined;
   }
 
-  /** Whether this change alters a member's assignment or gives the group a new target assignment. */
   get movesPartitions(): boolean {
     if (this.epoch !== this.before.epoch) return true;
     for (const [memberId, member] of this.#members) {

@@ -1,6 +1,6 @@
 /**
- * Deletes groups with all their offsets. What is too much for one decision goes step by step, with each tick. The group
- * itself goes last, and only if nobody has joined meanwhile.
+ * Deletes groups with all their offsets. A large group's tombstones are spread over several writes.
+ * The group itself is deleted last, and only if no member has joined meanwhile.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord } from '../shard.ts';
@@ -14,7 +14,6 @@ const RECORD_OVERHEAD = 32;
 export interface GroupDeletionsDeps {
   /** Throws if there is no such group. */
   readonly memberCount: (group: string) => number;
-  /** The records that delete the offsets that the group has. */
   readonly offsets: (group: string) => Iterable<CoordinatorRecord>;
   /** Returns the tombstones for everything of the group except its offsets. */
   readonly rest: (group: string) => readonly CoordinatorRecord[];
@@ -48,7 +47,8 @@ export class GroupDeletions {
       this.#checkEmpty(group);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      // Without offsets, the group may have gone by itself.
+      // A group that had only offsets disappears with the last of them, so its deletion has
+      // succeeded.
       if (error.code === 'GROUP_ID_NOT_FOUND') turn.answer(call, undefined);
       else turn.refuse(call, error);
       return;

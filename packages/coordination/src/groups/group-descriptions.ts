@@ -1,4 +1,3 @@
-/** What tools see of a consumer group. */
 import { assignmentOf } from './classic-upgrade.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
@@ -29,7 +28,6 @@ export const summaryOf = (group: ConsumerGroup): GroupSummary => ({
   protocolType: 'consumer',
 });
 
-/** A group that only has offsets. */
 export const offsetsSummary = (group: string): GroupSummary => ({
   group,
   type: 'offsets',

@@ -1,4 +1,7 @@
-/** Commits, fetches, deletes and expires the offsets of groups. Records and state have the storage names of topics. */
+/**
+ * Commits, fetches, deletes and expires the offsets of groups. Offsets are keyed by a topic's
+ * storage name, which, unlike the name that clients see, never changes.
+ */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -41,21 +44,20 @@ import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The largest size of the records of one offset commit, which must fit into one batch. */
 const COMMIT_BYTES_MAX = 1_000_000;
-/** Metadata of up to this length never counts as growth of a group's state. */
+/** Updating a committed offset is exempt from the memory limit if its metadata is at most this long. */
 const SHORT_METADATA = 64;
 const RECORD_OVERHEAD = 32;
-/** The only version of the record with a time at which the offset expires. Kafka writes it for the same commits. */
+/** The only OffsetCommitValue version with an expiry time. As in Kafka, commits with a retention time use it. */
 const EXPIRING_VERSION = 1;
-/** After so many offsets, the search for expired ones continues with the next tick. */
+/** About how many committed offsets are checked for expiry in one timer tick. */
 const EXPIRY_SLICE = 2000;
-/** While topics are deleted again and again, their offsets are searched at most this often. */
+/** The shortest interval between two scans that remove the committed offsets of deleted topics. */
 const SWEEP_PAUSE_MS = 10_000;
 const UNSTABLE = { offset: -1, leaderEpoch: -1, metadata: '', isUnstable: true } as const;
 const INT32_MAX = 2 ** 31 - 1;
 
 interface GroupOffsetsDeps {
   readonly topics: TopicCatalog;
-  /** Returns the ids of all groups, including those without offsets. */
   readonly groupIds: () => Iterable<string>;
   /** Returns a group's rules for commits and expiry. They are valid until the group next changes. */
   readonly rulesOf: (groupId: string) => OffsetRules;
@@ -75,7 +77,7 @@ export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
   #sweep: Generator<readonly CoordinatorRecord[], void> | undefined;
   #lastSweepMs = -Infinity;
-  /** The time of the next regular check. The deletion of a topic adds an earlier sweep. */
+  /** When the next periodic scan for expired offsets is due. */
   #nextCheckMs = 0;
   #nextSweepMs = 0;
   #committedBytes = 0;
@@ -118,7 +120,8 @@ export class GroupOffsets {
     const { retentionMs } = request;
     const expireTimestamp =
       retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, NEVER_MS);
-    // Without its topic id, an offset could pass to a new topic of the same name.
+    // Avoid the record version with an expiry time for offsets that never expire. It has no topic
+    // id, so the offset could later be applied to a new topic of the same name.
     const isPermanent = expireTimestamp === NEVER_MS && this.#topics.hasTimelines?.() === true;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     const bindings = new Map<string, readonly CoordinatorRecord[]>();
@@ -127,7 +130,8 @@ export class GroupOffsets {
       const { topic, partition } = offset;
       const found = this.#topics.find(topic);
       const hold = found && this.#topics.holdOn?.(found.topicId, 'commit offsets');
-      // Clients repeat a commit only if it is refused as a whole.
+      // Fail the whole request on a retriable error, because clients do not retry single
+      // partitions.
       if (hold && ERRORS[hold.code].retriable) throw new ApiError(hold.code, hold.message);
       const refusal = hold ?? this.#refusalOf(offset, check);
       if (refusal !== undefined) {
@@ -162,8 +166,9 @@ export class GroupOffsets {
   }
 
   /**
-   * The records that tie a group's offsets to their topic, before a commit in `EXPIRING_VERSION`. That version has no topic
-   * id, so its offset could otherwise be taken for one of an earlier or later topic of the same name.
+   * Returns extra records that store the topic id before a commit with an expiry time. That
+   * commit's record version has no topic id, so it could otherwise be applied to another topic of
+   * the same name.
    */
   #binding(key: OffsetCommitKey, value: OffsetCommitValue): readonly CoordinatorRecord[] {
     const offsets = this.committed.topics(key.group).get(key.topic);
@@ -298,7 +303,6 @@ export class GroupOffsets {
     return { response: refusals, records };
   }
 
-  /** The records that delete all offsets of the group. */
   *deletions(group: string): Generator<CoordinatorRecord> {
     for (const key of this.#pending.keysOf(group)) yield tombstone(group, key.topic, key.partition);
     for (const [topic, offsets] of this.committed.topics(group)) {
@@ -312,9 +316,9 @@ export class GroupOffsets {
     return this.#sweep === undefined ? this.#nextSweepMs : 0;
   }
 
-  /** The first search for expired offsets comes after the usual interval. */
   loaded(now: Now): void {
-    // Compaction removes the record with the topic id that `#binding` has written.
+    // Offset records with an expiry time have no topic id, and compaction may have removed the
+    // earlier record that had it. Assume the current topic of that name.
     for (const group of this.committed.groupIds()) {
       for (const [topic, offsets] of this.committed.topics(group)) {
         if (offsets.topicId === ZERO_UUID)
@@ -367,7 +371,7 @@ export class GroupOffsets {
           yield records;
           records = [];
           checked = 0;
-          // Members may have joined meanwhile.
+          // Members may have joined during the `yield`, which changes which offsets may expire.
           rules = this.#deps.rulesOf(group);
         }
         // A tombstone would also cancel the offset in an open transaction.
@@ -448,7 +452,7 @@ export class GroupOffsets {
 
   #store({ group, topic, partition }: OffsetCommitKey, value: OffsetCommitValue): void {
     const offsets = this.committed.topic(group, topic);
-    // Commits with a retention time have no topic id, and count as those of the current topic.
+    // The topic id is still unknown if there was no commit yet, or only commits without a topic id.
     if (offsets.topicId === ZERO_UUID) offsets.topicId = value.topicId;
     if (value.topicId !== offsets.topicId && value.topicId !== ZERO_UUID) {
       // Pending offsets of the deleted topic must not replace those of the new one.

@@ -40,7 +40,7 @@ export interface GroupSettings {
    * empty or has stopped reading the topic. Default: 7 days.
    */
   readonly offsetsRetentionMs: number;
-  /** After a restore, groups get time to come back before their old offsets expire. Default: never. */
+  /** Whether offset expiry is suspended, as after a cluster restore, so that groups can return. Default: false. */
   readonly isExpiryPaused?: (wallMs: number) => boolean;
   /** `offsets.retention.check.interval.ms`: how often expired offsets are looked for. Default: 600,000. */
   readonly offsetsRetentionCheckIntervalMs: number;

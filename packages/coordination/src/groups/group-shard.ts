@@ -57,7 +57,7 @@ import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 import type { MayDescribe } from './topic-visibility.ts';
 
-/** The longest leave request, as JSON, that may be postponed. It waits in memory without being validated. */
+/** The size limit, as JSON, of a leave request that is kept in memory until the coordinator can handle it. */
 const LEAVE_LENGTH_MAX = 4096;
 
 export type GroupCallKind = keyof GroupCalls;
@@ -241,7 +241,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   }
 
   forget(_call: CallId): void {
-    // Only members of classic groups wait. One that hangs up still counts as waiting, as in Kafka: it may ask again.
+    // As in Kafka, a pending JoinGroup or SyncGroup stays valid when its client disconnects.
   }
 
   // ---------------------------------------------------------------------------------------------- tools
@@ -329,8 +329,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   }
 
   /**
-   * SyncGroup is refused after a failed write. A classic group's assignment is in memory before it
-   * is in the log, so the next coordinator would not know these owners.
+   * Makes SyncGroup fail once a write to the log has failed. The assignment in memory may then be
+   * missing from the log, and members must not use one that the next coordinator does not know.
    */
   needsAllWritten({ kind }: GroupRequest): boolean {
     return kind === 'syncGroup';
@@ -347,7 +347,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   tick(now: Now): GroupDecision {
     const { records, notices } = this.#consumers.tick(now);
-    // The other timers wait for the next tick, because they could change the same group.
+    // Run the remaining timers only after these records are applied: they could change the same
+    // group.
     if (records.length > 0) return { records, notices, replies: [] };
     const turn = new GroupTurn(now);
     this.#moves.tick(turn);
@@ -401,7 +402,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       return undefined;
     if (kind === 'joinGroup' ? request.memberId !== '' : request.memberEpoch !== 0)
       return undefined;
-    // A new group waits before it reads, rather than process records and fail to commit them.
+    // Admit a new group only if there is memory for its offsets too, or it could consume but not
+    // commit.
     const progress = kind === 'shareHeartbeat' ? 'queues' : 'offsets';
     if (!this.#exists(request.group)) return { kinds: ['groups', 'group_members', progress] };
     const group =

@@ -1,6 +1,6 @@
 /**
- * Estimates the heap that groups and their members take. A group changes in many places, so it is only
- * marked there, and measured again when somebody asks for the total.
+ * Estimates the heap size of groups and their members. A change only marks a group as dirty; the
+ * group is measured again when the total is requested.
  */
 import type { ClassicGroup } from './classic-group.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
@@ -14,7 +14,7 @@ const COLLECTION_BYTES = 250;
 /** The estimated heap size of one entry of a map or a list. */
 const ENTRY_BYTES = 40;
 
-/** A group's heap size. Members count separately, so that abandoned groups cannot use up their budget. */
+/** A group's heap size in bytes. It has two parts, because groups and members have separate memory limits. */
 export interface GroupSize {
   readonly group: number;
   readonly members: number;
@@ -61,7 +61,8 @@ export function consumerGroupSize(group: ConsumerGroup): GroupSize {
   });
   const members = sum(group.members.values(), ({ id, facts }) => {
     const texts = textBytes([id, facts.caller.clientId, ...facts.subscription.topics]);
-    // A partition is in the target, the assignment and the index of owners.
+    // Each partition is stored three times: in the target and current assignments, and in the owner
+    // index.
     return MEMBER_BYTES + texts + 3 * byTopic(group.target(id));
   });
   return {

@@ -13,10 +13,9 @@ interface LowestInTopic {
   readonly groups: string[];
 }
 
-/** A group with members, and the topics that they read. */
 export type LiveGroup = readonly [group: string, topics: ReadonlySet<string>];
 
-/** Finds each partition's lowest offset. A live group without a commit may need any record, so it is at 0. */
+/** Finds each partition's lowest committed offset. A subscribed group that has not committed counts as offset 0. */
 export function lowestOffsets(
   committed: CommittedOffsets,
   catalog: TopicCatalog,
@@ -52,7 +51,7 @@ export function lowestOffsets(
   });
 }
 
-/** Offsets of a deleted topic with the same name say nothing about this one. */
+/** Returns the committed offsets, or undefined if they belong to a deleted topic of the same name. */
 const unlessOutdated = (
   offsets: TopicOffsets | undefined,
   topicId: string,

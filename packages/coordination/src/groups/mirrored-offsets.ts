@@ -15,7 +15,7 @@ import type { OffsetRules } from './offset-rules.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** The most bytes that one sweep recommits for a group and topic. The rest waits for the next sweep. */
+/** The byte limit, per group and topic, for the offsets of mirrored topics that one expiry scan rewrites. */
 const RENEWAL_BYTES_MAX = 500_000;
 
 interface MirroredOffsetsDeps {
@@ -28,7 +28,7 @@ interface MirroredOffsetsDeps {
 
 export class MirroredOffsets {
   readonly #deps: MirroredOffsetsDeps;
-  /** Each mirror's current round of copying. A new coordinator has none, so it refuses earlier rounds. */
+  /** The id of each mirror's current offset sync, by mirror name. Requests with any other id are refused. */
   readonly #rounds = new Map<string, string>();
 
   constructor(deps: MirroredOffsetsDeps) {
@@ -39,7 +39,7 @@ export class MirroredOffsets {
     this.#rounds.set(mirror, round);
   }
 
-  /** Stores offsets from the source cluster. `isSettled` is false while the members' topics are unknown. */
+  /** Stores a group's offsets from the source cluster. `isSettled`: its local members' subscriptions are known. */
   copy(
     request: CopyOffsets,
     isSettled: boolean,

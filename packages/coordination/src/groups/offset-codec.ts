@@ -8,7 +8,7 @@ import type { StoredOffset } from './committed-offsets.ts';
 type Origin = StoredOffset['origin'];
 
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
-/** No version of the format has both a topic id and an expiry time, so these epochs mean "never expires". */
+/** Sentinel leader epochs that mark a committed offset as never expiring, by who has written the offset. */
 const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
 export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
 
@@ -35,7 +35,7 @@ export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
 export const isMarkedPermanent = (leaderEpoch: number): boolean =>
   leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.client;
 
-/** Returns the epoch to store, or to show to a mirror. Only a client's offset that can expire keeps its own. */
+/** Returns the leader epoch to store with an offset: a negative sentinel if it is mirrored or never expires. */
 export function encodeEpoch(leaderEpoch: number, isPermanent: boolean, origin: Origin): number {
   if (isPermanent) return PERMANENT_EPOCH_OF_ORIGIN[origin];
   return origin === 'client' ? leaderEpoch : EPOCH_OF_ORIGIN[origin];

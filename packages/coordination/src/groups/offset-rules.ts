@@ -6,13 +6,13 @@ import { groupDeletion } from './consumer-group-records.ts';
 import type { CommitInTransaction, MemberClaim } from './group-calls.ts';
 import { unknownMember } from './heartbeat-checks.ts';
 
-/** Returns why the partition cannot be committed. */
+/** Returns why the caller may not commit an offset for the partition, or undefined if it may. */
 export type CommitCheck = (topicId: string, partition: number) => string | undefined;
 
 export interface OffsetRules {
   /** Throws if the caller may not commit at all. */
   checkCommit(claim: MemberClaim & Partial<CommitInTransaction>): CommitCheck;
-  /** Throws if the caller claims to be a member and is none. */
+  /** Throws if an offset fetch claims to come from a group member, but that membership is not valid. */
   checkFetch(claim: MemberClaim): void;
   /** Throws if no offsets may be deleted now. */
   checkDelete(): void;
@@ -20,7 +20,6 @@ export interface OffsetRules {
   reads(topic: string): boolean;
   /** When the group stopped reading the partition; 0: unknown. */
   stoppedMs(topicId: string, partition: number): number;
-  /** The records that delete the group once it has no offsets; none if it has members. */
   deletion(): readonly CoordinatorRecord[];
 }
 

@@ -32,7 +32,6 @@ export function* eachPartition(
   }
 }
 
-/** True if `others` has all of `partitions`. */
 export function isSubset(partitions: AnyPartitions, others: AnyPartitions): boolean {
   for (const [topicId, numbers] of partitions) {
     const known = others.get(topicId);

@@ -10,7 +10,7 @@
 /** A parenthesized group that is still being parsed, or the whole pattern. */
 interface Frame {
   size: number;
-  /** The size of the last part, which a repetition would multiply. */
+  /** The instruction count of the last parsed regex element, which a following `{n}` would multiply. */
   last: number;
 }
 
@@ -39,7 +39,8 @@ export function patternSize(pattern: string): number {
     frame.last = last;
   };
   while (!reader.isAtEnd) {
-    // A repetition after flags, or after an empty quotation, repeats the part before them.
+    // Flags like `(?i)` and an empty `\Q\E` are skipped: a `{n}` after them repeats the element
+    // before.
     if (reader.take(FLAGS)) continue;
     const quoted = reader.take(QUOTATION)?.[1];
     if (quoted !== undefined) {
@@ -71,7 +72,7 @@ export function patternSize(pattern: string): number {
 }
 
 class PatternReader {
-  /** The work to build the classes so far. Repetitions do not multiply it. */
+  /** The cost, in instructions, of compiling the regex character classes that were read so far. */
   classesSize = 0;
   readonly #pattern: string;
   readonly #mayIgnoreCase: boolean;

@@ -1,6 +1,6 @@
 /**
- * Offsets in open transactions (KIP-447). They count when the commit marker arrives, unless a later record for the same
- * partition counts already. So the order of the records decides, as it does for compaction, not the order of the markers.
+ * Offset commits in open transactions (KIP-447). One takes effect with its commit marker, unless a
+ * later commit for the same partition already has. So the last record wins, as in compaction.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
@@ -20,7 +20,6 @@ export class PendingOffsets {
   readonly #producers = new Map<number, Set<PendingOffset>>();
   #bytes = 0;
 
-  /** The estimated heap size of all pending offsets. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -33,7 +32,6 @@ export class PendingOffsets {
     return this.at(key) !== undefined;
   }
 
-  /** The partitions for which the group has pending offsets. */
   keysOf(group: string): readonly OffsetCommitKey[] {
     return [...(this.#groups.get(group)?.values() ?? [])].flatMap(([first]) => first?.key ?? []);
   }
@@ -48,7 +46,7 @@ export class PendingOffsets {
     this.#bytes += bytesOf(offset);
   }
 
-  /** Ends the producer's transaction. Returns the offsets that count from now on. */
+  /** Ends the producer's transaction. Returns its offset commits that now take effect: none after an abort. */
   end(producerId: number, result: 'commit' | 'abort'): readonly PendingOffset[] {
     const own = [...(this.#producers.get(producerId) ?? [])];
     for (const offset of own) {

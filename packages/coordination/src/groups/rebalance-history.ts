@@ -51,13 +51,11 @@ export class RebalanceHistory {
     return this.get(Math.min(...this.epochs()))?.startedMs ?? 0;
   }
 
-  /** Returns the most recent rebalances, newest first. */
   latest(): Rebalance[] {
     const newestFirst = [...this.#rebalances.values()].toSorted((a, b) => b.epoch - a.epoch);
     return newestFirst.slice(0, REBALANCES_KEPT);
   }
 
-  /** Replaces or deletes the record of a rebalance. */
   set(epoch: number, rebalance: Rebalance | undefined): void {
     this.#forgetMoves(epoch);
     if (rebalance === undefined) {
@@ -76,7 +74,10 @@ export class RebalanceHistory {
     }
   }
 
-  /** Returns the epochs of old rebalances that, after `moved`, are the last move of no partition in `topics`. */
+  /**
+   * Returns the epochs of the old rebalances that can be dropped from the history. One is kept
+   * while it is the latest move of a partition, because it tells why that partition has its owner.
+   */
   outdatedBy(epoch: number, moved: Moves, topics: { has(topicId: string): boolean }): number[] {
     if (this.#rebalances.size < REBALANCES_KEPT) return [];
     const needed = new Set<number>();

@@ -35,7 +35,8 @@ export class RebalanceWatch {
 
   started(change: GroupChange, moved: Moves): void {
     for (const [epoch, { startedMs, moves }] of this.#open) {
-      // Partitions that move again belong to the new rebalance only.
+      // Earlier, unfinished rebalances stop tracking the partitions that the new rebalance moves
+      // again.
       const left = moves.filter((move) => !hasPartition(moved, move.topicId, move.partition));
       this.#open.set(epoch, { startedMs, moves: left });
     }
@@ -48,7 +49,6 @@ export class RebalanceWatch {
     this.#open.set(change.epoch, { startedMs: change.now.wallMs, moves });
   }
 
-  /** A static member is back under another id. */
   renamed(oldId: string, newId: string): void {
     for (const { moves } of this.#open.values()) {
       for (const move of moves) {

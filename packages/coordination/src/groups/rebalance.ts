@@ -93,7 +93,8 @@ function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange):
       }
     }
   };
-  // Revoked partitions go in first, so that the next loop can overwrite them with a new owner.
+  // First mark revoked partitions as having no owner. The next loop sets the owner of reassigned
+  // ones.
   for (const [memberId, before] of change.before.targets) {
     addMissing(before, targets.get(change.successorOf(memberId)) ?? NO_PARTITIONS, undefined);
   }
@@ -101,7 +102,7 @@ function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange):
   return moves;
 }
 
-/** Tells which of the topics that the group reads match the pattern of a member, but are hidden from it. */
+/** Lists, for each member, the group's topics that match its pattern but that its ACLs do not let it describe. */
 export function hiddenTopics(change: GroupChange, read: Iterable<CatalogTopic>): string[] {
   const names = [...read].map(({ name }) => name).toSorted();
   return [...change.members()].flatMap((member) => {

@@ -61,7 +61,7 @@ export function canProgress(current: MemberAssignment, goal: Goal): boolean {
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
 
-/** Compares two steps towards the same target. Counts are enough, because one contains the other. */
+/** Whether two successive assignments of a member are equal. One is a subset of the other, so sizes suffice. */
 const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   countPartitions(a.assigned) === countPartitions(b.assigned) &&
   a.revoking.size === b.revoking.size;

@@ -11,7 +11,6 @@ import type { TopicPartitions } from './topic-catalog.ts';
  */
 export interface ShareHeartbeat {
   readonly group: string;
-  /** The member chooses its own id. */
   readonly memberId: string;
   /** 0 joins, and -1 leaves; both can be repeated. Otherwise the epoch of the last answer. */
   readonly memberEpoch: number;
@@ -38,7 +37,6 @@ export interface ShareMemberDescription {
   readonly rack: string | undefined;
   readonly topics: readonly string[];
   readonly assignment: readonly TopicPartitions[];
-  /** Time since its last heartbeat. */
   readonly silentMs: number;
 }
 
@@ -51,7 +49,7 @@ export interface ShareGroupDescription {
 
 export interface LockShareGroup {
   readonly group: string;
-  /** Topics for which the group gets offsets. If there are any, a missing group is created. */
+  /** The topics whose start offsets the operator will set. If there are any, a missing group is created. */
   readonly topicIds: readonly string[];
 }
 
@@ -63,7 +61,7 @@ export interface ShareGroupCalls {
    * when the coordinator changes. Refused with NON_EMPTY_GROUP.
    */
   readonly lockShareGroup: [LockShareGroup, { readonly exists: boolean }];
-  /** Ends one lock. `deletes`: also deletes the group. */
+  /** Releases a lock from `lockShareGroup`. If `deletes` is true, it also deletes the group. */
   readonly unlockShareGroup: [{ readonly group: string; readonly deletes: boolean }, undefined];
 }
 

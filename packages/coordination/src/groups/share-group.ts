@@ -18,7 +18,7 @@ export type ShareAssignment = Omit<ShareGroupCurrentMemberAssignmentValue, 'stat
 
 export interface ShareGroup {
   readonly id: string;
-  /** Grows when a member joins, leaves or changes. */
+  /** The group epoch. It increases when a member joins, leaves, or gets other topics or partitions. */
   epoch: number;
   /** When the epoch last grew, ms since 1970. */
   changedMs: number;
@@ -67,7 +67,7 @@ export const SHARE_RECORD_TYPES: ReadonlySet<number> = new Set(
   [ASSIGNMENT, MEMBER, EPOCH, TOPICS].map(({ type }) => type),
 );
 
-/** After compaction any record of a group can be its first, and a tombstone can be its only one. */
+/** Applies a record to `groups`. Any non-tombstone creates its group, as earlier records may be compacted away. */
 export function replayShareRecord(
   groups: Map<string, ShareGroup>,
   type: number,

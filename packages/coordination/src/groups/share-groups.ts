@@ -60,7 +60,7 @@ export type ShareTimes = Pick<ShareHeartbeatAnswer, 'sessionTimeoutMs' | 'heartb
 export interface ShareGroupsDeps {
   readonly topics: TopicCatalog;
   readonly shareTimes: (group: string) => ShareTimes;
-  /** The id belongs to another type of group, or has committed offsets. */
+  /** Whether the group id is in use by another type of group, or has committed offsets. */
   readonly isTaken: (group: string) => boolean;
 }
 
@@ -199,7 +199,8 @@ export class ShareGroups {
     const topics = [...new Set([...group.topicIds, ...added])].flatMap((topicId) => {
       const topic = this.#deps.topics.byId(topicId);
       if (topic !== undefined) return [allPartitions(topic)];
-      // An operator's broker may know a new topic before this one does.
+      // Keep an unknown topic if it is being added (this broker's metadata may lag), or can be
+      // undeleted.
       return added.has(topicId) || this.#deps.topics.isHidden(topicId)
         ? [{ topicId, topic: '', partitions: [] }]
         : [];
@@ -215,7 +216,6 @@ export class ShareGroups {
     return records.length === 0 ? [] : [...records, shareEpochRecord(id, epoch + 1)];
   }
 
-  /** Throws if the id is invalid, or belongs to another type of group. */
   #find(id: string): ShareGroup | undefined {
     checkGroupId(id);
     const group = this.#groups.get(id);

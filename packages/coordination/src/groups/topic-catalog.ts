@@ -15,7 +15,7 @@ export interface TopicCatalog {
   find(name: string): CatalogTopic | undefined;
   byId(topicId: string): CatalogTopic | undefined;
   names(): Iterable<string>;
-  /** The live or hidden topic with this storage name. The other lookups find only live topics. */
+  /** Finds a topic by the name in its offset records. Unlike `find`, it also finds soft-deleted topics. */
   storedAs(storageName: string): CatalogTopic | undefined;
   /** Whether the topic is deleted, but can be restored. Its state must be kept, and not shown. */
   isHidden(topicId: string): boolean;
@@ -25,7 +25,7 @@ export interface TopicCatalog {
   isReadOnly?(topicId: string): boolean;
   /** Whether all nodes can read the records of metadata.version 17. Default: false. */
   hasTimelines?(): boolean;
-  /** Returns the error for `action` if groups and queues may not change their state in the topic now. */
+  /** Returns an error if offsets and queue state in the topic may not change now, as during a cluster switchover. */
   holdOn?(topicId: string, action: string): CallRefusal | undefined;
 }
 
@@ -35,7 +35,7 @@ export function storageNameOf(topics: TopicCatalog, name: string): string {
   return live === undefined ? '' : (live.storageName ?? name);
 }
 
-/** The name under which clients see these offsets. Undefined: their topic is deleted. */
+/** Maps the topic name in an offset record to the name that clients see. Undefined if the topic is deleted. */
 export function liveNameOf(topics: TopicCatalog, storageName: string): string | undefined {
   const topic = topics.storedAs(storageName);
   return topic === undefined || topics.isHidden(topic.topicId) ? undefined : topic.name;

@@ -7,13 +7,12 @@ import { RE2JS } from 're2js';
 import { patternSize } from './pattern-size.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** The longest topic pattern, in characters. */
 const PATTERN_MAX = 10_000;
 /** The most instructions that a topic pattern may compile to. */
 const PATTERN_SIZE_MAX = 10_000;
 /**
- * The work of one slice: instructions for each character of a topic's name. In the worst case it
- * takes 50 ms. The longest name with the largest pattern takes as long as three slices.
+ * How much pattern matching is done without a break: at worst about 50 ms. A step is one regex
+ * instruction applied to one character of a topic name.
  */
 export const STEPS_PER_SLICE = 1_000_000;
 /** The fixed cost of matching one topic name, whatever its length. */
@@ -93,14 +92,14 @@ function compile(pattern: string): RE2JS {
 export class PatternSearch {
   readonly groupId: string;
   readonly pattern: string;
-  /** The result, once the search is complete. */
+  /** The names of the topics that match the pattern. It is final once `isComplete` is true. */
   readonly found: Set<string>;
   readonly #compiled: RE2JS;
   readonly #instructions: number;
   readonly #names: string[] = [];
   #next = 0;
 
-  /** `found`: the topics that matched until now. */
+  /** `found` has the topic names that an earlier search for this pattern has matched. */
   constructor(groupId: string, pattern: string, compiled: RE2JS, found: Iterable<string> = []) {
     this.groupId = groupId;
     this.pattern = pattern;
@@ -124,7 +123,8 @@ export class PatternSearch {
     while (!this.isComplete && left > 0) {
       const name = this.#names[this.#next++] ?? '';
       left -= stepsToMatch(this.#instructions, name);
-      // Without a matcher, re2js builds an automaton of up to 8 MiB, and keeps it with the pattern.
+      // Use `matcher()`: matching directly makes re2js cache an automaton of up to 8 MiB per
+      // pattern.
       const matches = topics.find(name) !== undefined && this.#compiled.matcher(name).matches();
       if (matches) this.found.add(name);
       else this.found.delete(name);

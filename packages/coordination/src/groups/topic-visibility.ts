@@ -7,12 +7,12 @@ import type { Actor } from '@relevo/base/rights';
 
 export type MayDescribe = (actor: Actor, topic: string) => boolean;
 
-/** The most actors that are cached for one pattern. Members come and go with ever new addresses. */
+/** The most clients (user and address) whose authorized topics are cached for one subscription pattern. */
 const ACTORS_MAX = 2_000;
 
 export class TopicVisibility {
   readonly #mayDescribe: MayDescribe;
-  /** Caches the visible topics by matched set and actor, because each rebalance asks for every member. */
+  /** Caches which of a pattern's matching topics each client may describe, since every rebalance needs that. */
   #known = new WeakMap<ReadonlySet<string>, Map<string, ReadonlySet<string>>>();
 
   constructor(mayDescribe: MayDescribe) {
@@ -20,8 +20,8 @@ export class TopicVisibility {
   }
 
   /**
-   * Returns the topics in `matched` that the actor may describe; `matched` must never change. A
-   * member that an older version has stored has no actor until its next heartbeat.
+   * Returns the topics in `matched` that `actor` may describe, or all if the actor is unknown, as
+   * for a member stored by an older version. `matched` is a cache key, and must not be modified.
    */
   visible(matched: ReadonlySet<string> | undefined, actor: Actor | undefined): Iterable<string> {
     if (matched === undefined || actor === undefined) return matched ?? [];

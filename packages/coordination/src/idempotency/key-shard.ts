@@ -18,11 +18,11 @@ import type {
 
 const SWEEP_MS = 1_000;
 const EXPIRIES_PER_SWEEP = 5_000;
-/** The estimated memory of an entry without its value. */
+/** The estimated memory of one stored idempotency key, not counting its value. */
 const ENTRY_BYTES = 200;
 
 export interface KeyCalls {
-  /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards. */
+  /** Compare-and-swap: stores `value` if the key is new or its value is `expected`. Returns the resulting value. */
   swap: [{ readonly key: string; readonly expected?: string; readonly value: string }, string];
   /** Returns the key's value, or an empty string if it is unknown. The call needs metadata.version 14. */
   get: [{ readonly key: string }, string];

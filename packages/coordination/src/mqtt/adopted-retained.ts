@@ -45,7 +45,8 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
     )
       yield messages.write(name, undefined);
   }
-  // Truncated records may have replaced earlier retained messages, so the log is read again.
+  // Rebuild the retained messages from the truncated log: a removed record may have replaced an
+  // older retained message, which is now the current one again.
   for (const topic of cutsLogs(adoption) ? others.values() : []) {
     const origins = topics.rows.get(topic.topicId)?.ends;
     if (origins === undefined) continue;

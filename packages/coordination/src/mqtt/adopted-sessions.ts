@@ -1,14 +1,14 @@
 /**
- * Makes the sessions that read mirrored topics what the source's are. A session moves as a whole,
- * with the first of its topics. If both clusters have one, that of the later connection counts,
- * unless the one here belongs to another user.
+ * Takes over the source cluster's MQTT sessions that read mirrored topics. A session is copied as a
+ * whole, when the first of its topics fails over. If both clusters have a session for a client id,
+ * the one that connected last wins, unless the local one belongs to another user.
  */
 import { cutsLogs, ofType, splitKey } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
 import type { CoordinatorRecord, Steps } from '../shard.ts';
 import type { Offsets, SessionState, StoredClient } from './session-calls.ts';
 
-/** No broker has this connection, so only a new one can change the session. */
+/** A placeholder connection id for copied MQTT sessions. It matches no real connection. */
 const NO_CONNECTION = { host: '', serial: 0 };
 
 export interface WholeSession extends SessionState {
@@ -64,8 +64,9 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
       progress: progress && {
         ...progress,
         topics: read.filter((name) => copied.has(name)),
-        // The device may have released a packet id after the failover point. If the id were kept,
-        // its next message with that id would be dropped.
+        // When failing over to an earlier time, forget the QoS 2 packet ids that await PUBREL. The
+        // device may have released one since, and its next message with that id would be dropped as
+        // a duplicate.
         received: phase === 'rewinding' ? [] : progress.received,
       },
     });
@@ -74,7 +75,8 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
   for (const id of cutsLogs(adoption) ? others : []) {
     const session = sessions.find(id);
     if (session === undefined || !reads(session)) continue;
-    // A session that also reads a topic of this cluster must keep its place there.
+    // When this cluster becomes the mirror again, delete the sessions that read only mirrored
+    // topics. A session that also reads a local topic still needs its offsets there.
     const hasLeft =
       phase === 'rejoining' && session.progress?.topics.every((name) => copied.has(name)) === true;
     yield sessions.write(id, hasLeft ? undefined : moved(session, inPlace, wallMs));

@@ -1,7 +1,7 @@
 /** Tracks the MQTT connections of each broker process, and the time of its last heartbeat. */
 import type { SessionCalls, StoredClient } from './session-calls.ts';
 
-/** The connections of a broker are lost when it is silent for this long. */
+/** After this long without a heartbeat from a broker, its MQTT clients count as disconnected. */
 export const HOST_TIMEOUT_MS = 6_000;
 
 interface Host {
@@ -27,7 +27,11 @@ export class Hosts {
     }
   }
 
-  /** Compares connections: only the coordinator has the `lost` ones, and only the broker the `unknown` ones. */
+  /**
+   * Handles a broker's list of its open MQTT connections. Returns the stored clients that are
+   * missing from the list (`lost`), and the listed connections that have no stored client
+   * (`unknown`).
+   */
   heartbeat(
     { host: name, serials, lastSerial }: SessionCalls['heartbeat'][0],
     nowMs: number,
@@ -44,7 +48,7 @@ export class Hosts {
     };
   }
 
-  /** The clients of silent brokers. */
+  /** Returns the MQTT clients of the brokers whose heartbeats have timed out. */
   lost(nowMs: number): StoredClient[] {
     return [...this.#hosts.values()].flatMap((host) => {
       host.heardMs ??= nowMs;

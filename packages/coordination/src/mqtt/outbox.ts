@@ -18,7 +18,7 @@ import { Waiters, reply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
 
 interface Batch extends BatchProducer {
-  /** The batch consists of this many entries from the front of its partition's queue. */
+  /** The number of messages in the batch. They are the oldest that wait to be written to the partition. */
   readonly count: number;
 }
 
@@ -44,7 +44,6 @@ export class Outbox {
     return this.#entries.bytes;
   }
 
-  /** The partitions for which the outbox has entries. */
   get lanes(): Lane[] {
     return [...this.#lanes.values()].map(({ topic, partition }) => ({ topic, partition }));
   }
@@ -57,7 +56,10 @@ export class Outbox {
     return this.#entries.write(String(++this.#lastId), entry);
   }
 
-  /** Takes over the source's outbox for mirrored topics. Batches keep their producer, so repeats are dropped. */
+  /**
+   * Takes over the MQTT messages that the source cluster had yet to write to mirrored topics. Their
+   * batches keep their producer id, so the log deduplicates those that were written after all.
+   */
   *adopt({ topics, entries }: Adoption): Steps {
     const names = namesOf(topics);
     const carried = ofType(entries, 'outbox').sort((a, b) => Number(a.rowId) - Number(b.rowId));

@@ -1,7 +1,8 @@
 /**
- * MQTT's retained messages. They are derived from the log: the coordinator's broker reads the mapped topics, and
- * stores the retained messages of each part together with the position after it. So a crash cannot separate a
- * record from its copy, and a subscription can ask for the state at the very offsets where its live messages begin.
+ * Stores MQTT's retained messages. The coordinator's broker finds them by scanning the topics that
+ * hold MQTT messages, and saves them atomically with the offset that it has scanned up to. So a
+ * crash loses none, and a subscription can ask for them as of the offsets where its live messages
+ * begin.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
@@ -37,11 +38,11 @@ const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
 export type { RetainedMessage };
 
 export interface RetainedCalls {
-  /** Starts indexing a topic, before its first use. Returns the first `ends` given; earlier records are ignored. */
+  /** Starts scanning a topic for retained messages at the offsets `ends`. Returns the `ends` of the first call. */
   follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
   /** Removes the retained messages of a deleted topic. It takes several calls if there are many. */
   unfollow: [{ readonly topicId: string }, null];
-  /** Applies `changes`, where undefined deletes a name. Returns the names that did not fit. Local calls only. */
+  /** Stores or deletes retained messages found in a log. Returns the MQTT topics over the size limits. Local only. */
   index: [
     {
       readonly partition: string;
@@ -51,7 +52,7 @@ export interface RetainedCalls {
     },
     readonly string[],
   ];
-  /** Finds retained messages. For the further filters in `more`, it returns as many first pages as fit. */
+  /** Returns a page of retained messages for a topic filter and, as space allows, for each filter in `more`. */
   find: [
     RetainedQuery & { readonly more?: readonly string[] },
     RetainedPage & { readonly more?: readonly RetainedPage[] },
@@ -86,7 +87,7 @@ export class RetainedShard implements Shard<
     if (row === undefined) this.#positions.delete(partition);
     else this.#positions.set(partition, row.offset);
   });
-  /** The scan position in each partition. Records that change nothing move it ahead of the stored one. */
+  /** The offset up to which each partition was scanned for retained messages. The persisted offset may be lower. */
   readonly #positions = new Map<string, number>();
   readonly #expiries = new DeadlineQueue<string>();
   readonly #finds = new Waiters<RetainedQuery>();
@@ -227,7 +228,8 @@ export class RetainedShard implements Shard<
     });
     if (records.length === 0) this.#positions.set(partition, offset);
     else records.push(...this.#stored.write(partition, { offset }));
-    // These records are not replayed yet, so the callers must ask again.
+    // Wake the queries that waited for the scan to reach this offset. The new retained messages are
+    // not applied yet, so they get an empty page, which makes them ask again.
     const woken = this.#finds.answer(({ before, after }) =>
       this.#hasReached(before, { [partition]: offset }) ? { messages: [], after } : undefined,
     );

@@ -35,7 +35,7 @@ export interface StoredSubscription {
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
   readonly identifier?: number | undefined;
-  /** The offsets at which the subscription starts. Those that the session has passed are left out. */
+  /** The subscription's start offset in each partition. It is dropped once the session has read beyond it. */
   readonly from: Offsets;
 }
 
@@ -73,9 +73,9 @@ export interface StoredFlight {
 export interface Progress {
   /** In each partition, the first offset that is neither finished nor in flight. */
   readonly positions: Offsets;
-  /** The topics that the session reads. A partition without a position was added after this was saved. */
+  /** The topics that the session reads. If one of their partitions is not in `positions`, it was created later. */
   readonly topics: readonly string[];
-  /** The unfinished queries for retained messages. An entry without `before` uses the previous entry's. */
+  /** The subscriptions that still await retained messages. A missing `before` equals that of the previous entry. */
   readonly retained: readonly (Omit<RetainedQuery, 'before'> & { readonly before?: Offsets })[];
   readonly missedRecords: number;
   readonly flights: readonly StoredFlight[];
@@ -97,7 +97,7 @@ export interface Lane {
 /** A message on its way into the log. */
 export interface OutboxEntry extends Lane {
   readonly clientId: string;
-  /** Writing the message fences the client's connections below this epoch. Default: 0. */
+  /** A fencing epoch. Once this is written, the client's connections with a lower epoch cannot write. Default: 0. */
   readonly epoch?: number;
   /** The size of the message as a record in a batch. */
   readonly recordBytes: number;
@@ -123,14 +123,14 @@ export interface OfConnection {
 }
 
 export interface SessionCalls {
-  /** Returns the latest connection with its age, or refuses the user. Older coordinators tell no age. */
+  /** Checks that the user may use this client id. Returns the id's latest connection and, if known, its age. */
   admit: [
     Pick<MqttClient, 'clientId' | 'user'>,
     (StoredClient & { readonly ageMs?: number }) | null,
   ];
   /** Returns the clients whose will has this key, including wills in the outbox. See `will-index.ts`. */
   withWill: [{ readonly key: string }, readonly StoredClient[]];
-  /** Takes the session if `replaces` is still its latest connection, so a late copy of the call changes nothing. */
+  /** Attaches a new connection to the session, but only if `replaces` is still the session's latest connection. */
   connect: [
     {
       readonly client: Omit<StoredClient, 'state' | 'connectedMs' | 'isResumed'>;
@@ -140,7 +140,7 @@ export interface SessionCalls {
     },
     null | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
   ];
-  /** Saves session state atomically, once per `number`. Returns false if the connection has lost the session. */
+  /** Saves a session atomically; `number` deduplicates retries. False if the connection no longer owns it. */
   save: [
     OfConnection & {
       readonly number: number;
@@ -149,14 +149,15 @@ export interface SessionCalls {
       readonly progress: Progress;
       readonly outbox: readonly OutboxEntry[];
       /**
-       * The topics of the packet ids that PUBREL has released. A frozen topic refuses that, because
-       * the other cluster would keep the id, and drop the next message that has it.
+       * The topics of the QoS 2 messages whose PUBREL this call saves. It is refused while one is
+       * frozen for a cluster switchover: the other cluster would miss the PUBREL, and drop the next
+       * message with that packet id as a duplicate.
        */
       readonly releasedTopics?: readonly string[] | undefined;
     },
     boolean,
   ];
-  /** Waits until the outbox has no message of the client. */
+  /** Waits until the client's pending will and QoS 2 messages are written to their topics. */
   flush: [{ readonly clientId: string }, null];
   leave: [
     OfConnection & {
@@ -166,18 +167,18 @@ export interface SessionCalls {
     },
     null,
   ];
-  /** The host has these connections, and no others up to `lastSerial`. Returns those that have no session. */
+  /** A broker reports the serial numbers of all its open MQTT connections. Returns those that own no session. */
   heartbeat: [
     { readonly host: string; readonly serials: readonly number[]; readonly lastSerial: number },
     readonly number[],
   ];
-  /** Removes the batch that is `written`, and returns the one to write. A new batch gets `producer`. */
+  /** Confirms that the batch `written` is in the log, and returns the partition's next batch of pending messages. */
   nextBatch: [
     {
       readonly lane: Lane;
       readonly written: BatchProducer | undefined;
       readonly producer: BatchProducer;
-      /** The log has refused the producer of `written`, so its entries need a new batch. */
+      /** True if the last batch was refused for its producer id, so that its messages must go into a new batch. */
       readonly isRefused?: boolean;
       readonly bytesMax: number;
     },

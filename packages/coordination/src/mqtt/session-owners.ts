@@ -2,9 +2,8 @@
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type { SessionOwner, StoredClient } from './session-calls.ts';
 
-/** The users of the cluster, as this broker knows them now. */
 export interface UserCatalog {
-  /** Returns the epoch of each deleted user's name. Each deletion replaces the map with a new object. */
+  /** Maps deleted user names to a number that grows with each deletion. After a change, it returns a new map. */
   deleted(): ReadonlyMap<string, number>;
   hasPassword(user: string): boolean;
 }
@@ -13,7 +12,6 @@ export class SessionOwners {
   readonly #users: UserCatalog | undefined;
   #swept: ReadonlyMap<string, number> | undefined;
 
-  /** Without a catalog, no user is ever deleted. */
   constructor(users: UserCatalog | undefined) {
     this.#users = users;
   }
@@ -30,7 +28,8 @@ export class SessionOwners {
   mayReplace(user: string, session: StoredClient): boolean {
     if (session.user === user || session.user === ANONYMOUS_NAME || this.isDeleted(session))
       return true;
-    // Kafka's tools delete only passwords. That ends no session, because its device may return with a certificate.
+    // Kafka's tools delete a user's password, not the user. The session stays, as its device may
+    // return with a certificate, but another user may take its client id while it is offline.
     const { state, hadPassword = false } = session;
     return state === 'offline' && hadPassword && this.#users?.hasPassword(session.user) === false;
   }
@@ -38,7 +37,8 @@ export class SessionOwners {
   mayResume({ user, userEpoch = 0 }: SessionOwner, session: SessionOwner): boolean {
     // Devices keep their sessions when logins are turned on.
     if (session.user === ANONYMOUS_NAME) return true;
-    // Either of the two brokers may be the first to learn of a deletion.
+    // Refuse if the user was deleted since the session began. Either this broker knows that, or the
+    // device's broker does, and has sent a higher `userEpoch`.
     return (
       session.user === user && userEpoch <= (session.userEpoch ?? 0) && !this.isDeleted(session)
     );

@@ -48,7 +48,7 @@ const TICK_MS = 200;
 /** The most clients that one write changes. The others follow with the next write. */
 const CLIENTS_MAX = 1_000;
 const WILL_BYTES_MAX = 4 * 1024 * 1024;
-/** Clients without a session are remembered, to tell why they left. */
+/** How long an MQTT client is remembered after its session has ended, so that operators can see why it left. */
 const ENDED_MS = 7 * 24 * 3_600_000;
 const ENDED_MAX = 10_000;
 const SHARD_BYTES_MAX = 256 * 1024 * 1024;
@@ -194,7 +194,8 @@ export class SessionShard implements Shard<
   }
 
   *adopt(adoption: Adoption): Steps {
-    // The devices now use the other cluster, so their wills would be false after a switch back.
+    // When this cluster becomes the mirror again, drop the will messages. Their devices have moved
+    // to the other cluster, so publishing the wills later would wrongly report them as offline.
     const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;
     for (const [id, { topic }] of this.#wills.rows)
       if (left?.has(topic)) yield this.#wills.write(id, undefined);
@@ -245,7 +246,9 @@ export class SessionShard implements Shard<
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
-    // A session that ends with its connection leaves nothing behind, and its device may only be reconnecting.
+    // A non-persistent session gets the more lenient memory limit for existing clients
+    // (`isGrowth`). Its device may just be reconnecting, and its memory is freed when it
+    // disconnects.
     return { kinds: ['mqtt_sessions'], isGrowth: expirySeconds === 0, code: 'THROTTLED' };
   }
 
@@ -307,15 +310,16 @@ export class SessionShard implements Shard<
   }
 
   /**
-   * Returns the topics that block changes of this session while they are frozen. Ending it is
-   * blocked too, because a switchover may have copied it already, and would bring it back.
+   * Returns the topics whose freezing, during a cluster switchover, forbids changing this MQTT
+   * session. Ending it is forbidden too, because the other cluster may already have a copy.
    */
   #topicsThatHold(client: StoredClient, isKept = false): readonly string[] {
     if (client.expirySeconds === 0) return [];
     const { subscriptions, progress } = this.#stateOf(client);
     const { topics = [], received = [] } = progress ?? {};
     if (isKept || topics.length > 0) return topics;
-    // A session that has only shared subscriptions or packet ids moves with any topic.
+    // A session with only shared subscriptions or QoS 2 state is tied to no topic. It is copied
+    // when any MQTT topic switches to the other cluster, so all of them count.
     return subscriptions.length + received.length > 0 ? this.#mappedTopics : [];
   }
 
@@ -347,7 +351,7 @@ export class SessionShard implements Shard<
     return held ?? this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
-  /** Ends a connection. MQTT cannot refuse a DISCONNECT, so a frozen session just keeps its old expiry. */
+  /** Handles a disconnect. A request to shorten the session's expiry is ignored during a cluster switchover. */
   #disconnect(client: StoredClient, farewell: Request<'leave'>, now: Now): Change {
     const { sendsWill, expirySeconds = client.expirySeconds } = farewell;
     const hold =
@@ -416,7 +420,8 @@ export class SessionShard implements Shard<
     for (const client of this.#owners.ofDeletedUsers(this.#clients.rows.values()))
       yield this.#leave(client, USER_DELETED, now);
     const ended = this.#ended;
-    // Ended sessions are kept only for operators, so they go when half of the budget is used.
+    // Ended sessions are kept only for diagnosis, so drop them once half of the session memory is
+    // in use.
     const isTight =
       this.#budgets?.hasRoom('mqtt_sessions', this.#budgets.usedBytes('mqtt_sessions')) === false;
     const endedMax = isTight ? 0 : ENDED_MAX;
@@ -478,7 +483,7 @@ export class SessionShard implements Shard<
   }
 }
 
-/** Takes as many changes as fit into one write. */
+/** Returns as many of the session changes as fit into one write to the coordinator's log. */
 function some(changes: Iterable<Change>): Change[] {
   const taken: Change[] = [];
   let bytes = 0;
@@ -509,7 +514,7 @@ const offline = (client: StoredClient, reason: string, { wallMs }: Now): StoredC
   lastLeft: { atMs: wallMs, reason },
 });
 
-/** The time at which the client has been away for this long. */
+/** Returns the wall-clock time that is `seconds` after the client's last disconnect. */
 const after = ({ lastLeft }: StoredClient, seconds: number): number =>
   (lastLeft?.atMs ?? 0) + 1000 * seconds;
 

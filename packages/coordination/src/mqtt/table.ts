@@ -8,7 +8,6 @@ import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { CoordinatorRecord } from '../shard.ts';
 
 const LINE_FEED = 0x0a;
-/** The estimated memory of a row without its value. */
 const ROW_BYTES = 300;
 /** The heap size of a byte array, which does not depend on its length. */
 const ARRAY_BYTES = 300;
@@ -49,23 +48,21 @@ export class Table<Value extends Row> {
     this.#onReplay = onReplay;
   }
 
-  /** The estimated memory of all rows. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Like `bytes`, but with the ids, and without the payloads, which are outside the heap. */
+  /** The estimated heap size of all rows and their ids. Payloads are outside the heap, and do not count. */
   get heapBytes(): number {
     return this.#heapBytes;
   }
 
-  /** The records that set the row, or delete it. It changes when they are replayed. */
+  /** Returns the log records that set or delete a row. The table changes only when they are passed to `replay`. */
   write(id: string, row: Value | undefined): CoordinatorRecord[] {
     if (row === undefined && !this.rows.has(id)) return [];
     return [{ key: utf8Encode(this.#prefix + id), value: row === undefined ? null : packRow(row) }];
   }
 
-  /** Ignores the records of other tables. */
   replay(key: string, value: Uint8Array | null): void {
     if (!key.startsWith(this.#prefix)) return;
     const id = key.slice(this.#prefix.length);

@@ -1,4 +1,7 @@
-/** Calls that a later decision answers. They time out, because a shard is not told when a caller on another broker gives up. */
+/**
+ * Holds the coordinator requests that cannot be answered yet. They time out, because the
+ * coordinator is not told when a caller on another broker gives up.
+ */
 import type { CallId, Now, Reply } from '../shard.ts';
 
 const WAIT_MS = 5_000;
@@ -18,7 +21,6 @@ export class Waiters<Request> {
     this.#calls.delete(call);
   }
 
-  /** Answers the calls for which there is a response. */
   answer<Response>(responseTo: (request: Request) => Response | undefined): Reply<Response>[] {
     return [...this.#calls].flatMap(([to, { request }]) => {
       const response = responseTo(request);

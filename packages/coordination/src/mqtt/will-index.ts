@@ -1,4 +1,4 @@
-/** Finds clients by their will. That is all that links the connections of a device whose client id changes. */
+/** Finds MQTT clients by their will message, to recognize a device that reconnects under a new client id. */
 import type { OutboxEntry } from './session-calls.ts';
 import { unpackRow } from './table.ts';
 import type { PackedRecord } from './table.ts';
@@ -18,7 +18,6 @@ export function willKey(will: OutboxEntry): string {
 export class WillIndex {
   readonly #wills = new Map<string, Set<OutboxEntry>>();
 
-  /** Ignores entries that are not wills. */
   changed(added: OutboxEntry | undefined, removed: OutboxEntry | undefined): void {
     for (const entry of [removed, added]) {
       if (entry === undefined || !('name' in entry)) continue;

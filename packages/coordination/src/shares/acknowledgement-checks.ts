@@ -34,7 +34,7 @@ function dataOf(acknowledgement: Acknowledgement): Uint8Array | undefined {
   return acknowledgement.type === 'accept' ? acknowledgement.result : undefined;
 }
 
-/** Returns an error text unless the member holds all the records that it acknowledges (invariant S2). */
+/** Returns an error text unless the member has acquired all the records that it acknowledges. */
 export function whyNotHeld(
   jobs: UnfinishedJobs,
   member: string,

@@ -1,7 +1,7 @@
 /**
- * Takes over the source cluster's queue state for mirrored topics. Copied state has the writer
- * `CARRIED`, and no leader can open it before the promotion. So an early worker waits, and does not
- * run jobs that the source has finished. Queues that exist only here are truncated with the log.
+ * Takes over the source cluster's queue state for mirrored topics. No partition leader can load
+ * that state until the topic is promoted, so a worker that connects early does not repeat jobs that
+ * the source has finished. Queues that exist only in this cluster are truncated with the log.
  */
 import { ZERO_UUID, partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { encodeRecordKey } from '@relevo/kafka-protocol/coordinator-record';
@@ -49,7 +49,9 @@ export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
     if (known !== undefined) others.delete(known);
     const start = Math.min(entry.window.startOffset, topic.endOf(entry.partition));
     if (phase === 'mirroring' && known !== undefined && startOffsetOf(known) === start) continue;
-    // Each attempt must choose the same store, and another copy of the topic a different one.
+    // Derive the id under which delayed jobs and results are stored from the source's id and the
+    // local topic id. A retry then gets the same id, and another mirror of the topic a different
+    // one.
     const storeId = entry.store
       ? entry.store.storeId.slice(0, 10) + topic.topicId.slice(10)
       : deps.newUuid();
@@ -68,7 +70,7 @@ function noteMoved({ phase, copies, note }: Adoption, states: Iterable<ShareStat
   for (const { key } of states) if (promoted.has(key.topicId)) note(MOVED_QUEUES, key.groupId);
 }
 
-/** Deals with the queues that get no state from the source. */
+/** Adjusts the local queues of mirrored topics for which the source cluster has sent no state. */
 function* cutOthers(
   adoption: Adoption,
   others: Iterable<ShareState>,
@@ -89,7 +91,8 @@ function* cutOthers(
       );
     const follows = phase === 'rejoining' ? selectsGroup(key.groupId) : writer.writerId === CARRIED;
     if (follows && cutsLogs(adoption)) {
-      // Only a start offset stays, so neither delayed jobs nor dead letters come back.
+      // Reset the queue to just a start offset, which discards its delayed jobs and pending dead
+      // letters.
       const start = phase === 'rejoining' ? end : topic.startOf(key.partition);
       if (phase === 'rewinding')
         note('these queues have no state at the moment, and run all jobs again', key.groupId);
@@ -115,7 +118,10 @@ function* cutOthers(
       yield [recordOf(shareJobNoteRecord, key)];
 }
 
-/** Whether the queue already runs here and keeps its local state. At a promotion, it must be past the source. */
+/**
+ * Whether a queue that workers already use in this cluster keeps its state instead of taking the
+ * source cluster's. It does during mirroring, but at a failover only if it is ahead of the source.
+ */
 function hasMovedEarly(
   { phase, note }: Adoption,
   { window, group }: Entry<'queue'>,
@@ -150,7 +156,8 @@ function queueRecords(
       `queue "${group}" may repeat jobs from these offsets on`,
       `${partitionName(topic.name, partition)} at ${window.startOffset}`,
     );
-  // The batch keeps its producer and sequence, so the copy of its topic recognizes a repeat.
+  // Redirect the pending dead-letter batch to the local mirror of its topic. It keeps its producer
+  // id and sequence, so it is deduplicated if the source cluster has already written it.
   const target = batch && copies.get(batch.topicId);
   if (batch && !target)
     note(
@@ -172,7 +179,7 @@ function queueRecords(
   return rewritten(adoption, { key, snapshot, writer }, window, end);
 }
 
-/** Stores the part of `window` below `end`, under a new state epoch that fences the partition's leader. */
+/** Returns records that truncate a share partition's state at the offset `end`, and fence its current leader. */
 function rewritten(
   { wallMs }: Adoption,
   { key, snapshot, writer }: ShareState,
@@ -192,7 +199,7 @@ function rewritten(
   ];
 }
 
-/** Writes the delayed jobs and the notes, and removes those that an earlier promotion has left. */
+/** Writes the source cluster's delayed jobs and job results, and deletes those left from an earlier failover. */
 function* storeRecords(
   entries: readonly Entry[],
   stores: ReadonlyMap<string, string>,
@@ -214,7 +221,8 @@ function* storeRecords(
   const own = new Set(stores.values());
   const ifStale = (tombstone: CoordinatorRecord): CoordinatorRecord[] =>
     written.has(tombstone.key.join()) ? [] : [tombstone];
-  // The new states may not be replayed yet, so the pages are found by their store.
+  // Delete stale delayed jobs by store id, because their share partitions may not be in `states`
+  // yet.
   for (const storeId of own)
     for (const page of [...states.pagesOf({ writer: { storeId } }).numbers()])
       yield ifStale(recordOf(shareDelayPageRecord, { storeId, page }));

@@ -19,7 +19,7 @@ export interface DelayedJob {
 
 const writer = new ByteWriter();
 
-/** Returns a view that is valid until the next call. */
+/** Encodes a chunk of delayed jobs into a shared buffer. The result is valid only until the next call. */
 export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Array {
   writer.reset();
   let beforeOffset = page;

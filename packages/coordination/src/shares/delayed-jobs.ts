@@ -7,13 +7,12 @@ import { firstIndexWhere } from './offset-ranges.ts';
 import { PageTable } from './page-table.ts';
 import type { StoredPage } from './share-calls.ts';
 
-/** Pages are split and merged, so their number does not depend on how far apart the jobs are in the log. */
+/** Delayed jobs are stored in chunks (pages). A page is split above the maximum, and merged below the minimum. */
 const PAGE_JOBS_MAX = 64;
 const PAGE_JOBS_MIN = 16;
 
 export class DelayedJobs {
   readonly #pages = new PageTable();
-  /** The keys of `#pages`, in order. */
   readonly #numbers: number[] = [];
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
   /** When the failed job of each key hash is retried. It is used to keep jobs in order per key. */
@@ -33,7 +32,6 @@ export class DelayedJobs {
     return this.#changed.size;
   }
 
-  /** The lowest offset of a delayed job, or Infinity if there is none. */
   get firstOffset(): number {
     return this.#jobsOf(this.#numbers[0] ?? -1)[0]?.offset ?? Infinity;
   }
@@ -123,12 +121,12 @@ export class DelayedJobs {
     return firstIndexWhere(this.#numbers, (number) => number >= page);
   }
 
-  /** Offsets before all pages belong to page 0. */
+  /** Returns the number of the page (chunk of delayed jobs) that covers this offset, or 0 if none does. */
   #pageOf(offset: number): number {
     return this.#numbers[this.#indexOf(offset + 1) - 1] ?? 0;
   }
 
-  /** Stores a page, and splits it evenly if too large. New jobs arrive at the last page, so its parts are full. */
+  /** Stores a page of delayed jobs. An oversized one is split evenly or, if it is the last, into full pages. */
   #storeGrown(page: number, jobs: readonly DelayedJob[]): void {
     const isLast = page >= (this.#numbers.at(-1) ?? 0);
     const size = isLast

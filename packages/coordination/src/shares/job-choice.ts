@@ -12,7 +12,7 @@ export interface Demand {
   readonly maxRecords: number;
   /** If false, the member may get more than `maxRecords`, up to the end of the last batch. */
   readonly isStrict: boolean;
-  /** A new leader's high watermark can be below jobs that the previous leader has seen. */
+  /** Only jobs below this offset are handed out. After a leader change, known jobs can briefly be above it. */
   readonly highWatermark: number;
 }
 
@@ -53,8 +53,9 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
 }
 
 /**
- * A job that kills its worker also uses up the attempts of the worker's other jobs. So a member gets such jobs one at a
- * time for their last attempt. With more than three attempts, that applies to the last two.
+ * Whether a job may be crashing its workers: its last delivery was never acknowledged, and it has
+ * one attempt left (two, if the limit is above three). A worker gets such jobs one at a time, so
+ * that a crash does not use up the last attempts of the innocent ones.
  */
 function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: ShareRules): boolean {
   const failures = state === 'acquired' ? deliveryCount - 1 : deliveryCount;
@@ -72,7 +73,7 @@ function* inTurn(jobs: UnfinishedJobs, rules: ShareRules): Generator<JobRange> {
   for (const range of ranges) if (range.state === 'available' && range.dueMs === 0) yield range;
 }
 
-/** The first available job of each key that nobody holds and that waits for no retry. */
+/** Yields each record key's first available job, unless a job with that key is acquired or awaits a retry. */
 function* firstOfFreeKeys({ window, delayed }: UnfinishedJobs): Iterable<JobRange> {
   const taken = new Set<number>();
   for (const { state, key } of window.ranges) if (state === 'acquired') taken.add(key);

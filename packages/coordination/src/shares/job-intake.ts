@@ -1,4 +1,4 @@
-/** How jobs enter the window: from the log, and when their delay ends. */
+/** Makes a queue's jobs available to workers: new records from the log, and delayed jobs that have become due. */
 import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/domain/queue-headers';
 import type { DelayedJob } from './delay-page.ts';
 import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
@@ -10,13 +10,13 @@ import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /** The leader keeps reading the log while fewer jobs than this are available. */
 const READ_AHEAD_JOBS = 1_000;
-/** The most jobs that may wait in memory for a member, for their key, or for the dead-letter topic. */
+/** The most jobs that a share partition keeps in memory while they wait to be delivered or dead-lettered. */
 const WAITING_JOBS_MAX = 10_000;
-/** With this many pages of delayed jobs (1.6 to 6.4 million jobs), the leader reads no further. */
+/** A queue stops reading its log at this many stored chunks (pages) of delayed jobs: 1.6 to 6.4 million jobs. */
 const DELAY_PAGES_MAX = 100_000;
 /** The most delayed jobs that one call of `scan` takes. */
 const DELAYS_PER_SCAN_MAX = 16_384;
-/** The most due jobs in the window. Order per key has a higher limit, because many may wait for one key. */
+/** The most delayed jobs that are made available at a time. Key-ordered queues allow more, as many may be blocked. */
 const DUE_JOBS_MAX = 200;
 const ORDERED_DUE_JOBS_MAX = 2_000;
 
@@ -38,7 +38,7 @@ export function wantsMore(jobs: UnfinishedJobs, isStarved: boolean): boolean {
   return isStarved || available - due < READ_AHEAD_JOBS;
 }
 
-/** Takes the jobs of the first batch that ends after `jobs.endOffset`. Returns false if not all of them had room. */
+/** Adds the records of the log's next batch to `jobs`. Returns false if a limit was reached before its end. */
 export function scan(
   jobs: UnfinishedJobs,
   batch: BatchJobs,
@@ -73,7 +73,7 @@ export function scan(
   return index === offsets.length;
 }
 
-/** For order per key: the first job whose key must be read before anything is delivered. */
+/** In a key-ordered queue, returns the first offset whose record key has yet to be read from the log. */
 export function firstUnknownKey({ window }: UnfinishedJobs, rules: ShareRules): number | undefined {
   if (!rules.isOrderedByKey || window.counts.unknownKeys === 0) return undefined;
   return window.ranges.find(({ key }) => key === UNKNOWN_KEY)?.firstOffset;
@@ -89,28 +89,31 @@ export function learnKeys({ window }: UnfinishedJobs, from: number, batch: Batch
   }
 }
 
-/** When `admitDue` has something to do next, in ms since 1970. */
+/** Returns when the next delayed job can be made available, in ms since 1970. Infinity while there is no room. */
 export function nextAdmissionMs(jobs: UnfinishedJobs, rules: ShareRules): number {
   const { due, archiving } = jobs.window.counts;
   const dueMax = rules.isOrderedByKey ? ORDERED_DUE_JOBS_MAX : DUE_JOBS_MAX;
   return due < dueMax && archiving < WAITING_JOBS_MAX ? jobs.delayed.nextDueMs : Infinity;
 }
 
-/** Moves some due jobs into the window, earliest first. */
+/** Makes a limited number of delayed jobs whose time has come available to workers, earliest first. */
 export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): void {
   for (let left = DUE_JOBS_MAX; left > 0 && nextAdmissionMs(jobs, rules) <= wallMs; left--) {
     const job = jobs.delayed.takeDue(wallMs);
     if (job === undefined) return;
     const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
     if (retryMs === undefined || job.deliveryCount > 0) jobs.window.add(only(job.offset), job);
-    // The job is postponed to the retry of its key, so that no later job overtakes it. If it has
-    // already won that tie, it moves 1 ms behind.
+    // A failed job with the same key awaits its retry and must run first, so delay this job until
+    // then. Add at least 1 ms, or with equal due times this job would be picked first again.
     else jobs.delayed.add([{ ...job, dueMs: Math.max(retryMs, job.dueMs + 1) }]);
     jobs.changed();
   }
 }
 
-/** Due jobs whose key waits for a retry give up their places. Otherwise they could keep that retry out of the window. */
+/**
+ * Delays due jobs again if a failed job with the same key awaits its retry. Otherwise these blocked
+ * jobs could fill the limit on due jobs, and the retry could never become available.
+ */
 export function postponeBlocked(jobs: UnfinishedJobs): void {
   const { window, delayed } = jobs;
   if (window.counts.due === 0) return;

@@ -11,7 +11,7 @@ import type { CoordinatorRecord } from '../shard.ts';
 import type { JobEvent, JobHistory } from './share-calls.ts';
 import { valueIn } from './share-states.ts';
 
-/** The kinds of notes. Their numbers are stored on disk, and must not change. */
+/** The kinds of information that are stored about a job. The numbers are on disk, and must not change. */
 const KIND = {
   firstError: 0,
   lastError: 1,
@@ -21,7 +21,7 @@ const KIND = {
   failed: 5,
 } as const;
 const KINDS_OF_UNFINISHED = [KIND.firstError, KIND.lastError, KIND.rejected, KIND.progress];
-/** The notes of an unfinished job outlast its longest delay. */
+/** How long the errors and progress of an unfinished job are kept: longer than the job can be delayed. */
 const UNFINISHED_MS = 2 * DELAY_MAX_MS;
 /** The estimated memory of a note, without its data. */
 const NOTE_BYTES = 512;
@@ -37,18 +37,17 @@ interface Note extends ShareJobNoteValue {
 type NotesOfJob = (ShareJobNoteValue | undefined)[];
 
 interface Shelf {
-  /** The notes, oldest first. */
   readonly notes: Map<string, Note>;
   bytes: number;
 }
 
 export class JobNotes {
   readonly #bytesMax: number;
-  /** Only the larger store evicts notes, so that results cannot displace the errors that dead letters need. */
+  /** The errors and progress of unfinished jobs. They are kept apart, so that many job results cannot evict them. */
   readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #budgets: StateBudgets | undefined;
-  /** While the broker's budget is full, the notes stay at this size: new ones displace the oldest. */
+  /** A temporary size limit for stored job results and errors, set while the broker's memory for them is used up. */
   #frozenBytes: number | undefined;
 
   constructor(bytesMax: number, budgets?: StateBudgets) {
@@ -79,7 +78,7 @@ export class JobNotes {
     };
   }
 
-  /** The records that store `events`. */
+  /** Returns the log records that store the jobs' errors, progress and results from `events`. */
   decide(
     storeId: string,
     events: readonly JobEvent[],
@@ -108,7 +107,7 @@ export class JobNotes {
       for (const { key } of notes.values()) yield key;
   }
 
-  /** Yields tombstones for the notes that have expired, or whose store is not in `usedStores`. */
+  /** Yields tombstones for the job results and errors that have expired, or whose queue was reset or deleted. */
   *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
     for (const { notes } of [this.#ofUnfinished, this.#ofFinished]) {
       for (const { key, expiresMs } of notes.values()) {

@@ -1,6 +1,6 @@
 /**
- * The unfinished jobs that a leader has looked at, except delayed ones, as ranges in order of offset. Finished jobs are
- * removed, so a slow job uses one place, however far the others get ahead of it.
+ * A share partition's in-flight window: the unfinished jobs read from the log, except delayed ones,
+ * as sorted offset ranges. Finished jobs are removed, so one slow job does not make it grow.
  */
 import { appendRange, firstIndexWhere, sizeOf } from './offset-ranges.ts';
 import type { RangeState, StoredRange } from './share-calls.ts';
@@ -20,9 +20,9 @@ interface Facts {
   member: string | undefined;
   /** When the holder's lock expires, in monotonic time. */
   lockedUntilMs: number;
-  /** While the range is acquired but not sent yet, the id of its grant; else 0. */
+  /** The id of the `acquire` result (`Grant`) that has locked these records, until they are sent; otherwise 0. */
   grant: number;
-  /** The time at which its delay ended; 0: it had none. */
+  /** When the job's delivery delay ended, or 0 if it was not delayed. */
   dueMs: number;
   /** The hash of the record's key. Unless it is `UNKNOWN_KEY`, the range has exactly one record. */
   key: number;
@@ -46,7 +46,7 @@ export class JobWindow {
     return this.#ranges;
   }
 
-  /** Numbers of records. `due`: the available ones whose delay has ended. */
+  /** The number of records in each state. `due` counts the available records that were delayed before. */
   get counts(): Readonly<Counts> {
     return this.#counts;
   }
@@ -86,7 +86,6 @@ export class JobWindow {
     return range !== undefined && range.firstOffset <= offset ? range : undefined;
   }
 
-  /** The ranges that have offsets in `part`. */
   overlapping({ firstOffset, lastOffset }: OffsetRange): JobRange[] {
     const end = firstIndexWhere(this.#ranges, (range) => range.firstOffset > lastOffset);
     return this.#ranges.slice(this.#indexOf(firstOffset), end);

@@ -1,4 +1,3 @@
-/** Helpers for sorted lists of offsets and ranges. */
 import type { OffsetRange } from './share-types.ts';
 
 export const sizeOf = ({ firstOffset, lastOffset }: OffsetRange): number =>

@@ -14,7 +14,7 @@ export type RangeState = 'available' | 'acquired' | 'archiving';
 export interface StoredRange extends OffsetRange {
   readonly state: RangeState;
   readonly deliveryCount: number;
-  /** Set if the jobs' delay has ended, so they precede those still delayed. Never set while `archiving`. */
+  /** Set if these jobs were delayed and are now due, which gives them priority. Never set in state `archiving`. */
   readonly isDue?: true | undefined;
 }
 
@@ -22,7 +22,7 @@ export interface StoredRange extends OffsetRange {
 export interface StoredWindow {
   /** The first unfinished offset. */
   readonly startOffset: number;
-  /** The first offset that the leader has not looked at. */
+  /** The first offset that the share partition has not yet read from the log. */
   readonly endOffset: number;
   readonly ranges: readonly StoredRange[];
 }
@@ -52,7 +52,7 @@ export interface JobEvent {
   readonly data?: Uint8Array | undefined;
 }
 
-/** Takes the stored state from one consistent point to the next. */
+/** One atomic update of a share partition's stored state. */
 export interface StateChange {
   readonly window: StoredWindow;
   readonly pages: readonly StoredPage[];
@@ -82,7 +82,7 @@ export interface StateWriter extends SharePartitionId {
 }
 
 export interface WriteRequest extends StateWriter, StateChange {
-  /** 1 for the first write of a writer. A repeated write changes nothing. */
+  /** Numbers a leader's writes, from 1 after each `open`. The coordinator ignores a number that it has seen. */
   readonly sequence: number;
   readonly resultRetentionMs: number;
 }
@@ -103,14 +103,13 @@ interface OfGroup {
   readonly group: string;
 }
 
-/** The request and the response of each call of the share coordinator. */
 export type ShareCalls = {
-  /** Makes the caller the only writer, under a new state epoch. */
+  /** Loads a share partition's state for its leader, and bumps the state epoch to fence earlier leaders. */
   readonly open: [OpenRequest, { readonly state?: OpenedState }];
   /** Returns a limited number of pages of delayed jobs, in order, starting at `fromPage`. */
   readonly pages: [StateWriter & { readonly fromPage: number }, readonly StoredPage[]];
   readonly write: [WriteRequest, null];
-  /** Refused like a write, if the caller is not the writer any more. */
+  /** Fails if the calling leader was fenced, and may no longer write the share partition's state. */
   readonly check: [StateWriter, null];
   readonly histories: [
     SharePartitionId & { readonly offsets: readonly number[] },
@@ -125,9 +124,9 @@ export type ShareCalls = {
   ];
   /** The share partitions with failed jobs whose dead letters are not written yet. */
   readonly withDeadLetters: [null, readonly SharePartitionId[]];
-  /** The share partition that each store of delayed jobs and notes belongs to. */
+  /** Lists the share partitions, each with the id under which its delayed jobs and job results are stored. */
   readonly stores: [null, readonly (SharePartitionId & { readonly storeId: string })[]];
-  /** The start offsets in these topics, and in other partitions where the group has ever had a delayed job. */
+  /** For retention: the start offsets of the share partitions that are in `topics` or have ever had delayed jobs. */
   readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
 };
 

@@ -38,11 +38,14 @@ import type { ShareRules } from './share-rules.ts';
 import type { Acknowledgement, AcquiredRange, OffsetRange } from './share-types.ts';
 import { UnfinishedJobs } from './unfinished-jobs.ts';
 
-/** With order per key, members have at least this long to notice that the locks of the last leader have ended. */
+/**
+ * In a key-ordered queue, a new leader waits this long before it redelivers acquired jobs, so that
+ * the workers that got them from the previous leader have time to stop.
+ */
 const TAKEOVER_MS = 3_000;
-/** Long ranges fail in parts of this size, so that no write gets too large. */
+/** The failure of many records is stored in chunks of this many, so that no single write gets too large. */
 const FAILED_PART_RECORDS = 64;
-/** The due time of restored due jobs. Their real times are not stored, but precede those of delayed jobs. */
+/** A stand-in due time for jobs that are loaded as already due. It sorts them before all other delayed jobs. */
 const LONG_AGO_MS = 1;
 const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as const;
 
@@ -78,7 +81,7 @@ export class SharePartition {
   #logStartOffset = 0;
   /** No lock ends before this time. */
   #nextExpiryMs = Infinity;
-  /** Nothing could be acquired at the last attempt, and nothing has changed since. */
+  /** True if the last `acquire` left no job to hand out, and nothing has changed since. */
   #isExhausted = false;
 
   /** Load the pages into `jobs.delayed`, then call `restore`. */
@@ -106,7 +109,8 @@ export class SharePartition {
     jobs.endOffset = window.endOffset;
     jobs.deadLetters = deadLetters;
     if (window.endOffset > logEndOffset) {
-      // After an unclean election, new records get these offsets.
+      // An unclean election has truncated the log. Forget the jobs beyond its end, as their offsets
+      // get reused.
       this.#count('deleted', jobs.drop(logEndOffset, Infinity));
       jobs.endOffset = logEndOffset;
       jobs.changed();
@@ -120,12 +124,12 @@ export class SharePartition {
 
   // --------------------------------------------------------------------------------------- the log
 
-  /** Whether to read on at `jobs.endOffset`. */
+  /** Whether the share partition needs more records from the log, starting at `jobs.endOffset`. */
   get wantsMore(): boolean {
     return wantsMore(this.jobs, this.#isExhausted);
   }
 
-  /** Nothing is delivered until `learnKeys` has been called for this offset. */
+  /** In a key-ordered queue, the first offset whose key must still be read. Deliveries wait until there is none. */
   get firstUnknownKey(): number | undefined {
     return firstUnknownKey(this.jobs, this.#rules);
   }
@@ -149,7 +153,7 @@ export class SharePartition {
     return deleted;
   }
 
-  /** Compaction or retention has removed these records. */
+  /** Drops the jobs in this offset range, because compaction or retention has removed their records. */
   missing(part: OffsetRange): void {
     for (const range of this.jobs.window.isolate(part)) {
       this.#count('deleted', sizeOf(range));
@@ -243,7 +247,7 @@ export class SharePartition {
     }
   }
 
-  /** The dead letters of these jobs are written. */
+  /** Marks these failed jobs as finished, once they are written to the dead-letter topic. */
   archived(offsets: readonly number[]): void {
     for (const range of offsets.flatMap((offset) => this.jobs.window.isolate(only(offset)))) {
       if (range.state === 'archiving') this.#archive(range);
@@ -273,7 +277,8 @@ export class SharePartition {
         this.#nextExpiryMs = Math.min(this.#nextExpiryMs, range.lockedUntilMs);
         continue;
       }
-      // An earlier leader stored this attempt, but may never have sent the job.
+      // A job acquired under the previous leader may never have been sent, so that attempt does not
+      // count.
       if (range.member === undefined) this.#giveBack(range);
       else
         this.#fail(range, {

@@ -4,14 +4,14 @@ export interface ShareRules {
   readonly deliveryCountLimit: number;
   /** Records of one share partition that can be acquired at a time. */
   readonly locksMax: number;
-  /** The delay after the first release. It doubles with each attempt. 0: none. */
+  /** The delay before a failed job's first retry, or 0 for none. It doubles with each further attempt. */
   readonly backoffMs: number;
   readonly backoffMaxMs: number;
   readonly isOrderedByKey: boolean;
   readonly hasDeadLetters: boolean;
 }
 
-/** The delay after attempt number `deliveryCount` was released. */
+/** Returns the retry delay, in ms, for a job that has failed its attempt number `deliveryCount`. */
 export const backoffAfter = (deliveryCount: number, rules: ShareRules): number =>
   Math.min(
     Math.max(rules.backoffMs, rules.backoffMaxMs),

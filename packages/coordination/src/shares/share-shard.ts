@@ -1,6 +1,6 @@
 /**
- * The share coordinator: one partition of `__share_group_state`. It stores what the leaders of partitions decide, and
- * accepts the writes of only one of them, in their order (S4).
+ * The share coordinator for one partition of `__share_group_state`. It stores the state of share
+ * partitions. For each, it accepts writes from only one leader, and in sequence (invariant S4).
  */
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
@@ -48,10 +48,9 @@ import {
 import type { ShareState } from './share-states.ts';
 
 const SHARE_PARTITIONS_MAX = 100_000;
-/** The estimated heap size of a stored share partition. */
 const STATE_BYTES = 1_000;
 const PAGES_PER_CALL_MAX = 2_000;
-/** How often expired notes are deleted, and how many records at a time. */
+/** How often expired job results and errors are deleted, and the most tombstones in one such write. */
 const SWEEP_EVERY_MS = 60_000;
 const SWEEP_RECORDS_MAX = 1_000;
 
@@ -61,7 +60,7 @@ export interface ShareShardDeps {
   readonly stateBudgets?: StateBudgets;
 }
 
-/** Notices say where a group now starts in a partition, so that retention learns of it soon. */
+/** The result of handling a call. Its notifications report share groups' new start offsets to log retention. */
 type ShareDecision = Decision<ResponseOf<ShareCalls>, LowestOffset>;
 
 interface Answer<Kind extends keyof ShareCalls = keyof ShareCalls> {
@@ -80,7 +79,6 @@ export class ShareShard implements Shard<
   readonly #notes: JobNotes;
   #sweepMs = 0;
 
-  /** `noteBytesMax`: the memory for errors, progress and results. */
   constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
     this.#deps = deps;
     this.#notes = new JobNotes(options.noteBytesMax, deps.stateBudgets);
@@ -101,7 +99,6 @@ export class ShareShard implements Shard<
     return adoptQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
   }
 
-  /** Every call is answered at once. */
   forget(): void {}
 
   tick(now: Now): ShareDecision {
@@ -232,7 +229,7 @@ export class ShareShard implements Shard<
     if (hold !== undefined) throw new ApiError(hold.code, hold.message);
   }
 
-  /** A partition that was added to a topic of the group starts at 0: all its jobs are newer than the group. */
+  /** Returns a share partition's initial state. A partition added after the group began its topic starts at 0. */
   #firstWindow({ group, topicId, partition, startOffset }: OpenRequest): StoredWindow | undefined {
     if (startOffset === undefined) return undefined;
     const wasAdded = this.#states
@@ -299,7 +296,7 @@ export class ShareShard implements Shard<
     };
   }
 
-  /** Throws unless the caller is the current writer. */
+  /** Returns the share partition's state. Throws if the calling leader was fenced. */
   #stateOf(caller: StateWriter): ShareState {
     const state = this.#states.find(caller);
     if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
@@ -329,7 +326,8 @@ export class ShareShard implements Shard<
       const { groupId: group, topicId, partition } = state.key;
       const topic = this.#deps.topics.byId(topicId)?.name ?? '';
       const offset = startOffsetOf(state);
-      // More delayed jobs may lie in the part of the log that the leader has not read.
+      // Protect the log from retention if the queue has ever had delayed jobs: unread records may
+      // be delayed too.
       const hasDelayed = state.writer.lastDelayPage >= 0;
       return topics.has(topic) || hasDelayed ? [{ group, topic, partition, offset }] : [];
     });

@@ -133,7 +133,8 @@ export const storedWindow = (state: ShareState): StoredWindow =>
 
 export function hasDeadLetters(state: ShareState): boolean {
   if (state.update?.stateBatches.some(isArchiving) === true) return true;
-  // The update may have finished the jobs that the snapshot shows as archiving.
+  // The snapshot's pending dead letters may have been written since, so check the up-to-date state
+  // too.
   return (
     state.snapshot.stateBatches.some(isArchiving) &&
     storedWindow(state).ranges.some((range) => range.state === 'archiving')
@@ -145,7 +146,7 @@ export const valueIn = <Key, Value>(
   { value }: CoordinatorRecord,
 ): Value | undefined => (value === null ? undefined : decodeRecordValue(kind, value));
 
-/** The snapshot that follows `before`, with the same state epoch and leader epoch. */
+/** Returns the ShareSnapshot record that replaces `before`. It keeps the state epoch and the leader epoch. */
 export function snapshotRecord(
   key: ShareSnapshotKey,
   before: ShareSnapshotValue,
@@ -161,7 +162,7 @@ export function snapshotRecord(
   });
 }
 
-/** An update, or a snapshot if an update would not be much smaller. */
+/** Encodes a share partition's state as a ShareUpdate, or as a full ShareSnapshot if that is not much larger. */
 export function windowRecord(
   { key, snapshot }: ShareState,
   window: StoredWindow,

@@ -1,6 +1,6 @@
 /**
- * A window as Kafka's state batches, which cover all offsets from its start to its end. Delayed jobs appear there as
- * acknowledged: their pages say that they are not.
+ * Converts a share partition's in-flight jobs to and from Kafka's state batches (KIP-932). Delayed
+ * jobs appear as acknowledged in that format, and are stored in separate records.
  */
 import type { StateBatch } from '@relevo/kafka-protocol/gen/share-snapshot-value';
 import { appendRange, firstIndexWhere } from './offset-ranges.ts';
@@ -14,7 +14,7 @@ const STATES: readonly (RangeState | undefined)[] = [
   'archiving',
 ];
 const ACKNOWLEDGED = 2;
-/** Added to the state of due jobs. Kafka has no delays, and does not use this bit. */
+/** A flag in a state batch's `deliveryState` for delayed jobs that have become due. Kafka does not use this bit. */
 const DUE_BIT = 0x40;
 
 export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): StateBatch[] {
@@ -51,7 +51,7 @@ export function changedBatches(
   });
 }
 
-/** The window that a snapshot and its update describe. */
+/** Rebuilds a share partition's in-flight jobs from the state batches of a ShareSnapshot and a ShareUpdate. */
 export function windowOf(
   startOffset: number,
   snapshot: readonly StateBatch[],

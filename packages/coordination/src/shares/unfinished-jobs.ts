@@ -5,7 +5,7 @@ import { offsetsOf, sizeOf } from './offset-ranges.ts';
 import type { DeadLetterBatch, JobEvent, StateChange } from './share-calls.ts';
 import type { AcquiredRange, JobStatus } from './share-types.ts';
 
-/** Above this size, further changes go into the next write. */
+/** The target size of one write to the share coordinator. Further changes go into the next write. */
 const CHANGE_BYTES_MAX = 512 * 1024;
 /** The estimated stored size of a large page of delayed jobs, and of an event without its data. */
 const PAGE_BYTES = 1_024;
@@ -16,7 +16,7 @@ const FAILED_EVENT_BYTES = 2_048;
 export class UnfinishedJobs {
   readonly window: JobWindow = new JobWindow();
   readonly delayed: DelayedJobs = new DelayedJobs();
-  /** The first offset that the leader has not looked at. */
+  /** The first offset that the share partition has not yet read from the log. */
   endOffset = 0;
   deadLetters: DeadLetterBatch | undefined;
   readonly #sealed: StateChange[] = [];
@@ -42,14 +42,14 @@ export class UnfinishedJobs {
     this.#eventBytes += sizeOf(range) * bytes;
   }
 
-  /** Marks the state as dirty. It may be captured for a write here, so each job must be in exactly one place. */
+  /** Marks the state as dirty. It may take a snapshot, so do not call it halfway through moving a job. */
   changed(): void {
     this.#isChanged = true;
     const bytes = this.#eventBytes + this.delayed.changedPageCount * PAGE_BYTES;
     if (bytes >= CHANGE_BYTES_MAX) this.#sealed.push(this.#seal());
   }
 
-  /** The next write. Writes must be stored in this order. */
+  /** Returns the next state change for the share coordinator, if any. Changes must be stored in this order. */
   takeChange(): StateChange | undefined {
     return this.#sealed.shift() ?? (this.#isChanged ? this.#seal() : undefined);
   }
@@ -92,7 +92,6 @@ export class UnfinishedJobs {
     return { state: 'delayed', deliveryCount: job.deliveryCount, deliverAtMs: job.dueMs };
   }
 
-  /** The lowest unfinished offsets. */
   firstOffsets(limit: number, highWatermark: number): number[] {
     const lastOffset = Math.min(highWatermark, this.endOffset + limit) - 1;
     const unseen = { firstOffset: this.endOffset, lastOffset };

@@ -19,7 +19,7 @@ export interface ProducerClaim extends OfTransaction, ProducerIdentity {}
 
 export interface InitProducer extends OfTransaction {
   readonly timeoutMs: number;
-  /** The identity of a running producer (KIP-360). Undefined: a new one, which fences all others. */
+  /** The id and epoch of a producer that re-initializes (KIP-360). Undefined for a new one, which fences the old. */
   readonly current: ProducerIdentity | undefined;
   /** An unused producer id, in case the transactional id is new or its epochs are used up. */
   readonly spareProducerId: number;
@@ -50,7 +50,6 @@ export interface TransactionFilter {
   readonly withTopics?: boolean;
 }
 
-/** See `Transaction` for the fields. */
 export interface TransactionDescription extends ProducerClaim {
   readonly state: TransactionState;
   readonly timeoutMs: number;
@@ -71,19 +70,21 @@ export interface MarkerOrder extends ProducerClaim {
   /** Identifies this request for markers. It stays the same in retries, and differs between transactions. */
   readonly orderId: number;
   readonly result: TransactionResult;
-  /** Who has ended the transaction. A producer's successor counts as `producer`. */
+  /** What has ended the transaction. An abort by a new producer with the same transactional id is `producer`. */
   readonly cause: BumpCause;
   readonly version: number;
   readonly topics: readonly TopicPartitions[];
 }
 
-/** Each kind of call, with its request and its response. */
 export interface TransactionCalls {
   initProducer: [InitProducer, ProducerIdentity];
   addPartitions: [AddPartitions, undefined];
   /** Returns the identity for the next transaction. */
   endTransaction: [EndTransaction, ProducerIdentity];
-  /** Aborts for an operator, or with `isCut` also fences for a mirror's rewind. Older coordinators only abort. */
+  /**
+   * Aborts a transaction for an operator. `isCut` also fences its producer for good, before a
+   * mirror truncates logs. Coordinators of older versions ignore `isCut`.
+   */
   abortTransaction: [
     OfTransaction & { readonly isCut?: boolean | undefined },
     TransactionDescription,

@@ -1,4 +1,3 @@
-/** What operators and metrics see of the transactions of a shard. */
 import { ApiError } from '@relevo/base/errors';
 import type {
   TransactionCounts,

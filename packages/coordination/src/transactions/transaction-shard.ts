@@ -35,7 +35,10 @@ import { WaitingCalls } from './waiting-calls.ts';
 
 /** A request to write transaction markers may be lost, so it is repeated at this interval. */
 const REORDER_MS = 1_000;
-/** The Complete record waits this long for the producer's next transaction, to share its append. No reader waits for it. */
+/**
+ * How long a CompleteCommit or CompleteAbort record is held back, so that it can share an append
+ * with the start of the producer's next transaction. This does not delay consumers.
+ */
 const COMPLETE_LINGER_MS = 50;
 /** A tick stops after this many deadlines, or bytes of records. */
 const TICK_DEADLINES_MAX = 1_000;
@@ -83,7 +86,7 @@ class Draft implements Decided {
     this.replies.push({ to, outcome: { response } });
   }
 
-  /** Anything but an ApiError is a bug, and is thrown again. */
+  /** Answers the call with an ApiError. Any other error is a bug, and is rethrown. */
   refuse(to: CallId, error: unknown): void {
     if (!(error instanceof ApiError)) throw error;
     this.replies.push({ to, outcome: { refusal: { code: error.code, message: error.message } } });
@@ -102,8 +105,8 @@ export class TransactionShard implements Shard<
   /** The progress of the markers of each prepared transaction, by transactional id. */
   readonly #markers = new Map<string, { readonly orderId: number; isWritten: boolean }>();
   /**
-   * Deadlines are only put off, never removed, which costs least when transactions are short. One that does not fit the
-   * state of its id any more is ignored.
+   * The timers of the transactional ids. They are never cancelled, which is cheaper for short
+   * transactions; one that fires after its transaction has changed state is ignored.
    */
   readonly #deadlines = {
     timeout: new DeadlineQueue<string>(),
@@ -167,7 +170,7 @@ export class TransactionShard implements Shard<
     this.#waiting.delete(call);
   }
 
-  /** A deleted topic stays in its transactions. The broker skips its markers once it is purged. */
+  /** Does nothing: transactions keep listing a deleted topic, and the sender of their markers skips it. */
   topicsChanged(): Decided {
     return NOTHING;
   }
@@ -211,7 +214,7 @@ export class TransactionShard implements Shard<
 
   // ----------------------------------------------------------------------------------------- calls
 
-  /** Completes the transaction if its markers are written, and then decides the calls in their order. */
+  /** Completes a prepared transaction whose markers are written, then handles the requests for its id in order. */
   #advance(
     draft: Draft,
     id: string,
@@ -299,8 +302,8 @@ export class TransactionShard implements Shard<
   }
 
   /**
-   * Only partitions that this broker knows can be added. Later coordinators have newer metadata, so a topic that is missing
-   * when the markers are due was deleted.
+   * Resolves topic ids to names, and throws for an unknown partition. So if a transaction's topic
+   * is unknown later, when markers are written, it must have been deleted.
    */
   #named({ transactionalId, partitions }: AddPartitions): readonly TopicPartitions[] {
     return partitions.map(({ topicId, partition }) => {

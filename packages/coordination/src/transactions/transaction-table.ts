@@ -29,7 +29,6 @@ export class TransactionTable {
   readonly #formers = new Map<string, FormerIdentity>();
   #bytes = 0;
 
-  /** The estimated heap size of all transactional ids. */
   get bytes(): number {
     return this.#bytes;
   }

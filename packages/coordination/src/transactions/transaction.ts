@@ -22,7 +22,7 @@ export const isTransactionState = (name: string): boolean =>
 
 export type TransactionResult = 'commit' | 'abort';
 
-/** The last epoch that a producer gets. The one above it is kept for markers. */
+/** The highest epoch that a producer gets. 32,767 is reserved for the epoch bump that ends its transaction. */
 export const PRODUCER_EPOCH_MAX = 32_766;
 
 export interface ProducerIdentity {
@@ -35,8 +35,8 @@ export const BUMP_CAUSES = ['producer', 'timeout', 'operator'] as const;
 export type BumpCause = (typeof BUMP_CAUSES)[number];
 
 /**
- * The identity that the current producer had before its epoch was last raised. The producer may not know the new one: the
- * answer was lost, or the coordinator has aborted its transaction. It may use this one to ask for it.
+ * A producer's id and epoch before the last epoch bump. The producer may still send them, if it
+ * lost the response or the coordinator aborted its transaction. It can then obtain the new ones.
  */
 export interface FormerIdentity extends ProducerIdentity {
   readonly cause: BumpCause;
@@ -49,9 +49,9 @@ export interface TopicPartitions {
 
 export interface Transaction extends ProducerIdentity {
   readonly state: TransactionState;
-  /** The producer id whose epochs were used up last; -1: none. */
+  /** The producer id that was last replaced because its epoch reached the maximum, or -1. */
   readonly previousProducerId: number;
-  /** Replaces the producer id when the markers are written; -1: it stays. */
+  /** The new producer id to use once the markers are written, because the epochs are exhausted; otherwise -1. */
   readonly nextProducerId: number;
   readonly timeoutMs: number;
   /** The partitions of the open transaction. The list is empty if none is open. */
@@ -73,7 +73,6 @@ export const isPrepared = ({ state }: Pick<Transaction, 'state'>): boolean =>
 export const isOpen = (transaction: Pick<Transaction, 'state'>): boolean =>
   transaction.state === 'Ongoing' || isPrepared(transaction);
 
-/** Returns whether the transaction commits or aborts, or undefined if that is not decided. */
 export function resultOf({ state }: Transaction): TransactionResult | undefined {
   if (state === 'PrepareCommit' || state === 'CompleteCommit') return 'commit';
   return state === 'PrepareAbort' || state === 'CompleteAbort' ? 'abort' : undefined;

@@ -47,7 +47,7 @@ const PARTITIONS_MAX = 10_000;
 export interface Step<Response> {
   /** The transaction's next state. It is the same object as before if nothing changes. */
   readonly next: Transaction;
-  /** `wait`: decide the call again when the markers are written. */
+  /** The response, or `wait` if the request must be handled again once the transaction's markers are written. */
   readonly answer: Response | 'wait';
 }
 
@@ -128,9 +128,9 @@ export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Tra
 });
 
 /**
- * Fences a producer whose work a restore or a rewind cuts from the logs, and aborts its transaction
- * unless that is decided. It uses up the epochs of the producer id, because the lost history may
- * have issued the next one too. The next producer of the transactional id gets a new producer id.
+ * Fences a producer whose records a restore or failover truncates, and aborts its ongoing
+ * transaction. The epoch jumps to the maximum, because the lost part of the log may have issued
+ * later epochs. The next producer with this transactional id gets a new producer id.
  */
 export const cutOff = (known: Omit<Transaction, 'former'>, wallMs: number): Transaction => ({
   ...known,
@@ -183,7 +183,8 @@ function endWithNewEpoch(
   };
   if (known.state === 'Ongoing') return answered(prepared);
   if (result === 'commit') throw cannotEnd(known, request);
-  // A batch may still be on its way. The new epoch keeps it out of the next transaction.
+  // Even an abort without partitions bumps the epoch, so a delayed batch cannot join the next
+  // transaction.
   return answered(complete({ ...prepared, startedMs: wallMs }, wallMs));
 }
 
@@ -195,7 +196,8 @@ function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIde
       : notCurrent(known, request);
   }
   if (identityOf(known).producerEpoch <= PRODUCER_EPOCH_MAX) return answered(known);
-  // The coordinator has aborted in the last epoch, and had no spare producer id then.
+  // An abort by the coordinator has exhausted the epochs. Issue a new producer id once the markers
+  // are written.
   if (isPrepared(known)) return { next: known, answer: 'wait' };
   return answered(withUsableEpoch(known, request.spareProducerId));
 }
@@ -224,7 +226,7 @@ const isSame = (a: ProducerIdentity, b: ProducerIdentity): boolean =>
 const isCurrent = (known: Transaction, claim: ProducerIdentity): boolean =>
   claim.producerEpoch <= PRODUCER_EPOCH_MAX && isSame(identityOf(known), claim);
 
-/** A producer that has started a transaction knows its new identity, so the former one is stale then. */
+/** Whether `claim` is the producer's id and epoch from before the last bump, and no transaction has begun since. */
 const isFormer = ({ state, former }: Transaction, claim: ProducerIdentity): boolean =>
   state !== 'Ongoing' && former !== undefined && isSame(former, claim);
 
@@ -268,7 +270,8 @@ function notCurrent(known: Transaction, request: AddPartitions | EndTransaction)
         ? `after its timeout of ${known.timeoutMs} ms`
         : 'by an operator, or after an unclean election';
     const what = `the transaction of "${transactionalId}" was aborted ${why}`;
-    // With version 1, the answer to an abort has no room for the new epoch.
+    // With transaction.version 1, EndTxn cannot return the bumped epoch, so the producer must
+    // re-initialize.
     return version === 1
       ? new ApiError('INVALID_PRODUCER_EPOCH', `${what}: initialize the producer again`)
       : new ApiError(

@@ -23,7 +23,7 @@ export class WaitingCalls<Request> {
     return [...(this.#byId.get(id) ?? [])];
   }
 
-  /** A call that waits already keeps its place and its deadline. */
+  /** Queues a request. If it is already queued, it keeps its position and its deadline. */
   add(call: CallId, id: string, asked: Request, nowMs: number): void {
     if (this.#byCall.has(call)) return;
     const waiting = { call, id, asked, untilMs: nowMs + WAIT_MS };

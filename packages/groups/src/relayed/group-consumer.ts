@@ -77,7 +77,6 @@ interface Delivery {
   next: NextOffset;
 }
 
-/** A partition that the member has. */
 interface Held extends GroupPartition {
   /**
    * The partition's reader. It is undefined until the group's committed offset exists and is known.
@@ -107,10 +106,7 @@ export class GroupConsumer {
   #lastNumber = 0;
   /** The offsets that are processed but not committed yet, by partition name. */
   readonly #toCommit = new Map<string, OffsetToCommit>();
-  /**
-   * The partition count of each topic when the call began. The key is the topic id, because a topic
-   * can be deleted and created again.
-   */
+  /** Each topic's partition count when this consumer started, by topic id. It reveals partitions added later. */
   #countsAtStart: ReadonlyMap<string, number> | undefined;
   #isCommitting = false;
   #isLookingUp = false;
@@ -444,9 +440,9 @@ export class GroupConsumer {
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
         if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
-        // A partition without a committed offset is not read until its start offset is committed,
-        // which may just have happened. If any offset was refused, wait for the next heartbeat
-        // instead.
+        // This commit may have stored the initial offset that a newly assigned partition needs
+        // before it is read, so start its reader. After a refused commit, the next heartbeat
+        // retries that.
         if (refusals.length === 0) void this.#startReaders();
       }
     } catch (error) {

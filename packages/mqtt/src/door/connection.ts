@@ -75,11 +75,11 @@ export class Connection implements SocketEvents, OutboundEvents {
   #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
   /**
-   * Whether incoming packets are being handled. `held`: the next packet waits for `wake`. `woken`:
-   * handling is scheduled to resume. `queued`: the next packet waits for the thread.
+   * The state of handling incoming packets. `held`: blocked until `wake` is called. `woken`: about
+   * to resume. `queued`: waiting for this client's share of event loop time.
    */
   #input: 'free' | 'held' | 'woken' | 'queued' = 'free';
-  /** When the CONNECT was read from the socket, which can be long before its turn. */
+  /** When the CONNECT packet was read from the socket. A busy broker may handle it much later. */
   #connectReadMs = 0;
   #encoder = new Encoder('3.1.1');
   #clientId = '';

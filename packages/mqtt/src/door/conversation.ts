@@ -70,7 +70,8 @@ export class Conversation implements Device {
   constructor(options: ConversationOptions, deps: ConversationDeps) {
     this.#options = options;
     this.#deps = deps;
-    // Charging 0 bytes makes a new connection wait if earlier ones have exceeded the quota.
+    // Charging 0 bytes throttles this connection at once if its client has already exceeded a
+    // quota.
     this.charge('producer_byte_rate', 0);
     this.charge('consumer_byte_rate', 0);
   }

@@ -1,4 +1,3 @@
-/** What Prometheus is told about the connections of MQTT clients. */
 import type { Counter, Metrics } from '@relevo/base/ports';
 import type { Reason } from './reasons.ts';
 

@@ -1,6 +1,6 @@
 /**
- * Limits unanswered MQTT requests, both per connection and for the whole broker. While the `ProducerGate` pauses heavy
- * producers, a connection may only have as many bytes as a light one.
+ * Limits unanswered MQTT requests, both per connection and for the whole broker. While the broker
+ * applies back-pressure to producers (`ProducerGate`), the byte limit per connection is lower.
  */
 import { LIGHT_BYTES_MAX } from '@relevo/services/core/producer-gate';
 import type { ProducerPool } from '@relevo/services/core/producer-gate';
@@ -28,7 +28,8 @@ export class RequestBudget {
   #bytes = 0;
 
   constructor(produces: Pick<Produces, 'pool'>) {
-    // A heavy connection has unanswered requests, and each answer wakes it.
+    // No resume callback is needed: a paused connection has pending requests, and each response
+    // wakes it.
     this.#heavy = produces.pool(() => undefined);
   }
 

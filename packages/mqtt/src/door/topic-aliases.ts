@@ -5,7 +5,6 @@ export const ALIASES_MAX = 64;
 /** Limit for the total length of the topic names behind one connection's aliases. */
 const CHARACTERS_MAX = 64 * 1024;
 
-/** The aliases that a client has set on one connection. */
 export class TopicAliases {
   readonly #names = new Map<number, string>();
   #characters = 0;

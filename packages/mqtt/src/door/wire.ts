@@ -37,7 +37,7 @@ const REQUEST_NAMES = new Map(
   Object.entries(FIRST_BYTE).map(([name, byte]) => [byte >> 4, `MQTT ${name.toUpperCase()}`]),
 );
 
-/** The type of a packet as the `ThreadBudget` reports it. */
+/** Returns the name of a packet's type, for reports on which requests use the event loop's time. */
 export const requestName = (firstByte: number): string =>
   REQUEST_NAMES.get(firstByte >> 4) ?? 'MQTT';
 

@@ -16,10 +16,7 @@ const INTERVAL_MS = 10_000;
 /** How long one measurement of the `$SYS` values is reused for further subscribers. */
 const FRESH_MS = 1_000;
 
-/**
- * Traffic counters for `$SYS`, which the MQTT door updates. The `messages/…` counters count MQTT
- * packets of all kinds.
- */
+/** The traffic counters that are published under `$SYS`. `messages/…` counts MQTT packets of all kinds. */
 export type Traffic = Record<
   `${'bytes' | 'messages' | 'publish/messages'}/${'received' | 'sent'}`,
   number

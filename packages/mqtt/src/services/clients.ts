@@ -94,9 +94,9 @@ export class MqttClients {
 
   /**
    * Ends an MQTT client's session as if it had expired, so a pending will message is published. If
-   * the client is connected, its broker learns of the deletion at that broker's next heartbeat.
-   * Rejects with RESOURCE_NOT_FOUND if there is no such session, and with POLICY_VIOLATION if a
-   * switch has frozen it.
+   * the client is connected, its broker learns of that with its next heartbeat. Rejects with
+   * RESOURCE_NOT_FOUND if there is no such session, and with POLICY_VIOLATION during a cluster
+   * switchover.
    */
   async delete(caller: Caller, clientId: string): Promise<void> {
     const { access, image, freshness } = this.#deps;

@@ -36,8 +36,8 @@ import { sessionOwner } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
 /**
- * The shorter interval between heartbeats, while requests wait for the coordinator to confirm their
- * session.
+ * The interval of this broker's heartbeats to an MQTT session coordinator while client requests are
+ * blocked until it confirms that this broker still owns their session.
  */
 const HURRIED_MS = 200;
 /**
@@ -64,7 +64,7 @@ export interface ConnectionsDeps extends SessionDeps {
 
 export interface OpenRequest extends ConnectRequest {
   readonly clientId: string;
-  /** When the CONNECT was read, if there is one. A busy broker may open connections in another order. */
+  /** When the CONNECT packet, if any, was read from the socket. It tells which of two connections is newer. */
   readonly readMs?: number | undefined;
   /**
    * Whether the new connection may take over from the latest connection with the same client id.

@@ -1,4 +1,4 @@
-/** The services behind the MQTT door. Every broker has them, because any may coordinate sessions. They do nothing until they are used. */
+/** Creates the MQTT services. Every broker has them, as any may coordinate sessions. They are idle until used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/features';
 import { isFrozen } from '@relevo/controller/topic-state';
@@ -145,7 +145,9 @@ export function createMqtt(
       shares.dropFenced();
       if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
         connections.topicsChanged();
-      // An idle device would not notice a freeze, and would take its DISCONNECT for accepted.
+      // When a cluster switchover freezes a topic, disconnect the persistent sessions that read it.
+      // An idle device could otherwise send a DISCONNECT that ends its session, and never learn
+      // that it had no effect.
       if (delta.reconfiguredTopics.some(({ id }) => isFrozen(node.image(), id)))
         for (const session of connections.devices) session.checkHolds();
     },

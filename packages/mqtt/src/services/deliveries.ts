@@ -261,8 +261,8 @@ export class Deliveries {
       let page;
       do [page] = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
-      // The look-up finds nothing if the retained message was replaced meanwhile. The device then
-      // gets the newer message from the log.
+      // There is nothing to resend if a newer retained message has replaced this one. The device
+      // gets the newer one through its subscription.
       flight.message = page.messages[0];
     }
     if (signal.aborted) return;
@@ -274,7 +274,8 @@ export class Deliveries {
   async #readLog(first: Flight, signal: AbortSignal): Promise<void> {
     const { logs, mapping, image } = this.#deps;
     const own = partitionAt(image(), first.partition);
-    // If the message's topic is deleted, a backup of it may have taken its place.
+    // If the message's topic was deleted and restored from a backup, look for it in the restored
+    // topic.
     const isIn = (key: string, { partition, offset }: Flight): boolean =>
       partition === key || (!own && offset < (sharedEnd(image(), partition, key) ?? 0));
     const partition =

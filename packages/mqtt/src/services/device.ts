@@ -1,7 +1,4 @@
-/**
- * The interface between the MQTT door and the services. The door has already validated all requests
- * against the MQTT standard.
- */
+/** The interface between the MQTT protocol handler, which validates all packets, and the session services. */
 import type { ApiError } from '@relevo/base/errors';
 import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
 
@@ -9,7 +6,7 @@ import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
 export interface ConnectRequest {
   readonly version: '3.1' | '3.1.1' | '5';
   readonly cleanStart: boolean;
-  /** How long the session outlives the connection. The door has applied the broker's limit. */
+  /** How long the session outlives the connection. It is already capped at the broker's limit. */
   readonly expirySeconds: number;
   readonly receiveMaximum: number;
   readonly will?: { readonly message: Message; readonly delaySeconds: number } | undefined;
@@ -59,7 +56,7 @@ export interface Device {
   deliver(delivery: Delivery): boolean;
   /** Sends PUBREL. */
   release(packetId: number): void;
-  /** Handles the packets that only wait for the broker's thread, out of turn. That may close the session. */
+  /** Handles at once the received packets that are queued for event loop time. One of them may close the session. */
   catchUp?(): void;
   /** Closes the client's network connection. Called when its MQTT session has closed itself. */
   end(cause: 'takenOver' | 'unavailable', reason: string): void;

@@ -33,10 +33,7 @@ export interface FeedDeps {
 
 interface Cursor {
   readonly subscriber: Subscriber;
-  /**
-   * The lowest offset that the subscriber may still get. It is not advanced while the subscriber
-   * keeps up with the shared reader at the log's end.
-   */
+  /** The next offset to offer to a lagging subscriber. While `reader` is `live`, it is only a lower bound. */
   next: number;
   reader: 'live' | 'waiting' | 'catchingUp';
 }

@@ -65,9 +65,9 @@ export class Inbox implements Subscriber {
   readonly #owner: InboxOwner;
   readonly #deps: InboxDeps;
   readonly #feeds = new Map<string, Feed>();
-  /** The positions in deleted topics, where the session goes on if the deletion is undone. */
+  /** The session's read offsets in soft-deleted topics. It resumes there if the deletion is undone. */
   #hidden: Offsets = {};
-  /** The restored partitions whose start is being looked up, by key. */
+  /** The partitions of restored topics for which the session's start offset is still being looked up. */
   readonly #awaited = new Map<string, Partition>();
   readonly #queue: MessageQueue;
   readonly #retained = new RetainedBacklog();
@@ -86,7 +86,6 @@ export class Inbox implements Subscriber {
     this.#queue = new MessageQueue(deps.queueMemory);
   }
 
-  /** The topics that the session reads. */
   get topics(): readonly string[] {
     return this.#topics;
   }
@@ -143,8 +142,9 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Adds or replaces subscriptions. `ends` are the end offsets of their topics, also of deleted ones.
-   * `status` has the broker's `$SYS` values, if a request asks for them.
+   * Adds or replaces subscriptions. New ones start at `ends`, the end offsets of their topics,
+   * including soft-deleted topics. `status` has the broker's `$SYS` messages, if a filter matches
+   * them.
    */
   subscribe(
     requests: readonly SubscribeRequest[],
@@ -182,7 +182,7 @@ export class Inbox implements Subscriber {
 
   /**
    * Updates which partitions the session reads, to match its subscriptions. `startOf` gives the
-   * start offset in an added partition. By default that is 0, unless the topic was restored.
+   * start offset in an added partition. The default is 0; for a restored topic it is looked up.
    */
   follow(ends: Offsets = {}, startOf?: (partition: Partition) => number | undefined): void {
     const { logs, feeds } = this.#deps;
@@ -372,8 +372,8 @@ export class Inbox implements Subscriber {
       const hasReached = (): boolean =>
         [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
       // Send a new subscription's retained messages only after the session has read all records
-      // written before the SUBSCRIBE. Stop waiting if one of those records is itself waiting for
-      // another subscription's retained messages, which must then be sent first.
+      // from before the SUBSCRIBE. To avoid a deadlock, stop waiting if that reading is blocked
+      // until another subscription has got its retained messages.
       await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
       if (!hasReached() || this.#owner.isDetached) return;
       for (const { query, messages } of answered) {

@@ -135,8 +135,8 @@ class Lane {
   }
 
   /**
-   * Takes the waiting records for the next batch. It skips connections that wait for their
-   * coordinator's confirmation, so that they delay nobody else.
+   * Takes the waiting records for the next batch. Records stay queued, without blocking others,
+   * until the session coordinator has confirmed that their connection still owns its MQTT session.
    */
   #take(): Entry[] {
     const taken: Entry[] = [];

@@ -110,8 +110,9 @@ export class MappedLogs {
   }
 
   /**
-   * Returns where a session without a position starts in a restored partition. That is the offset
-   * at which the topic took its name, unless MQTT has used the topic before that.
+   * Returns where an MQTT session without a stored offset starts in a partition of a restored
+   * topic: at the end of the restored records or, if that is earlier, where MQTT first used the
+   * topic.
    */
   async restoredStart(partition: Partition): Promise<number> {
     const { image, offsets, mapping } = this.#deps;
@@ -139,8 +140,8 @@ export class MappedLogs {
   }
 
   /**
-   * Returns the end offsets of the topics that had these names and can still get them back.
-   * A partition that is offline is left out, because a deleted topic must not prevent subscriptions.
+   * Returns the end offsets of the soft-deleted topics that could be restored under one of `names`.
+   * Offline partitions are left out, because a deleted topic must not make a SUBSCRIBE fail.
    */
   async hiddenEnds(names: ReadonlySet<string>): Promise<Offsets> {
     const { image, offsets, logger } = this.#deps;
@@ -207,8 +208,9 @@ export class MappedLogs {
     const topic = await relay.producer.topic(name);
     const follow = (ends?: Offsets): Promise<Offsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
-    // Ask for the topic's retained messages to be tracked. Only its first use needs the end
-    // offsets, so try without them first: looking them up needs a leader for every partition.
+    // Have the coordinator track the topic's retained messages. It returns null if the topic is new
+    // to it and it needs the end offsets. Fetch them only then, because that needs every
+    // partition's leader.
     const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
     return topic;

@@ -28,9 +28,8 @@ interface Writer {
   isBusy: boolean;
   hasMore: boolean;
   /**
-   * The producer id and epoch that this writer last proposed to the session coordinator for writing
-   * its pending MQTT messages. No other writer uses this id, so the epoch can be fenced only by
-   * this writer's own next batch.
+   * The idempotent producer id and epoch last offered to the session coordinator for a batch of
+   * pending MQTT messages. Nothing else uses this id, so only the next such batch can fence it.
    */
   producer?: BatchProducer;
 }
@@ -51,7 +50,7 @@ export class OutboxWriter {
   wake({ topic, partition }: Lane, shard: number): void {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
-    // A mirror may still replace the lane, so none of its batches may be on their way.
+    // Do not write while the topic is read-only: a mirror may yet replace the pending messages.
     if (id !== undefined && decideAction(image, id, 'append') !== 'allowed') return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
@@ -98,8 +97,9 @@ export class OutboxWriter {
           batch.producer,
           batch.entries,
         ).catch((error: unknown) => {
-          // A promotion makes the producer ids in the copied log valid. So a batch from a mirror's
-          // source whose id is unknown was never written.
+          // A batch with `rowId` was prepared in a mirror's source cluster. A failover registers
+          // all producer ids in the mirrored log, so an unknown id means that the batch was never
+          // written, and can be rebuilt.
           isRefused =
             'rowId' in batch.producer &&
             error instanceof ApiError &&

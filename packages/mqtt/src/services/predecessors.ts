@@ -32,7 +32,8 @@ export class Predecessors {
 
   constructor(find: Find, deps: PredecessorsDeps) {
     this.#deps = deps;
-    // On a busy broker, a CONNECT can overtake the last messages of the device, and its DISCONNECT.
+    // First handle the old connection's queued packets: on a busy broker, a device's new CONNECT
+    // can overtake its last PUBLISH and DISCONNECT.
     const caughtUp: Find = (id) => {
       find(id)?.session?.receiver?.catchUp?.();
       return find(id);

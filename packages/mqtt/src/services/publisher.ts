@@ -51,7 +51,7 @@ export interface Release {
 export class Publisher {
   /** The packet ids of QoS 2 that wait for PUBREL. */
   readonly received: Set<number>;
-  /** The topics of the messages in `received`, as far as this connection has sent them. */
+  /** The topic of each QoS 2 message that arrived on this connection and awaits PUBREL, by packet id. */
   readonly #topics = new Map<number, string>();
   readonly #author: Author;
   readonly #caller: Caller;
@@ -109,7 +109,8 @@ export class Publisher {
         if (request.refusal !== undefined) continue;
       }
       if (message.qos === 2) {
-        // An error ends the connection, so the device keeps the message for the other cluster.
+        // Throws during a cluster switchover. That disconnects the device, which resends to the
+        // other cluster.
         checkAllowed(this.#deps.image(), placed.topic.id, 'publish', 'publish');
         this.received.add(packetId);
         this.#topics.set(packetId, topic);

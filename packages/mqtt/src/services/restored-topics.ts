@@ -10,7 +10,7 @@ import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 export const firstNameOf = ({ id, storageName }: StoredTopic): string =>
   storageName.replace(`.${id}`, '');
 
-/** Whether the topic had one of these names, and may get it back by the undo of a deletion. */
+/** Whether the topic once had one of these names, and would get it back if a deletion were undone. */
 export function mayReturn(topic: StoredTopic, names: ReadonlySet<string>): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;
@@ -23,8 +23,8 @@ export const topicAt = (image: ClusterImage, key: string): StoredTopic | undefin
   image.storedTopics.get(splitKey(key)[0] as Uuid);
 
 /**
- * Returns the offset below which a partition has the same records as a deleted one, because one of
- * them is from a backup of the other. Returns undefined if they are unrelated.
+ * Compares a deleted partition with another, where one was restored from a backup of the other.
+ * Returns the offset up to which their records are identical, or undefined if they are unrelated.
  */
 export function sharedEnd(
   image: ClusterImage,
@@ -39,7 +39,7 @@ export function sharedEnd(
   return forkBetween(before, timelineOf(topic))?.ends[number];
 }
 
-/** Returns the offset for the partition with this key: its own, or else what a related one says. */
+/** Returns `offsets[key]`. A restored partition without an entry inherits that of the partition it replaces. */
 export function offsetIn(image: ClusterImage, offsets: Offsets, key: string): number | undefined {
   if (key in offsets || !lastRestoreOf(topicAt(image, key))) return offsets[key];
   const related = Object.entries(offsets).flatMap(([other, offset]) => {

@@ -115,7 +115,7 @@ export class RetainedMessages {
     this.#readers.clear();
   }
 
-  /** Whether a mirror is replacing the retained messages of the topic, whose log may yet lose its end. */
+  /** Whether scanning the topic must wait, because a mirror is replacing its retained messages or truncating it. */
   #awaitsImport({ topic }: Partition): boolean {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;

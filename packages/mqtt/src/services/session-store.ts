@@ -43,7 +43,7 @@ export interface Stateful {
 export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
   levelOf(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
 
-/** Says why the sessions of a topic must stand still, if they must. */
+/** Returns an error if the MQTT sessions that read this topic may not change, as during a cluster switchover. */
 export const sessionHold = (image: ClusterImage, topic: string): CallRefusal | undefined =>
   refusalByState(
     image,
@@ -69,7 +69,8 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
   const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
   return retrying(
     deps,
-    // A full budget does not pass within seconds, so the device waits for it with its own backoff.
+    // Do not retry a CONNECT refused for lack of session memory. That lasts long, so let the device
+    // retry.
     ({ code }) => (kind !== 'connect' || code !== 'THROTTLED') && clock.monotonicMs() < endMs,
     () => coordinators.call(clientId, kind, request),
     RETRY,
@@ -79,7 +80,7 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 export class SessionStore {
   /** The QoS 2 messages that the next `save` adds to the coordinator's outbox. */
   readonly outbox: OutboxEntry[] = [];
-  /** The topics of the packet ids that the next `save` releases. */
+  /** The topics of the QoS 2 messages whose PUBREL the next `save` stores. */
   readonly releasedTopics: string[] = [];
   /**
    * Whether `save` also stores the session's subscriptions. Set it while they are changing: a

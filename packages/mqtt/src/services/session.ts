@@ -232,7 +232,7 @@ export class Session implements DeviceSession {
     this.store();
   }
 
-  /** Ends the connection if the session is persistent, and reads a topic in which it must stand still. */
+  /** Disconnects a persistent session if one of its topics is frozen, as during a cluster switchover. */
   checkHolds(): void {
     if (!this.#isPersistent || this.isDetached) return;
     const [hold] = this.inbox.topics.flatMap(

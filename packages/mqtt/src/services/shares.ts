@@ -48,7 +48,6 @@ interface Member extends ShareHead {
   bytes: number;
 }
 
-/** The shared subscriptions that this broker runs. */
 export class Shares {
   readonly #deps: SharesDeps;
   readonly #running = new Map<string, Share>();

@@ -15,7 +15,6 @@ export interface Subscription {
 
 /** An MQTT session as a partition's reader (`Feed`) sees it. No method calls back into a feed. */
 export interface Subscriber {
-  /** The session's subscriptions, by topic filter. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /**
    * Offers a message, once for each matching subscription. If it returns false, offer the message

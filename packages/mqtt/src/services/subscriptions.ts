@@ -17,7 +17,7 @@ import type { ShareMemberDeps } from './share-member.ts';
 export const SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;
 const SHARED_MAX = 100;
-/** About the heap of a subscription, and of each level of its filter in the trees of filters. */
+/** The estimated heap size of a subscription, and of each `/`-separated level of its topic filter. */
 const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
 /**
  * The size of a SUBSCRIBE with all filters that a session may have: three bytes for each character,

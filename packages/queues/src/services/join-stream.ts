@@ -17,7 +17,7 @@ export interface JoinRequest {
 }
 
 export interface Joined {
-  /** An index of the metadata log at which the subscription's settings are stored. */
+  /** A broker knows the worker's queue settings once it has applied the metadata log up to this index. */
   readonly metadataIndex: number;
 }
 
@@ -26,7 +26,7 @@ export class JoinStream implements QueueStream<JoinRequest> {
   readonly #deps: WorkerDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
-  /** The metadata index to send again once the stream has room; undefined if no answer waits. */
+  /** The `metadataIndex` of a join response that back-pressure is holding up, or undefined if there is none. */
   #waitingIndex: number | undefined;
 
   constructor(call: QueueCall<Joined>, deps: WorkerDeps) {

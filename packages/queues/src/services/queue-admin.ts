@@ -198,7 +198,6 @@ export class QueueAdmin {
     return this.#deps.shares.peek(group, await this.#peekAt(caller, request), limit);
   }
 
-  /** State, progress and result of one job. */
   async job(caller: Caller, request: InQueue & { readonly offset: number }): Promise<PeekedJob> {
     const { group, offset } = request;
     if (offset < 0) throw new ApiError('INVALID_REQUEST', `offset ${offset} is below 0`);
@@ -217,7 +216,8 @@ export class QueueAdmin {
     const present = await this.#visibleOffsets(caller, group);
     const moved = topics.length > 0 ? topics : to.kind === 'exact' ? to.offsets : present;
     for (const { topic } of moved) this.#access.check(caller, 'commitOffsets', 'topic', topic);
-    // If the request names no topics, the group must exist: this call rejects otherwise.
+    // A reset that names no topics needs an existing group. Describing the group throws if there is
+    // none.
     if (moved === present) await this.#deps.groups.call('describeShareGroup', { group });
     const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
     const plans = await this.#planner.plan(reset, offsets);

@@ -60,7 +60,6 @@ export interface QueueStream<Request> {
   finish(): Promise<void>;
   /** The caller has lost its login or its rights: releases its jobs. `stop` follows. */
   revoke?(): Promise<void> | void;
-  /** The call has ended. */
   stop(): void;
 }
 

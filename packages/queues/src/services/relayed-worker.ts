@@ -92,7 +92,8 @@ export function relayWork(
 ): Work {
   const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
     QUEUES_WORK,
-    // The caller's broker has authorized the work.
+    // Run with the cluster's own rights, because the forwarding broker has already authorized the
+    // worker.
     (_: Caller, stream) => workers.workAtLeader(CLUSTER, stream),
     olderWork(deps.brokerCalls),
   );

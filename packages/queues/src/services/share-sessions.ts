@@ -44,7 +44,7 @@ const CLOSE_EPOCH = -1;
 const EPOCH_MAX = 2 ** 31 - 1;
 /** Limit for the partitions in all share sessions of this broker together. */
 const PARTITIONS_MAX = 500_000;
-/** About the heap of a partition in a session. */
+/** The estimated heap size of one partition in a share session. */
 const PARTITION_BYTES = 200;
 /**
  * Limit for the wait of a ShareFetch that has a strict record limit, if its topics also have

@@ -78,7 +78,8 @@ export class SharesOfLeaders implements ShareSource {
     this.#acquire = calls.define(PROXY_ACQUIRE, ({ id, request }) => {
       const pool = deps.fetchBudget.responses;
       const reservation = pool.reservation();
-      // A call from this broker itself needs no memory reservation here: its caller has one.
+      // Reserve memory only for fetches from other brokers. A local share fetch has already
+      // reserved it.
       const acquire: ShareSource['acquire'] = (...call) =>
         id.startsWith(`${deps.nodeId}:`)
           ? shares.acquire(...call)

@@ -77,7 +77,6 @@ export class DeadLetterReminders {
       await this.#load(leader, ids.splice(0, PARTITIONS_PER_CALL_MAX), ANSWER_MS);
   }
 
-  /** Logs a failed reminder. The next round tries again. */
   readonly #failed = (error: unknown): void => {
     const level = error instanceof ApiError ? 'debug' : 'warn';
     this.#deps.logger[level]('could not remind a leader of its dead letters', {

@@ -17,7 +17,10 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
 import { leaderOf } from './partition-leaders.ts';
 
-/** Like a relay, a queue never reuses a sequence. So a repeat is recognized after a promotion or a restore too. */
+/**
+ * The options for appending dead letters. The kind `relay` declares that sequence numbers are never
+ * reused, so that the log deduplicates retries even after a cluster failover or a restore.
+ */
 const APPEND = {
   origin: 'client',
   producerKind: 'relay',

@@ -126,8 +126,8 @@ export class DeadLetters {
   }
 
   /**
-   * Whether a mirror's source has planned the batch, but not written it. A promotion makes the
-   * producer ids in the copied log valid here, so an unknown one has written nothing.
+   * Whether this dead-letter batch was prepared in a mirror's source cluster, but never written. A
+   * failover registers all producer ids in the mirrored log, so an unknown id has written nothing.
    */
   async #isOfSource(batch: DeadLetterBatch): Promise<boolean> {
     const { image, freshness } = this.#deps;

@@ -25,7 +25,7 @@ const STOPPING: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'this broker is stopping: refresh the metadata and ask the new leader',
 };
-/** About the heap of a share partition, and of one of its ranges or pages of jobs. */
+/** The estimated heap size of a share partition, and of each offset range or chunk of delayed jobs in it. */
 const [SHARE_BYTES, RANGE_BYTES] = [6_000, 150];
 
 const OVERLOADED: Refusal = {
@@ -77,7 +77,6 @@ export class LedShares {
     return this.#all;
   }
 
-  /** Gives the group its start offset in a partition. See `ShareIo.start`. */
   async start(group: string, at: PartitionAddress): Promise<boolean> {
     const share = this.open(group, at);
     if (!(share instanceof RunningShare)) return false;
@@ -86,7 +85,6 @@ export class LedShares {
     return share.jobs !== undefined;
   }
 
-  /** Locks records for a member. See `ShareIo.acquire`. */
   acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
     const acquisition = new Acquisition(
       request,
@@ -117,7 +115,6 @@ export class LedShares {
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
 
-  /** Makes the records that a member holds available again. See `ShareIo.releaseAll`. */
   releaseAll({ group, member }: ShareMember, partitions?: readonly PartitionAddress[]): void {
     if (partitions !== undefined) {
       for (const at of partitions) this.find(group, at)?.releaseAll(member);
@@ -208,7 +205,8 @@ export class LedShares {
     this.#timer ??= this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
-      // A leader cannot tell a new queue from a failover, so only coordinators refuse at the budget.
+      // Only report the memory use. The coordinators enforce the limit for new queues, because a
+      // leader cannot tell a new queue from an existing one that has failed over to it.
       let queues = SHARE_BYTES * this.#all.size;
       for (const { jobs } of this.#all)
         if (jobs) queues += RANGE_BYTES * (jobs.window.ranges.length + jobs.delayed.pageCount);

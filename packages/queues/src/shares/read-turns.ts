@@ -4,8 +4,8 @@ import { Semaphore } from '@relevo/base/semaphore';
 
 const READS_MAX = 3;
 /**
- * After a read that took this long, the next one waits for an event-loop turn, so that heartbeats
- * come first. Recent records are read on the event loop, and block it.
+ * After a log read that took this long, yield to the event loop before the next one. Reads of
+ * recent records are synchronous, and could otherwise delay the broker's heartbeats.
  */
 const LONG_READ_MS = 2;
 

@@ -199,8 +199,8 @@ export class RunningShare {
    */
   deliver(grant: Grant, endOffset: number): AcquiredRange[] {
     if (this.#state !== 'serving') return [];
-    // A leader answers only while it holds a lease (invariant P7). Check the lease again, because
-    // the process may have been frozen since the records were locked.
+    // Check again that this broker's leader lease has not expired (invariant P7): the process may
+    // have been frozen since the records were locked, and another broker may lead now.
     const { partitions, deliveryLease } = this.#deps;
     const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
     const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, nowOf(this.#deps));

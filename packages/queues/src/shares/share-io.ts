@@ -53,7 +53,6 @@ export interface ShareIo {
   /** All partitions for which the group has state; none for an unknown group. */
   describe(group: string): Promise<readonly SharePartitionDescription[]>;
 
-  /** The status of the job at this partition and offset. */
   status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
 
   /**

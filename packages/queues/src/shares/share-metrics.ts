@@ -4,7 +4,6 @@ import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs
 
 const WRITE_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5];
 
-/** The metrics of all share partitions on a broker. */
 export class ShareMetrics {
   readonly #outcomes: Readonly<Record<JobOutcome, Counter>>;
   readonly #deadLetters: Counter;

@@ -1,4 +1,3 @@
-/** Applies the settings of a group to a partition. */
 import { ApiError } from '@relevo/base/errors';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ShareRules } from '@relevo/coordination/shares/share-rules';

@@ -1,4 +1,3 @@
-/** Writes transaction markers into the partitions that this broker leads. */
 import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { OrderedMarker } from '@relevo/node/peers/calls/transactions';

@@ -8,7 +8,7 @@ import type { Transaction } from '@relevo/coordination/transactions/transaction'
 
 export class UncleanElections {
   readonly #clock: Clock;
-  /** The wall time of the last one, by the topic's storage name and the partition. */
+  /** The wall-clock time of each partition's last unclean leader election, by topic and partition. */
   readonly #electedMs = new Map<string, Map<number, number>>();
 
   constructor(clock: Clock) {

@@ -8,7 +8,7 @@ import type { TransactionalAppendsDeps } from './transactional-appends.ts';
 import { Transactions } from './transactions.ts';
 import type { TransactionsDeps } from './transactions.ts';
 
-/** The transaction services that the doors (the code for each client protocol) call. */
+/** The transaction services that the handlers of all client protocols call. */
 export interface TransactionServices {
   readonly transactions: Transactions;
   readonly transactionAdmin: TransactionAdmin;

@@ -35,7 +35,6 @@ import type { MarkerWriter } from '../coordinator/marker-writer.ts';
 import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
 import { keyOfOpen } from '../coordinator/transaction-monitor.ts';
 
-/** Limit for the number of producers in one answer. */
 const PRODUCERS_MAX = 30_000;
 
 export interface PartitionProducersDeps {

@@ -19,7 +19,7 @@ export interface Replica {
 interface Props {
   readonly broker: number;
   readonly replicas: readonly Replica[];
-  /** The most replicas on any broker: all get squares of the same size. */
+  /** The highest replica count of any broker. It sets the square size, so that all brokers' grids match. */
   readonly most: number;
 }
 

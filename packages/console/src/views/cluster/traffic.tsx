@@ -7,13 +7,13 @@ type Sample = Output<'describeActivity'>['samples'][number];
 
 const POWERS_OF_TWO = Array.from({ length: 40 }, (_, power) => 2 ** power);
 
-/** Rates are the sum of all brokers. The latency is that of the slowest. */
+/** Charts the cluster's traffic: throughput summed over all brokers, and the slowest broker's latency. */
 export function Traffic({ samples }: { samples: readonly Sample[] }): VNode {
   const byTime = new Map<number, Sample[]>();
   for (const sample of samples)
     byTime.set(sample.timeMs, [...(byTime.get(sample.timeMs) ?? []), sample]);
   const moments = [...byTime].sort(([a], [b]) => a - b);
-  // A moment that some brokers have not reported yet would look like a drop.
+  // Omit the newest point if some brokers have not reported it yet: its sum would be too low.
   if ((moments.at(-1)?.[1].length ?? 0) < (moments.at(-2)?.[1].length ?? 0)) moments.pop();
 
   const timesMs = moments.map(([timeMs]) => timeMs);

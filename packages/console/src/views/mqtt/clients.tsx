@@ -10,7 +10,7 @@ import { pathTo, setParams, useParams } from '../../lib/router.ts';
 
 type List = Output<'listMqttClients'>;
 
-/** Lists MQTT clients. Fleets are large, so brokers search and page; `page` is the id before the first row. */
+/** Lists MQTT clients. There can be very many, so searching and paging happen on the brokers. */
 export function MqttClients(): VNode {
   const param = useParams();
   const [search, after] = [param('q'), param('page')];

@@ -11,7 +11,10 @@ import { onGroup, onTopic, useMay } from '../../api/rights.ts';
 import { isMissing, useQuery, type Query } from '../../api/use-query.ts';
 import { bytes, count, duration, plural, UNKNOWN } from '../../lib/format.ts';
 
-/** How many status reports to read per task. Busy tasks report each second, and must not hide a quiet one. */
+/**
+ * How many recent status records to read per pipeline task. Busy tasks write one each second and
+ * idle tasks far fewer, so reading less could miss an idle task's latest status.
+ */
 const REPORTS_PER_TASK = STATUS_REPEAT_MS / 1_000 + 5;
 
 export function usePipeline(id: string): Query<PipelineStatus> {

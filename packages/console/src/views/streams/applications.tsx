@@ -29,7 +29,7 @@ function List({
 }: Output<'listTopics'> & Output<'listGroups'>): VNode {
   const rows = applicationIds(topics.map(({ name }) => name)).map((id) => {
     const group = groups.find((each) => each.group === id);
-    // A group is also missing if its coordinator does not answer, or if the user may not see it.
+    // An unlisted consumer group may still exist: its coordinator may be down, or ACLs may hide it.
     return { ...group, id, state: group ? applicationState(group.state) : 'unknown' };
   });
   return (

@@ -35,7 +35,7 @@ export const topOf = ({ row }: Place): number => GAP + row * (BOX.height + GAP);
 
 export function layoutOf(topology: StoredTopology): Layout {
   const boxes = boxesOf(topology);
-  // Each box moves down to the row just above its first consumer.
+  // Move each box down to the row just above the highest box that it feeds, to keep edges short.
   for (const box of boxes.toReversed()) {
     const users = boxes.filter(({ inputs }) => inputs.includes(box));
     if (users.length > 0) box.row = Math.min(...users.map(({ row }) => row)) - 1;
@@ -66,7 +66,7 @@ export function layoutOf(topology: StoredTopology): Layout {
   };
 }
 
-/** Returns the boxes, each after its inputs. A step that only reads or writes is drawn as its topic. */
+/** Converts a stream topology into diagram boxes, inputs first. Sources and sinks are drawn as their topics. */
 function boxesOf({ steps, internalTopics }: StoredTopology): Box[] {
   const boxes: Box[] = [];
   const add = (box: Pick<Box, 'kind' | 'name' | 'detail' | 'inputs'>): Box => {
@@ -92,7 +92,7 @@ function boxesOf({ steps, internalTopics }: StoredTopology): Box[] {
   return boxes;
 }
 
-/** Sets `x` in a row. Places without inputs come last. */
+/** Positions the items of one diagram row side by side, each as close as possible below its inputs. */
 function spread(row: readonly Place[]): void {
   const wanted = ({ inputs }: Place): number => sum(inputs, ({ x }) => x) / inputs.length;
   const fed = row

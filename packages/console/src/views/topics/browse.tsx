@@ -92,7 +92,6 @@ function Oldest({ input }: { input: Input<'readRecords'> }): VNode {
 interface PageProps extends Output<'readNewestRecords'> {
   readonly topic: string;
   readonly order: string;
-  /** The label of the link to the next page. */
   readonly more: string;
 }
 

@@ -13,12 +13,11 @@ type Outcome = Output<'redriveDeadLetters'>;
 
 interface Chosen {
   readonly selection: Input<'redriveDeadLetters'>;
-  /** Describes the selection in the dialog. */
   readonly what: string;
 }
 
 interface ActionsProps extends Chosen {
-  /** The group and transactional id whose ACLs apply. */
+  /** The group id, and also transactional id, on which the user needs ACLs to retry these dead letters. */
   readonly redriveId: string;
   readonly origins: readonly string[];
   readonly suffix?: string;
@@ -66,7 +65,7 @@ export function DeadLetterActions({
   );
 }
 
-/** Letters without a group go only to topics that the user has confirmed. */
+/** For dead letters that name no group, limits a retry to the topics `origins`, and lists them in the dialog. */
 const withTargets = ({ selection, what }: Chosen, origins: readonly string[]): Chosen =>
   selection.group === ''
     ? { selection: { ...selection, to: [...origins] }, what: `${what} (to ${origins.join(', ')})` }

@@ -18,7 +18,7 @@ const TRANSACTIONS = {
   unknown: 'Its outcome could not be found.',
 };
 
-/** A record, and what became of it. */
+/** The page that traces one record: it shows the record, and what its consumers have done with it. */
 export function Fate(at: { topic: string; partition: number; offset: number }): VNode {
   const deadLetterTopic = useParams()('dead-letters');
   const query = useQuery(

@@ -17,7 +17,7 @@ export function Live({ input }: { input: Input<'followRecords'> }): VNode {
   const [frozen, setFrozen] = useState<readonly ApiRecord[] | undefined>(undefined);
   const [isConnected, onConnected] = useState(false);
   const [error, setError] = useState('');
-  // This query finds open transactions, which would otherwise make the topic just look quiet.
+  // Poll the topic's end, to tell the user if an open transaction is holding back new records.
   const end = useQuery('readRecords', { ...input, from: 'latest' });
 
   useEffect(() => {

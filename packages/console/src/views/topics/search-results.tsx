@@ -105,7 +105,7 @@ function coveredShare({ covered, skipped }: Found): number {
 }
 
 interface Progress {
-  /** All answers so far, added up. */
+  /** The merged results of all search requests so far. */
   readonly found: Found | undefined;
   readonly error: string;
   readonly isRunning: boolean;

@@ -38,7 +38,8 @@ export function Search({ topic }: { topic: string }): VNode {
     decode: param('stored') === '',
   };
   const form = useRef<HTMLFormElement>(null);
-  // After the back button, the fields must show the URL again.
+  // Copy the search filters from the URL into the form, because the back button changes only the
+  // URL.
   useLayoutEffect(() => {
     for (const name of FILTERS)
       Object.assign(form.current?.elements.namedItem(name) ?? {}, { value: param(name) });

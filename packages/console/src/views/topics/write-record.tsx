@@ -16,7 +16,7 @@ import { plural } from '../../lib/format.ts';
 import { isJson } from '../../lib/values.ts';
 
 export function WriteRecord({ topic }: { topic: string }): VNode {
-  // The key changes only when the record is edited, so a retry after a failure writes no duplicate.
+  // The idempotency key changes only when the form is edited, so resubmitting writes no duplicate.
   const [idempotencyKey, setIdempotencyKey] = useState(randomKey);
   const { data, error } = useQuery('describeTopicSchemas', { topic }, 0);
   const [keySubject, valueSubject] = ['key', 'value'].map((part) =>
@@ -94,7 +94,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
   );
 }
 
-/** An object or array for a schema is sent as it was typed, so that its numbers keep their digits. */
+/** Encodes form text as a JSON string. With a schema, a valid JSON object or array is returned unchanged. */
 const asJson = (text: string, hasSchema: boolean): string =>
   hasSchema && /^\s*[[{]/.test(text) && isJson(text) ? text : JSON.stringify(text);
 

@@ -14,7 +14,6 @@ export interface AssignorMember {
 export interface AssignorInput {
   /** The members, in an order that survives their restarts. The assignors depend on that order. */
   readonly members: readonly AssignorMember[];
-  /** All topics that members read. */
   readonly topics: ReadonlyMap<string, CatalogTopic>;
 }
 

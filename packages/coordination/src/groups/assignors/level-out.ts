@@ -20,7 +20,7 @@ export function levelOut(shares: readonly Share[]): void {
     poorestFirst.sort((a, b) => a.count - b.count);
     const most = poorestFirst.at(-1)?.count ?? 0;
     isLevel = true;
-    /** For each subscription, the partition count from which a member cannot gain another partition. */
+    /** Caches failed searches: by subscription, the partition count at which no member could spare another one. */
     const hopeless = new Map<string, number>();
     for (const share of poorestFirst) {
       if (share.count + 2 > most) break;
@@ -41,7 +41,10 @@ interface Step {
   readonly to: Share;
 }
 
-/** Gives `poor` a partition of a member with at least two more. Prefers the shortest chain, then the richest. */
+/**
+ * Moves a partition to the member `poor` from a member that has at least two more, if necessary
+ * through a chain of other members. Prefers the shortest chain, then the most loaded donor.
+ */
 function takeOne(poor: Share, readers: ReadonlyMap<string, readonly Share[]>): boolean {
   const steps = new Map<Share, Step>();
   const searched = new Set<string>();

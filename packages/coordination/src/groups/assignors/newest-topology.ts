@@ -1,7 +1,7 @@
 /**
- * While instances of a stream application have different topologies, only those with the newest get partitions. The others
- * would consume records without feeding the new steps. They stay in the group, and take over if the newer ones leave.
- * In every other group, all members have the epoch 0.
+ * During an upgrade of a stream application, assigns partitions only to the instances with the
+ * newest topology. Older instances would consume records without running the added processors. They
+ * stay in the group, and take over if the newer ones leave. Other kinds of groups are not affected.
  */
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { AssignorInput } from './assignor.ts';

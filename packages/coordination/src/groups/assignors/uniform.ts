@@ -27,7 +27,7 @@ export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Parti
   return new Map(assigned.map(({ member, partitions }) => [member.id, partitions]));
 }
 
-/** Gives each member the still valid part of its previous target. Returns the unassigned partitions. */
+/** Lets members keep their previous partitions that still exist and are subscribed. Returns the unassigned rest. */
 function keepPrevious(
   shares: readonly Share[],
   topics: ReadonlyMap<string, CatalogTopic>,
@@ -112,7 +112,6 @@ class Turns {
     this.#roomOf = roomOf;
   }
 
-  /** Returns the next member that is below its quota, or undefined if there is none. */
   next(): Share | undefined {
     while (this.#shares.length > 0) {
       for (; this.#next < this.#shares.length; this.#next++) {
